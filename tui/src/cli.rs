@@ -67,6 +67,10 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub password_file: Option<PathBuf>,
 
+    /// Comma-separated URLs that serve the members' /metrics, if their client ports do not (k3s, RKE2).
+    #[arg(long, value_name = "URLS", value_delimiter = ',')]
+    pub metrics_urls: Vec<String>,
+
     /// Connect to the cluster with this name in the config file.
     #[arg(long, value_name = "NAME")]
     pub profile: Option<String>,
@@ -188,6 +192,9 @@ impl Flags {
         }
         if !is_typed("endpoints") {
             self.endpoints.clone_from(&profile.endpoints);
+        }
+        if !is_typed("metrics_urls") {
+            self.metrics_urls.clone_from(&profile.metrics_urls);
         }
         if !is_typed("insecure_skip_tls_verify") {
             self.insecure_skip_tls_verify = profile.insecure_skip_tls_verify;

@@ -31,6 +31,9 @@ pub struct Profile {
     /// The seed endpoints, as a list or a comma-separated string.
     #[serde(deserialize_with = "endpoints")]
     pub endpoints: Vec<String>,
+    /// URLs that serve the members' `/metrics`, in the same form as `endpoints`.
+    #[serde(deserialize_with = "endpoints")]
+    pub metrics_urls: Vec<String>,
     pub cacert: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,

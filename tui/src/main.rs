@@ -10,7 +10,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_client::{Client, Credentials, EtcdError};
-use quorate_cluster::model::CollectorOptions;
+use quorate_cluster::audit::AuditOptions;
+use quorate_cluster::model::{Collector, CollectorOptions};
 use quorate_tui::app::{App, Mode, Settings, World};
 use quorate_tui::cli::{Flags, Output, generate};
 use quorate_tui::file_config::{self, FileConfig};
@@ -230,6 +231,7 @@ impl Start {
             zone: TimeZone::system(),
             ..Settings::new(config.endpoints.clone())
         };
+        let audit = AuditOptions { backup: settings.backup_source.clone(), ..Default::default() };
         let mut world = World::new(settings, appearance(&flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
         if flags.write && !world.settings.is_protected {
@@ -239,6 +241,8 @@ impl Start {
             config: config.clone(),
             interval: flags.refresh,
             timeout: flags.timeout,
+            metrics_urls: flags.metrics_urls.clone(),
+            audit: Some(audit),
         };
         let client = Client::connect(config).await.map_err(|error| anyhow::anyhow!("{error}"))?;
         let limit = flags.record_limit.saturating_mul(1 << 20);
@@ -255,7 +259,7 @@ impl Start {
 }
 
 async fn print_once(session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
-    let snapshot = once::snapshot(session.options).await.map_err(anyhow::Error::msg)?;
+    let snapshot = Collector::start(session.options).examine().await;
     let mut world = session.world;
     world.now = Timestamp::now();
     print(&once::state(world, snapshot), flags)

@@ -1,10 +1,9 @@
 //! Non-interactive output of one snapshot, as text or JSON.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use quorate_cluster::findings::{Report, Severity};
-use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, MemberState};
+use quorate_cluster::model::ClusterSnapshot;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use serde::Serialize;
@@ -13,31 +12,8 @@ use crate::app::{App, Location, Message, World, update, verdict, votes};
 use crate::screens;
 use crate::widgets::Listing;
 
-/// Rates and percentiles need two samples.
-const ROUNDS: u64 = 2;
-
 /// Tall enough for the largest cluster with every finding expanded. Trailing blank lines are trimmed.
 const HEIGHT: u16 = 400;
-
-/// Polls until rates are known, or for slightly longer than the members' timeout. Fails only if the collector stops,
-/// which should never happen.
-pub async fn snapshot(options: CollectorOptions) -> Result<Arc<ClusterSnapshot>, &'static str> {
-    let limit = options.interval * 2 + options.timeout * 2 + Duration::from_secs(1);
-    let collector = Collector::start(options);
-    let mut snapshots = collector.snapshots();
-    let enough = snapshots.wait_for(|snapshot| {
-        let mut members = snapshot.members.iter();
-        let is_open = |state: &MemberState| {
-            matches!(state, MemberState::NotAsked | MemberState::Silent { .. })
-        };
-        snapshot.round > ROUNDS && !members.any(|member| is_open(&member.state))
-    });
-    let result = tokio::time::timeout(limit, enough).await.map(|found| found.map(|_| ()));
-    match result {
-        Ok(Ok(())) | Err(_) => Ok(snapshots.borrow().clone()),
-        Ok(Err(_)) => Err("the collector has stopped"),
-    }
-}
 
 /// An app whose state holds only this snapshot.
 pub fn state(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
@@ -86,17 +62,15 @@ pub fn members(world: &World) -> Listing {
 
 /// One status line for monitoring, and its exit code: 0 healthy, 1 warning, 2 critical, 3 unknown.
 pub fn check(world: &World) -> (String, u8) {
-    let code = match world.report.findings.iter().map(|finding| finding.severity).min() {
-        _ if world.cluster.cluster_id.last().is_none() => 3,
-        Some(Severity::Critical) => 2,
-        Some(Severity::Warning) => 1,
-        Some(Severity::Info) | None => 0,
-    };
     let titles = world.report.findings.iter().filter(|finding| finding.severity != Severity::Info);
     let titles: Vec<&str> = titles.map(|finding| finding.title.as_str()).collect();
     let mut line = format!("{}: {}", world.name(), verdict(world).word);
     for part in votes(&world.cluster).into_iter().chain(titles.into_iter().map(str::to_owned)) {
         line = line + "; " + &part;
     }
-    (line, code)
+    for (rules, cause) in world.report.not_checked_by_cause() {
+        line +=
+            &format!("; not checked: {} ({}. {})", rules.join(", "), cause.reason, cause.remedy);
+    }
+    (line, world.report.exit_code(&world.cluster))
 }

@@ -178,6 +178,7 @@ pub async fn run(
                     Effect::Seek(at) => waiting.extend(player.seek(at).map(Message::Snapshot)),
                     // These effects need a live cluster.
                     Effect::Refresh
+                    | Effect::CompareData
                     | Effect::RunExternal(_)
                     | Effect::Edit(_)
                     | Effect::Login(_)

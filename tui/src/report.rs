@@ -40,8 +40,9 @@ pub fn text(world: &World) -> String {
     for finding in &world.report.findings {
         finding_text(finding, &mut text);
     }
-    for not in &world.report.not_checked {
-        let _ = writeln!(text, "not checked: {}: {}", not.rule, not.reason);
+    for (rules, cause) in world.report.not_checked_by_cause() {
+        let _ =
+            writeln!(text, "not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
     }
     let _ = writeln!(text, "\nEVENTS (newest first, UTC)");
     for event in world.timeline.events().rev().take(EVENTS_MAX) {

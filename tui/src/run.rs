@@ -7,7 +7,6 @@ use std::collections::VecDeque;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
@@ -17,8 +16,7 @@ use jiff::Timestamp;
 use quorate_client::{Client, Credentials};
 use quorate_cluster::model::{Collector, CollectorOptions, Recorder};
 use quorate_cluster::timeline::Timeline;
-use tokio::sync::{Notify, mpsc};
-use tokio::task::JoinSet;
+use tokio::sync::mpsc;
 
 use crate::actions::{Audit, Draft, Interrupted};
 use crate::app::{App, Effect, Message, World, update};
@@ -27,7 +25,7 @@ use crate::overlays::Login;
 use crate::screens;
 use crate::system::{ShutdownSignal, Signals};
 use crate::terminal::{Screen, is_released, restore_terminal_without_output};
-use crate::workers::{QueryWorker, Runner, follow_backups};
+use crate::workers::{QueryWorker, Runner};
 
 /// Capacity of the reply queue. Workers block when it is full.
 const ANSWERS_MAX: usize = 64;
@@ -107,7 +105,7 @@ pub async fn run(
     let _flush_on_drop = FlushOnDrop(collector.recorder().clone());
     let mut snapshots = collector.snapshots();
     let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut effect_runner = EffectRunner::new(client, answer, collector, screen, &app.world);
+    let mut effect_runner = EffectRunner::new(client, answer, collector, screen);
     let mut input = EventStream::new();
     effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
     planted_panic();
@@ -180,10 +178,6 @@ struct EffectRunner<'a> {
     external: Option<ExternalProgram>,
     /// Passed to the backup agent, which uses the same credentials.
     password: Option<String>,
-    /// Triggers a new lookup of the last backup.
-    backup_wake: Arc<Notify>,
-    /// Background tasks, which are aborted with the session.
-    _tasks: JoinSet<()>,
     /// The status message from the last effect.
     status_message: Option<String>,
     /// Whether a recording error has already been shown.
@@ -196,26 +190,20 @@ impl<'a> EffectRunner<'a> {
         answers: mpsc::Sender<Message>,
         collector: Collector,
         screen: &'a mut Screen,
-        world: &World,
     ) -> Self {
         let recorder = collector.recorder();
         let password = match &client.config().credentials {
             Some(Credentials::Password { password, .. }) => Some(password.clone()),
             _ => None,
         };
-        let (backup_wake, mut tasks) = (Arc::<Notify>::default(), JoinSet::new());
-        if let Some(source) = world.settings.backup_source.clone() {
-            tasks.spawn(follow_backups(source, Arc::clone(&backup_wake), answers.clone()));
-        }
+        let metrics_urls = collector.options().metrics_urls.clone();
         Self {
-            runner: Runner::new(client.clone(), answers.clone(), recorder.clone()),
+            runner: Runner::new(client.clone(), metrics_urls, answers.clone(), recorder.clone()),
             queries: QueryWorker::new(client, answers, recorder.clone()),
             collector,
             screen,
             external: None,
             password,
-            backup_wake,
-            _tasks: tasks,
             status_message: None,
             is_recording_error_shown: false,
         }
@@ -236,7 +224,6 @@ impl EffectRunner<'_> {
         let message = match external {
             ExternalProgram::Program(program) => {
                 let succeeded = self.screen.run_external(&program, self.password.as_deref())?;
-                self.backup_wake.notify_one();
                 Message::ExternalExited { program, succeeded }
             }
             ExternalProgram::Editor(draft) => Message::Edited(self.edit(draft)?),
@@ -283,6 +270,7 @@ impl EffectRunner<'_> {
             Effect::RunExternal(program) => self.external = Some(ExternalProgram::Program(program)),
             Effect::Edit(draft) => self.external = Some(ExternalProgram::Editor(draft)),
             Effect::Refresh => self.collector.refresh(),
+            Effect::CompareData => self.collector.compare_data(),
             Effect::SetInterval(interval) => self.collector.set_interval(interval),
             Effect::SetMouse(is_ours) => self.screen.set_mouse(is_ours)?,
             Effect::Copy(text) => self.screen.copy(&text)?,

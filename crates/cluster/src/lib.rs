@@ -20,6 +20,7 @@
 //!
 //! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
+pub mod audit;
 pub mod findings;
 pub mod model;
 pub mod plan;

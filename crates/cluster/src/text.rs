@@ -1,4 +1,8 @@
-//! Escapes text from a cluster so that a terminal displays it instead of interpreting it.
+//! Text for people: durations, and data from a cluster escaped so that a terminal displays it instead of interpreting it.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
 
 /// Renders a key, name or prefix on one line. Everything unprintable is escaped, so no raw byte reaches the terminal
 /// and no two keys look the same.
@@ -25,6 +29,25 @@ pub fn printable(bytes: &[u8]) -> String {
 pub fn is_drawn(letter: char) -> bool {
     !letter.is_control()
         && !matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
+}
+
+/// Formats a duration in a single unit.
+pub(crate) fn short_duration(span: Duration) -> String {
+    match span.as_secs() {
+        0..10 => format!("{:.1} s", span.as_secs_f64()),
+        seconds @ 10..120 => format!("{seconds}s"),
+        seconds @ 120..7_200 => format!("{}m", seconds / 60),
+        seconds @ 7_200..172_800 => format!("{}h", seconds / 3_600),
+        seconds => format!("{}d", seconds / 86_400),
+    }
+}
+
+/// Says how long before `now` something happened.
+pub(crate) fn ago(then: Timestamp, now: Timestamp) -> String {
+    match Duration::try_from(now.duration_since(then)) {
+        Ok(span) if span.as_secs() >= 10 => format!("{} ago", short_duration(span)),
+        Ok(_) | Err(_) => "just now".into(),
+    }
 }
 
 #[cfg(test)]

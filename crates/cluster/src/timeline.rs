@@ -27,6 +27,9 @@ const OVER_MAX: usize = 50;
 const RULES_WITH_OWN_EVENT: [&str; 5] =
     ["member-up", "member-started", "alarm", "leader", "quorum"];
 
+/// Rules whose input arrives after the first snapshot. Their informational findings describe no change.
+const RULES_OF_THE_AUDIT: [&str; 4] = ["anonymous-access", "backup", "certificate", "metrics"];
+
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
     pub at: Timestamp,
@@ -381,7 +384,9 @@ impl Known {
 }
 
 fn is_reportable(finding: &Finding) -> bool {
-    !RULES_WITH_OWN_EVENT.contains(&finding.rule)
+    let is_standing_advice =
+        finding.severity == Severity::Info && RULES_OF_THE_AUDIT.contains(&finding.rule);
+    !RULES_WITH_OWN_EVENT.contains(&finding.rule) && !is_standing_advice
 }
 
 /// Whether a member that the finding is about responds or has been removed.

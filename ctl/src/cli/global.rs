@@ -13,6 +13,10 @@ pub struct Global {
     #[arg(long, global = true, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     pub endpoints: Vec<String>,
 
+    /// Comma-separated URLs that serve the members' /metrics, if their client ports do not. Used by doctor, --dry-run and --guarded
+    #[arg(long, global = true, value_delimiter = ',', value_name = "URLS")]
+    pub metrics_urls: Vec<String>,
+
     /// Output format: simple, json, fields, protobuf or table
     #[arg(short, long, visible_alias = "output", global = true, default_value = "simple")]
     pub write_out: String,

@@ -29,7 +29,8 @@ impl Guard {
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let limit = session.flags.command_timeout();
-        let cluster = Collector::poll_once(session.client.config().clone(), limit).await;
+        let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
+        let cluster = Collector::poll_once_with(config, metrics_urls, limit).await;
         if cluster.members.is_empty() {
             return Err(no_member_list(&cluster));
         }
@@ -41,7 +42,7 @@ impl Guard {
                 false => Ok(None),
             };
         }
-        plan.confirm().map(Some).map_err(failure)
+        Ok(Some(plan.confirm().map_err(failure)?.with_metrics_urls(metrics_urls.clone())))
     }
 
     /// Whether either flag was given.

@@ -42,8 +42,6 @@ pub enum Message {
     ActEnded(Box<AuditRecord>),
     /// A status message to show, such as the result of writing a file.
     Notice(String),
-    /// The time of the last backup, or why it is unknown.
-    Backup(Result<Option<Timestamp>, String>),
     /// An external program has exited and returned the terminal.
     ExternalExited {
         program: Vec<String>,
@@ -90,6 +88,8 @@ pub enum Effect {
     /// Redraw the whole screen.
     Redraw,
     Refresh,
+    /// Compare the members' hashes.
+    CompareData,
     /// Change the polling interval.
     SetInterval(Duration),
     /// Enable or disable mouse capture.

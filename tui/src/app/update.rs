@@ -82,10 +82,6 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             Vec::new()
         }
         Message::Notice(text) => vec![Request::ShowMessage(text)],
-        Message::Backup(backup_time) => {
-            app.world.note_backup(backup_time);
-            Vec::new()
-        }
         Message::ExternalExited { program, succeeded } => {
             if succeeded && program == app.world.settings.backup {
                 app.world.note_backup(Ok(Some(app.world.now)));

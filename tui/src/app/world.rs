@@ -161,6 +161,10 @@ impl World {
     /// Copies the latest findings and adds the interrupted actions on this cluster, which only the dashboard knows.
     pub fn update_findings(&mut self, cluster: &ClusterSnapshot) {
         self.report = self.timeline.report().clone();
+        if let Some(backup) = &cluster.audit.backup {
+            let status = backup.result.as_ref().map_err(|gap| gap.reason.clone());
+            self.note_backup(status.map(|status| status.last_success));
+        }
         let Some(cluster) = cluster.cluster_id.last().map(ToString::to_string) else { return };
         let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster);
         self.report.findings.extend(interrupted.map(Interrupted::finding));

@@ -161,6 +161,10 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "theme" => return theme(first, world),
         "write" => return Ok(write(world)),
         "help" => return help(first),
+        "compare" => {
+            let text = "comparing hashes; the result appears under findings".to_owned();
+            return Ok(vec![Request::Do(Effect::CompareData), Request::ShowMessage(text)]);
+        }
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
         _ => return Err(unknown(name)),
     };

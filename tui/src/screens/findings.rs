@@ -125,9 +125,15 @@ impl Findings {
         }
         lines.push(Line::default());
         lines.push(Line::styled(format!("{} checks run", world.report.n_checked), theme.quiet));
-        for not in &world.report.not_checked {
-            let sign = world.look.symbols.unknown;
-            let text = format!("{sign} {} check skipped: {}", not.rule, not.reason);
+        for (rules, cause) in world.report.not_checked_by_cause() {
+            let (sign, rules) = (world.look.symbols.unknown, rules.join(", "));
+            let text = format!("{sign} not checked: {rules}: {}. {}", cause.reason, cause.remedy);
+            lines.extend(paragraph(&text, width, theme.quiet));
+        }
+        // These results may be an hour old, and their statements say so.
+        let is_audited = |rule| ["consistency", "certificate"].contains(&rule);
+        for passed in world.report.passed.iter().filter(|passed| is_audited(passed.rule)) {
+            let text = format!("{} {}", world.look.symbols.good, passed.statement);
             lines.extend(paragraph(&text, width, theme.quiet));
         }
         (lines, starts)

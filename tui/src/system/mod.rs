@@ -8,6 +8,6 @@ mod windows;
 
 pub use shutdown::ShutdownSignal;
 #[cfg(unix)]
-pub use unix::{EDITOR, HOME, Signals, detach_process_group, editor, host_name, suspend_self};
+pub use unix::{EDITOR, HOME, Signals, editor, host_name, suspend_self};
 #[cfg(windows)]
-pub use windows::{EDITOR, HOME, Signals, detach_process_group, editor, host_name, suspend_self};
+pub use windows::{EDITOR, HOME, Signals, editor, host_name, suspend_self};

@@ -53,11 +53,6 @@ pub fn suspend_self() -> io::Result<()> {
     Ok(())
 }
 
-/// Runs a command in its own process group, so it does not get a Ctrl-C meant for a foreground program.
-pub fn detach_process_group(command: &mut tokio::process::Command) {
-    command.process_group(0);
-}
-
 pub fn host_name() -> String {
     rustix::system::uname().nodename().to_string_lossy().into_owned()
 }

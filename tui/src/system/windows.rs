@@ -46,14 +46,6 @@ pub fn suspend_self() -> io::Result<()> {
     Ok(())
 }
 
-/// `CREATE_NEW_PROCESS_GROUP`.
-const NEW_GROUP: u32 = 0x200;
-
-/// Runs a command in its own process group, so it does not get a Ctrl-C meant for a foreground program.
-pub fn detach_process_group(command: &mut tokio::process::Command) {
-    command.creation_flags(NEW_GROUP);
-}
-
 pub fn host_name() -> String {
     std::env::var("COMPUTERNAME").unwrap_or_else(|_| "unknown".to_owned())
 }

@@ -1,7 +1,7 @@
 //! Background workers. They own the connections, perform effects and reply with messages.
 
+mod backup_command;
 mod deleted_key;
-mod last_backup;
 mod leases_and_auth;
 mod prefix;
 mod query_worker;
@@ -10,8 +10,9 @@ mod source;
 mod space;
 mod watch;
 
-pub use last_backup::{BackupSource, agent_for, backup_of, follow as follow_backups};
+pub use backup_command::backup_of;
 pub use query_worker::QueryWorker;
+pub use quorate_cluster::audit::{BackupSource, agent_for};
 pub use runner::Runner;
 
 use source::Source;

@@ -17,6 +17,7 @@ const PROGRESS_MAX: usize = 64;
 /// Runs one action at a time.
 pub struct Runner {
     client: Client,
+    metrics_urls: Vec<String>,
     answers: mpsc::Sender<Message>,
     recorder: Recorder,
     audit: Audit,
@@ -46,10 +47,23 @@ impl Drop for Runner {
 
 impl Runner {
     /// Progress goes to `answers`, and finished actions are recorded.
-    pub fn new(client: Client, answers: mpsc::Sender<Message>, recorder: Recorder) -> Self {
+    pub fn new(
+        client: Client,
+        metrics_urls: Vec<String>,
+        answers: mpsc::Sender<Message>,
+        recorder: Recorder,
+    ) -> Self {
         let stop = watch::channel(false).0;
         let in_flight = InFlight::default();
-        Self { client, answers, recorder, audit: Audit::of_environment(), stop, in_flight }
+        Self {
+            client,
+            metrics_urls,
+            answers,
+            recorder,
+            audit: Audit::of_environment(),
+            stop,
+            in_flight,
+        }
     }
 
     /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
@@ -93,6 +107,7 @@ impl Runner {
                 let _ = telling.send(Message::Operation { id, progress }).await;
             }
         });
+        let metrics_urls = self.metrics_urls.clone();
         tokio::spawn(async move {
             let last = plan.steps.len().saturating_sub(1);
             let stop = |reason: String| Progress::Stopped { step: last, reason };
@@ -103,7 +118,7 @@ impl Runner {
                     return;
                 }
             };
-            let runner = plan::Runner::new(&client);
+            let runner = plan::Runner::new(&client).with_metrics_urls(metrics_urls);
             let runner = if is_read_only { runner.read_only() } else { runner };
             match plan.confirm() {
                 Ok(confirmed) => {

@@ -57,7 +57,7 @@ impl Session {
         }
         app.world.now = end;
         let taken = end - Duration::from_mins(42);
-        update(&mut app, Message::Backup(Ok(Some(taken))));
+        app.world.note_backup(Ok(Some(taken)));
         let round = if cluster.round > 0 { rounds + 1 } else { 0 };
         update(
             &mut app,

@@ -17,7 +17,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("crates/v2", &["quorate-proto"]),
     ("crates/etcd-files", &["quorate-proto", "quorate-input", "quorate-files", "quorate-v2"]),
     ("crates/client", &["quorate-proto", "quorate-input", "quorate-host"]),
-    ("crates/cluster", &["quorate-proto", "quorate-input", "quorate-files", "quorate-client"]),
+    (
+        "crates/cluster",
+        &["quorate-proto", "quorate-input", "quorate-files", "quorate-host", "quorate-client"],
+    ),
     (
         "crates/storage",
         &["quorate-files", "quorate-etcd-files", "quorate-sled-sync", "quorate-threads"],

@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Value};
+use crate::audit::Gap;
+use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Totals, Value};
 
 struct Limits {
     good: Duration,
@@ -28,8 +29,19 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         warning: thresholds.fsync_warning,
         critical: thresholds.fsync_critical,
     };
-    let advice = "Every write waits for this fsync. Give the member a dedicated SSD, and check for other processes writing to its disk.";
-    percentile(snapshot, "fsync", "WAL fsync", |m| &m.fsync_p99, &limits, advice, Measure::Fsync)
+    let advice = format!(
+        "Every write waits for this fsync, and a leader whose fsync outlasts the election timeout is replaced; {}. Give \
+         the member a dedicated SSD, and check for other processes writing to its disk.",
+        thresholds.describe_timeouts()
+    );
+    let rule = LatencyRule {
+        rule: "fsync",
+        title: "slow WAL fsync",
+        good: limits.good,
+        advice: &advice,
+        chart: Measure::Fsync,
+    };
+    percentile(snapshot, &rule, &limits, |m| &m.fsync_p99, |totals| &totals.fsync_p99)
 }
 
 pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -38,55 +50,61 @@ pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ver
         warning: thresholds.commit_warning,
         critical: Duration::MAX,
     };
-    let advice = "The disk is slow or busy. Large values and many keys per commit make it worse.";
-    percentile(
-        snapshot,
-        "commit",
-        "backend commit",
-        |m| &m.commit_p99,
-        &limits,
-        advice,
-        Measure::Commit,
-    )
+    let rule = LatencyRule {
+        rule: "commit",
+        title: "slow backend commit",
+        good: limits.good,
+        advice: "The disk is slow or busy. Large values and many keys per commit make it worse.",
+        chart: Measure::Commit,
+    };
+    percentile(snapshot, &rule, &limits, |m| &m.commit_p99, |totals| &totals.commit_p99)
 }
 
+/// Judges each member by its recent writes. An idle member is judged by all writes since it started.
 fn percentile(
     snapshot: &ClusterSnapshot,
-    rule: &'static str,
-    what: &str,
-    figure: impl Fn(&MemberSnapshot) -> &Value<Duration>,
+    rule: &LatencyRule<'_>,
     limits: &Limits,
-    advice: &str,
-    chart: Measure,
+    recent: fn(&MemberSnapshot) -> &Value<Duration>,
+    total: fn(&Totals) -> &Value<Duration>,
 ) -> Verdict {
-    if let Some(reason) = all_unknown(snapshot.members.iter().map(&figure)) {
+    if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.metrics_url)) {
         return Verdict::NotKnown(reason);
     }
-    let slow = snapshot.members.iter().filter_map(|member| {
-        let p99 = *figure(member).known()?;
-        Some(Slow { severity: limits.severity(p99)?, member, took: p99 })
-    });
-    let latency_rule = LatencyRule {
-        rule,
-        title: format!("slow {what}"),
-        measure: "p99 over the last minute",
-        good: limits.good,
-        advice,
-        chart,
-    };
-    Verdict::Checked(together(&slow.collect::<Vec<_>>(), &latency_rule))
+    let (mut slow, mut gaps) = (Vec::new(), Vec::new());
+    for member in &snapshot.members {
+        let Some(totals) = member.since_start.known() else { continue };
+        let (took, severity, measure) = match (recent(member).known(), total(totals).known()) {
+            (Some(&p99), _) => {
+                let seconds = member.latency_window.as_secs_f64().max(1.0);
+                (p99, limits.severity(p99), format!("p99 over the last {seconds:.0} s"))
+            }
+            // The cause may be long gone, so this is only a hint.
+            (None, Some(&p99)) => {
+                (p99, limits.severity(p99).map(|_| Severity::Info), "p99 since start".to_owned())
+            }
+            (None, None) => {
+                let reason = "there were too few writes to measure the disks";
+                gaps = vec![Gap::new(reason, "Check again while clients are writing.")];
+                continue;
+            }
+        };
+        slow.extend(severity.map(|severity| Slow { severity, member, took, measure }));
+    }
+    Verdict::Partly(together(&slow, rule), gaps)
 }
 
 struct Slow<'a> {
     severity: Severity,
     member: &'a MemberSnapshot,
     took: Duration,
+    /// What `took` is, including the time that it covers.
+    measure: String,
 }
 
 struct LatencyRule<'a> {
     rule: &'static str,
-    title: String,
-    measure: &'a str,
+    title: &'a str,
     good: Duration,
     advice: &'a str,
     chart: Measure,
@@ -101,15 +119,13 @@ fn together(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
             continue;
         }
         let names: Vec<_> = alike.iter().map(|slow| slow.member.label()).collect();
-        let times: Vec<_> =
-            alike.iter().map(|slow| format!("{} {}", slow.member.label(), ms(slow.took))).collect();
+        let measures = alike.chunk_by(|a, b| a.measure == b.measure).map(|same| {
+            let times = same.iter().map(|it| format!("{} {}", it.member.label(), ms(it.took)));
+            format!("{}: {}", same[0].measure, times.collect::<Vec<_>>().join(", "))
+        });
+        let measures = measures.collect::<Vec<_>>().join("; ");
         let title = format!("{} on {}", latency_rule.title, names.join(", "));
-        let evidence = format!(
-            "{}: {}; should be at most {}",
-            latency_rule.measure,
-            times.join(", "),
-            ms(latency_rule.good)
-        );
+        let evidence = format!("{measures}; should be at most {}", ms(latency_rule.good));
         let finding = Finding::new(latency_rule.rule, severity, title)
             .about(alike.iter().map(|slow| slow.member.id))
             .subject(severity.word())
@@ -133,12 +149,12 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
     let limit = thresholds.linearizable_read;
     let slow = snapshot.members.iter().filter_map(|member| {
         let took = *member.linearizable_read.known()?;
-        (took > limit).then_some(Slow { severity: Severity::Warning, member, took })
+        let measure = "latest read".to_owned();
+        (took > limit).then_some(Slow { severity: Severity::Warning, member, took, measure })
     });
     let latency_rule = LatencyRule {
         rule: "read-latency",
-        title: "slow linearizable reads".into(),
-        measure: "latest read",
+        title: "slow linearizable reads",
         good: limit,
         advice: "This is normal during a leader election. If it persists, check the network between the members and the \
          leader's disk: a linearizable read needs the leader and a quorum.",

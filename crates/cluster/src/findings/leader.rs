@@ -1,14 +1,19 @@
 //! Rules about the leader: one exists, all members agree on it, it is stable, and it serves reads.
 
 use super::{Finding, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Fault, Measure, MemberState};
+use crate::model::{
+    ClusterSnapshot, Fault, LEADER_CHANGE_WINDOW, Measure, MemberSnapshot, MemberState,
+};
+use crate::text::short_duration;
 
 /// The responding members have a leader.
 pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match snapshot.leader.known() {
         None => Verdict::NotKnown("no member is responding".into()),
         // The quorum rule reports the cause. Also reporting its consequence would be noise.
-        Some(None) if snapshot.is_quorum_lost() => Verdict::fine(),
+        Some(None) if snapshot.is_quorum_lost() => {
+            Verdict::NotApplicable("there is no quorum".into())
+        }
         Some(Some(_)) => Verdict::fine(),
         Some(None) => {
             let term = snapshot.term.last().map_or_else(|| "unknown".into(), u64::to_string);
@@ -43,8 +48,25 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 .chart(Measure::Fsync);
             Verdict::Checked(vec![finding])
         }
-        (Some(_), _) => Verdict::fine(),
+        (Some(false), _) => Verdict::NotApplicable("there is no leader".into()),
+        (Some(true), _) => {
+            Verdict::Checked(snapshot.members.iter().filter_map(reads_fail).collect())
+        }
     }
+}
+
+/// A member that fails reads while another one serves them.
+fn reads_fail(member: &MemberSnapshot) -> Option<Finding> {
+    let MemberState::Impaired { fault: Fault::ReadsFail { reason } } = &member.state else {
+        return None;
+    };
+    let title = format!("linearizable reads fail on {}", member.label());
+    let finding = Finding::new("serving", Severity::Warning, title)
+        .about([member.id])
+        .evidence(format!("{reason}; other members serve reads"))
+        .advice("A read waits until the member has applied all committed writes. Check its disk and its network to the leader.")
+        .chart(Measure::Lag);
+    Some(finding)
 }
 
 /// All responding members follow the same leader.
@@ -72,16 +94,51 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 
 /// The leader does not change too often.
 pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    let changes = snapshot.leader_changes;
-    if changes.count < thresholds.leader_changes {
-        return Verdict::fine();
+    if snapshot.members.is_empty() {
+        return Verdict::NotKnown("member list unknown".into());
     }
-    let minutes = changes.window.as_secs().div_ceil(60).max(1);
-    let title = "frequent leader changes";
-    let finding = Finding::new("leader-changes", Severity::Warning, title)
-        .evidence(format!("{} changes in {minutes} min", changes.count))
-        .advice("A slow disk or network makes followers time out. Check fsync latency, or raise the heartbeat interval and the election timeout.")
+    let seen = snapshot.leader_changes;
+    let observed = (seen.count >= thresholds.leader_changes).then(|| {
+        let window = short_duration(seen.window);
+        (Severity::Warning, format!("{} changes in the last {window}", seen.count))
+    });
+    let counted = snapshot.members.iter().filter_map(|it| counted(snapshot, it, thresholds));
+    let Some((severity, evidence)) = observed.into_iter().chain(counted).min_by_key(|it| it.0)
+    else {
+        return Verdict::fine();
+    };
+    let title = match severity {
+        Severity::Info => "repeated leader changes at an unknown time",
+        Severity::Warning | Severity::Critical => "frequent leader changes",
+    };
+    let finding = Finding::new("leader-changes", severity, title)
+        .evidence(evidence)
+        .advice("Restarts and leadership transfers count too. Otherwise, a slow disk or network makes followers time out. \
+         Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
     Verdict::Checked(vec![finding])
+}
+
+/// Judges the changes that a member has counted since it started, which covers the time before this session.
+fn counted(
+    snapshot: &ClusterSnapshot,
+    member: &MemberSnapshot,
+    thresholds: &Thresholds,
+) -> Option<(Severity, String)> {
+    // The first leader that a member sees is counted as a change.
+    let count = member.leader_changes_seen.known()?.saturating_sub(1);
+    let uptime = member.uptime(snapshot.at)?;
+    let limit = u64::from(thresholds.leader_changes);
+    // Once the session has covered a whole window, its own observations are better.
+    if count < limit || snapshot.leader_changes.window >= LEADER_CHANGE_WINDOW {
+        return None;
+    }
+    let evidence =
+        format!("{count} changes since {} started {} ago", member.label(), short_duration(uptime));
+    let windows = uptime.as_secs_f64() / LEADER_CHANGE_WINDOW.as_secs_f64();
+    Some(match count as f64 >= limit as f64 * windows {
+        true => (Severity::Warning, evidence),
+        false => (Severity::Info, format!("{evidence}; the members do not record when")),
+    })
 }

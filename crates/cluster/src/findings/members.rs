@@ -1,10 +1,12 @@
 //! Rules about individual members: liveness, access, first start, lag, member list agreement and learners.
 
+use super::certificates::has_lapsed_peer_certificate;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
 use crate::plan::Operation;
+use crate::text::short_duration;
 
 const NO_LIST: &str = "member list unknown";
 
@@ -23,6 +25,9 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_quorum_lost = snapshot.is_quorum_lost();
     each(snapshot, |member| {
         let name = member.label();
+        if let Some(finding) = locked_out(snapshot, member) {
+            return Some(finding);
+        }
         let (severity, title, advice) = match &member.state {
             MemberState::Dead { .. } if is_quorum_lost => (
                 Severity::Warning,
@@ -52,7 +57,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             MemberState::Unreachable { .. } => (
                 Severity::Warning,
                 format!("{name} is unreachable from here, and its state is unknown"),
-                "Check the network path from this host first (VPN, firewall, tunnel).",
+                "Check the network path from this host first (VPN, firewall, tunnel). The leader's metrics show whether the member is alive.",
             ),
             _ => return None,
         };
@@ -70,6 +75,29 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let act = Operation::Replace { member: member.id, name: None, peer_urls: Vec::new() };
         let replace = Remedy::by_plan(snapshot, "replace the member (if its disk is lost)", act);
         Some(finding.remedy(restart).remedy(replace))
+    })
+}
+
+/// A member that waits to join its cluster serves no clients, so it looks hung. Replacing it would not help.
+fn locked_out(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
+    let is_waiting = matches!(
+        member.state,
+        MemberState::Hung { .. }
+            | MemberState::Lost { .. }
+            | MemberState::Unreachable { is_heard: false, .. }
+    );
+    (is_waiting && has_lapsed_peer_certificate(snapshot, member)).then(|| {
+        let title = format!(
+            "{} is running but cannot join: its peer certificate is not valid",
+            member.label()
+        );
+        Finding::new("member-up", Severity::Warning, title)
+            .about([member.id])
+            .evidence(format!(
+                "its peer port presents that certificate; {}",
+                peer_reports(snapshot, member)
+            ))
+            .advice("Renew its peer certificate. The member then rejoins with its data.")
     })
 }
 
@@ -200,6 +228,9 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
         let title = format!("{} is a learner (non-voting member)", member.label());
         let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
+        let uptime = member.uptime(snapshot.at).map(short_duration);
+        let running =
+            uptime.map_or_else(String::new, |it| format!(", and has been running for {it}"));
         let promote = || {
             Remedy::by_plan(
                 snapshot,
@@ -209,11 +240,8 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         };
         Some(match progress {
             Some(share) if share >= 90 => finding
-                .evidence(format!("it has {share} % of the leader's log"))
-                .advice(format!(
-                    "It has caught up. Promote it: etcdctl member promote {}",
-                    member.id
-                ))
+                .evidence(format!("it has {share} % of the leader's log{running}"))
+                .advice("It has caught up, but adds no fault tolerance until it is promoted.")
                 .remedy(promote()),
             Some(share) => finding
                 .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))

@@ -1,23 +1,39 @@
 //! Diagnostic rules: pure functions that turn a snapshot into findings with evidence and advice.
 //!
-//! A rule that lacks its input reports "not checked" instead of passing.
+//! A rule that lacks its input reports "not checked", with the reason and a remedy, instead of passing. A rule that has
+//! nothing to check in this cluster reports "not applicable".
 
+mod backup;
+mod certificates;
+mod consistency;
+mod counters;
+mod coverage;
+mod exposure;
 mod host;
 mod latency;
 mod leader;
 mod members;
 mod quorum;
+mod releases;
 mod remedy;
 mod report;
+mod rules;
+mod settings;
 mod space;
+mod stall;
 mod thresholds;
 mod versions;
 
 pub use remedy::{Location, Remedy};
-pub use report::{ClusterState, Finding, NotChecked, Report, Severity, evaluate};
+pub use report::{
+    ClusterState, Finding, NotApplicable, NotChecked, Passed, Report, Severity, evaluate,
+};
 pub use thresholds::Thresholds;
 
 use report::{Verdict, all_unknown};
+pub(crate) use stall::STALL_AFTER;
 
+#[cfg(test)]
+mod audit_tests;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Rules about cluster reachability and fault tolerance.
 
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState};
+use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState, is_same};
 
 /// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -128,9 +128,9 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
             UnmatchedState::OtherCluster { cluster_id: other } => (
                 Severity::Critical,
                 format!("{} belongs to another cluster", stranger.endpoint),
-                format!("its cluster ID is {other}; the other endpoints report {cluster_id}"),
-                "If this should be one cluster, it has split: stop the stray member before clients write to it. \
-                 Otherwise fix --endpoints.",
+                format!("its cluster ID is {other}; the cluster shown is {cluster_id}"),
+                "If this should be one cluster, it has split: stop that server before clients write to it, and keep \
+                 its data directory. Otherwise fix --endpoints.",
             ),
             UnmatchedState::NotListed { member_id } => (
                 Severity::Warning,
@@ -139,7 +139,15 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
                 "It was probably removed. Stop it and delete its data directory.",
             ),
         };
-        let finding = Finding::new("one-cluster", severity, title).subject(&*stranger.endpoint);
+        let advertises = |urls: &[String]| urls.iter().any(|url| is_same(url, &stranger.endpoint));
+        let displaced = snapshot.members.iter().find(|member| advertises(&member.client_urls));
+        let evidence = match displaced {
+            Some(member) => format!("{evidence}; this is the address of {}", member.label()),
+            None => evidence,
+        };
+        let finding = Finding::new("one-cluster", severity, title)
+            .about(displaced.map(|member| member.id))
+            .subject(&*stranger.endpoint);
         Some(finding.evidence(evidence).advice(advice))
     });
     Verdict::Checked(findings.collect())

@@ -1,11 +1,11 @@
-//! The rule table in display order, and the report that evaluating it produces.
+//! Evaluates the rule table, and defines the report that results.
 
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::{
-    Location, Remedy, Thresholds, host, latency, leader, members, quorum, space, versions,
-};
+use super::rules::{RULES, Rule};
+use super::{Location, Remedy, Thresholds, coverage};
+use crate::audit::Gap;
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -168,23 +168,112 @@ pub struct Report {
     pub state: ClusterState,
     /// Most severe first.
     pub findings: Vec<Finding>,
-    /// The number of rules that had the data they need.
+    /// The number of rules that ran, on all members or on some.
     pub n_checked: usize,
-    /// Rules skipped for lack of data.
+    /// What the rules could not check. A rule can have several entries, and findings as well.
     pub not_checked: Vec<NotChecked>,
+    /// Rules that have nothing to check in this cluster.
+    pub not_applicable: Vec<NotApplicable>,
+    /// Rules that checked everything and found nothing.
+    pub passed: Vec<Passed>,
 }
 
-/// A rule that was skipped for lack of data.
+/// Something that a rule could not check.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct NotChecked {
     pub rule: &'static str,
     /// A lower-case description of the problem.
     pub reason: String,
+    /// What makes the check possible, in full sentences.
+    pub remedy: String,
 }
 
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct NotApplicable {
+    pub rule: &'static str,
+    /// A lower-case explanation.
+    pub reason: String,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Passed {
+    pub rule: &'static str,
+    /// What was found to be true, in lower case.
+    pub statement: String,
+}
+
+impl Report {
+    /// The exit code for monitoring: 0 healthy, 1 warning, 2 critical, 3 unknown.
+    pub fn exit_code(&self, cluster: &ClusterSnapshot) -> u8 {
+        match self.findings.iter().map(|finding| finding.severity).min() {
+            _ if cluster.cluster_id.last().is_none() => 3,
+            Some(Severity::Critical) => 2,
+            Some(Severity::Warning) => 1,
+            Some(Severity::Info) | None => 0,
+        }
+    }
+
+    /// [`Report::not_checked`] by cause: the rules, and the first entry with their common reason and remedy.
+    pub fn not_checked_by_cause(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
+        let mut causes: Vec<(Vec<&'static str>, &NotChecked)> = Vec::new();
+        for entry in &self.not_checked {
+            match causes.iter_mut().find(|(_, first)| first.reason == entry.reason) {
+                Some((rules, _)) => rules.push(entry.rule),
+                None => causes.push((vec![entry.rule], entry)),
+            }
+        }
+        causes
+    }
+
+    fn add(&mut self, rule: &Rule, verdict: Verdict, cluster: &ClusterSnapshot) {
+        let mut gaps = rule.input.map_or_else(Vec::new, |it| coverage::by_member(cluster, it));
+        let mut statement = rule.passed.to_owned();
+        let findings = match verdict {
+            Verdict::NotApplicable(reason) => {
+                return self.not_applicable.push(NotApplicable { rule: rule.name, reason });
+            }
+            Verdict::NotKnown(reason) => {
+                if gaps.is_empty() {
+                    gaps.push(coverage::whole_rule(cluster, reason));
+                }
+                None
+            }
+            Verdict::Blocked(gap) => {
+                gaps.push(gap);
+                None
+            }
+            Verdict::Partly(findings, more) => {
+                gaps.extend(more);
+                Some(findings)
+            }
+            Verdict::Checked(findings) => Some(findings),
+            Verdict::Passed(specific) => {
+                statement = specific;
+                Some(Vec::new())
+            }
+        };
+        self.n_checked += usize::from(findings.is_some());
+        if gaps.is_empty() && findings.as_ref().is_some_and(Vec::is_empty) {
+            self.passed.push(Passed { rule: rule.name, statement });
+        }
+        self.findings.extend(findings.unwrap_or_default());
+        let entry = |Gap { reason, remedy }| NotChecked { rule: rule.name, reason, remedy };
+        self.not_checked.extend(gaps.into_iter().map(entry));
+    }
+}
+
+/// The outcome of one rule.
 pub(super) enum Verdict {
     Checked(Vec<Finding>),
+    /// No findings, with a statement that is more specific than the rule table's.
+    Passed(String),
+    /// Checked, except for the gaps.
+    Partly(Vec<Finding>, Vec<Gap>),
+    /// The rule could not run, and knows the remedy.
+    Blocked(Gap),
+    /// The rule could not run, because polling did not yield its input.
     NotKnown(String),
+    NotApplicable(String),
 }
 
 impl Verdict {
@@ -193,56 +282,10 @@ impl Verdict {
     }
 }
 
-pub(super) type Check = fn(&ClusterSnapshot, &Thresholds) -> Verdict;
-
-pub(super) struct Rule {
-    name: &'static str,
-    check: Check,
-}
-
-pub(super) const RULES: [Rule; 23] = [
-    Rule { name: "reachable", check: quorum::reachable },
-    Rule { name: "quorum", check: quorum::quorum },
-    Rule { name: "one-cluster", check: quorum::one_cluster },
-    Rule { name: "leader", check: leader::has_leader },
-    Rule { name: "serving", check: leader::serving },
-    Rule { name: "leader-agreement", check: leader::agreement },
-    Rule { name: "leader-changes", check: leader::changes },
-    Rule { name: "member-up", check: members::up },
-    Rule { name: "member-access", check: members::access },
-    Rule { name: "member-started", check: members::started },
-    Rule { name: "member-lag", check: members::lag },
-    Rule { name: "member-lists", check: members::lists_agree },
-    Rule { name: "learner", check: members::learner },
-    Rule { name: "alarm", check: space::alarm },
-    Rule { name: "quota", check: space::quota },
-    Rule { name: "fragmentation", check: space::fragmentation },
-    Rule { name: "fsync", check: latency::fsync },
-    Rule { name: "commit", check: latency::commit },
-    Rule { name: "read-latency", check: latency::linearizable_read },
-    Rule { name: "versions", check: versions::versions },
-    Rule { name: "certificate", check: host::certificate },
-    Rule { name: "clock", check: host::clock },
-    Rule { name: "files", check: host::files },
-];
-
 pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
-    let mut report = Report {
-        state: ClusterState::OutOfSight,
-        findings: Vec::new(),
-        n_checked: 0,
-        not_checked: Vec::new(),
-    };
-    for rule in &RULES {
-        match (rule.check)(snapshot, thresholds) {
-            Verdict::Checked(findings) => {
-                report.n_checked += 1;
-                report.findings.extend(findings);
-            }
-            Verdict::NotKnown(reason) => {
-                report.not_checked.push(NotChecked { rule: rule.name, reason });
-            }
-        }
+    let mut report = Report::default();
+    for rule in RULES {
+        report.add(rule, (rule.check)(snapshot, thresholds), snapshot);
     }
     // A stable sort keeps rule order within a severity, so the list does not jump around.
     report.findings.sort_by_key(|finding| finding.severity);

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::report::RULES;
+use super::rules::RULES;
 use super::*;
 use crate::model::{
     Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, UnmatchedEndpoint,
@@ -10,14 +10,14 @@ use crate::model::{
 };
 use crate::plan::Operation;
 
-fn report(change: impl FnOnce(&mut ClusterSnapshot)) -> Report {
+pub(super) fn report(change: impl FnOnce(&mut ClusterSnapshot)) -> Report {
     let mut snapshot = samples::healthy();
     change(&mut snapshot);
     evaluate(&snapshot, &Thresholds::default())
 }
 
 /// The findings as "severity rule" lines.
-fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
+pub(super) fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
     let report = report(change);
     report.findings.iter().map(|f| format!("{} {}", f.severity.word(), f.rule)).collect()
 }
@@ -126,9 +126,9 @@ fn alarms() {
 fn quota() {
     let at = |percent: u64| {
         found(move |s| {
-            s.members[0].db_quota = Value::Known(1000);
-            s.members[0].db_size = Value::Known(percent * 10);
-            s.members[0].db_in_use = Value::Known(percent * 10);
+            s.members.iter_mut().for_each(|member| member.db_quota = Value::Known(1000 << 20));
+            s.members[0].db_size = Value::Known((percent * 10) << 20);
+            s.members[0].db_in_use = Value::Known((percent * 10) << 20);
         })
     };
     assert!(at(79).is_empty());
@@ -189,7 +189,10 @@ fn failed_defragmentation_is_not_advised_again() {
 fn unknown_quota_is_not_fine() {
     let report = report(|s| *s = samples::etcd_3_4());
     let rules: Vec<_> = report.not_checked.iter().map(|n| n.rule).collect();
-    assert_eq!(rules, ["quota", "fsync", "commit", "certificate", "clock", "files"]);
+    assert!(["quota", "fsync", "clock"].iter().all(|rule| rules.contains(rule)), "{rules:?}");
+    assert!(report.passed.iter().all(|passed| !rules.contains(&passed.rule)));
+    assert!(report.not_checked.iter().all(|entry| entry.remedy.contains("--metrics-urls")));
+    assert_eq!(report.not_checked_by_cause().len(), 1);
 }
 
 /// A mostly empty file is reported only if it is large enough to matter.
@@ -241,11 +244,13 @@ fn lag_and_learner() {
     assert!(learner.findings[0].evidence.contains("30 %"), "{:?}", learner.findings[0]);
 }
 
-/// The advice for a caught-up learner includes the promote command.
+/// The remedy for a caught-up learner is the promote command.
 #[test]
 fn learner_in_sync() {
     let report = report(|s| s.members[1].is_learner = true);
-    assert!(report.findings[0].advice.contains("etcdctl member promote 91bc3c398fb3c146"));
+    assert!(
+        report.findings[0].remedies[0].commands[0].ends_with("member promote 91bc3c398fb3c146")
+    );
 }
 
 /// No leader, disagreement about the leader, frequent elections, and failing or slow reads.
@@ -271,7 +276,7 @@ fn versions() {
         found(move |s| s.members[2].version = Value::Known(version))
     };
     assert_eq!(with("3.6.9"), ["info versions"]);
-    assert_eq!(with("3.5.1"), ["warning versions"]);
+    assert_eq!(with("3.5.30"), ["warning versions"]);
 }
 
 /// Members that never started, deny access, or report a different member list.

@@ -37,6 +37,42 @@ pub struct Thresholds {
     pub clock_seconds: u64,
     /// Fraction of the open file limit that triggers a warning.
     pub files_share: f64,
+    /// An older backup is reported: a daily schedule, with two hours to spare.
+    pub backup_age: Duration,
+    /// The members' `--heartbeat-interval`, which they do not reveal. `None` assumes the default.
+    pub heartbeat_interval: Option<Duration>,
+    /// The members' `--election-timeout`, which they do not reveal. `None` assumes the default.
+    pub election_timeout: Option<Duration>,
+}
+
+impl Thresholds {
+    /// The defaults for a cluster with these Raft timeouts. An fsync that outlasts the election timeout is critical.
+    pub fn for_timeouts(heartbeat: Option<Duration>, election: Option<Duration>) -> Self {
+        let base =
+            Self { heartbeat_interval: heartbeat, election_timeout: election, ..Self::default() };
+        let election = base.election();
+        Self { fsync_warning: election / 2, fsync_critical: election, ..base }
+    }
+
+    pub(super) fn heartbeat(&self) -> Duration {
+        self.heartbeat_interval.unwrap_or(Duration::from_millis(100))
+    }
+
+    pub(super) fn election(&self) -> Duration {
+        self.election_timeout.unwrap_or(Duration::from_secs(1))
+    }
+
+    /// Names both timeouts, and says which are assumed.
+    pub(super) fn describe_timeouts(&self) -> String {
+        let note = |known: Option<Duration>| if known.is_some() { "" } else { " (assumed)" };
+        format!(
+            "the heartbeat interval is {} ms{} and the election timeout {} ms{}",
+            self.heartbeat().as_millis(),
+            note(self.heartbeat_interval),
+            self.election().as_millis(),
+            note(self.election_timeout)
+        )
+    }
 }
 
 impl Default for Thresholds {
@@ -58,6 +94,9 @@ impl Default for Thresholds {
             certificate_critical: Duration::from_secs(86_400),
             clock_seconds: 2,
             files_share: 0.80,
+            backup_age: Duration::from_hours(26),
+            heartbeat_interval: None,
+            election_timeout: None,
         }
     }
 }

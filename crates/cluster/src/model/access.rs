@@ -32,7 +32,7 @@ impl Access {
 }
 
 /// Strips any `user:password@` from an endpoint.
-fn without_user(endpoint: &str) -> String {
+pub(crate) fn without_user(endpoint: &str) -> String {
     let (scheme, rest) = match endpoint.split_once("://") {
         Some((scheme, rest)) => (format!("{scheme}://"), rest),
         None => (String::new(), endpoint),

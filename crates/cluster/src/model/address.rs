@@ -33,13 +33,13 @@ fn of_listed(member: &ListedMember) -> Vec<(String, Origin)> {
 }
 
 /// Host (an IPv6 address with its brackets) and port of an `http` or `https` URL.
-fn host_and_port(url: &str) -> Option<(&str, &str)> {
+pub(crate) fn host_and_port(url: &str) -> Option<(&str, &str)> {
     let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?;
     rest.split('/').next()?.rsplit_once(':')
 }
 
 /// Whether two endpoints are the same address, ignoring spelling differences.
-pub(super) fn is_same(one: &str, other: &str) -> bool {
+pub(crate) fn is_same(one: &str, other: &str) -> bool {
     bare(one) == bare(other)
 }
 

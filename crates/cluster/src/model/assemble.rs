@@ -2,7 +2,8 @@
 //!
 //! An endpoint is matched to a member by the ID it reports, or by its URL if it never responded.
 
-use std::collections::BTreeMap;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::{is_same, leads_to};
 use super::endpoint_cache::{EndpointCache, PollTime};
@@ -11,9 +12,10 @@ use super::join::member_snapshot;
 use super::observation::{ListedMember, MemberListReply, StatusReply};
 use super::value::NO_RESPONSE_YET;
 use super::{
-    Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, Quorum,
+    Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, Origin, Quorum,
     UnmatchedEndpoint, UnmatchedState, Value,
 };
+use crate::audit::Audit;
 
 /// Cluster-wide context for building each member's row.
 pub(super) struct Frame<'a> {
@@ -91,15 +93,25 @@ pub(super) fn assemble(
         alarms,
         leader_changes,
         members,
+        audit: Audit::default(),
     }
 }
 
-/// The cluster ID that most endpoints report. On a tie, the one listed first.
+/// The cluster to show if the endpoints lead to several. One that has data beats an empty one. After that, the most
+/// configured members win, then the longest member list, the highest revision, and the endpoint listed first.
 fn main_cluster(endpoints: &[EndpointCache]) -> Option<ClusterId> {
-    let ids: Vec<_> = endpoints.iter().filter_map(cluster_of).collect();
-    let count = |id: &ClusterId| ids.iter().filter(|other| *other == id).count();
-    let most = ids.iter().map(count).max()?;
-    ids.iter().find(|id| count(id) == most).copied()
+    let weight = |id: ClusterId| {
+        let own = || endpoints.iter().filter(move |endpoint| belongs(endpoint, id));
+        let revision = own().filter_map(|e| Some(e.last_status()?.revision)).max();
+        let given = own().filter(|endpoint| endpoint.origin == Origin::Given);
+        let given: BTreeSet<_> = given.filter_map(|e| Some(e.last_status()?.member_id)).collect();
+        let listed = own().filter_map(|e| Some(e.last_members()?.members.len())).max();
+        // A store that was never written to is at revision 1.
+        (revision > Some(1), given.len(), listed, revision)
+    };
+    let mut ids: Vec<ClusterId> = endpoints.iter().filter_map(cluster_of).collect();
+    ids.dedup();
+    ids.into_iter().min_by_key(|id| Reverse(weight(*id)))
 }
 
 fn cluster_of(endpoint: &EndpointCache) -> Option<ClusterId> {
@@ -186,7 +198,7 @@ fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
 fn member_list<'a>(ours: &[&'a EndpointCache], moment: PollTime) -> Value<&'a MemberListReply> {
     let applied = |e: &EndpointCache| e.last_status().and_then(|status| status.applied_index);
     let mut known: Vec<_> = ours.iter().filter(|e| e.last_members().is_some()).collect();
-    known.sort_by_key(|e| (e.members.value(moment).is_stale(), std::cmp::Reverse(applied(e))));
+    known.sort_by_key(|e| (e.members.value(moment).is_stale(), Reverse(applied(e))));
     match known.first().or(ours.first().as_ref()) {
         Some(endpoint) => endpoint.members.value(moment),
         None => Value::unknown(NO_RESPONSE_YET),

@@ -24,7 +24,7 @@ fn listed(id: u64) -> ListedMember {
     }
 }
 
-fn status(id: u64) -> StatusReply {
+pub(super) fn status(id: u64) -> StatusReply {
     StatusReply {
         cluster_id: ClusterId(7),
         member_id: MemberId(id),
@@ -221,7 +221,11 @@ fn defragmentation_reveals_live_size() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     let scrape = |defragmentations| {
         let compact_revision = Some(49.0);
-        Ok(Answer::Metrics(Scrape { defragmentations, compact_revision, ..Scrape::default() }))
+        Ok(Answer::Metrics(Box::new(Scrape {
+            defragmentations,
+            compact_revision,
+            ..Scrape::default()
+        })))
     };
     let sized = |db_size| StatusReply { db_size, ..status(1) };
     scene.answers(0, 0, sized(1000), &[1]);
@@ -235,4 +239,16 @@ fn defragmentation_reveals_live_size() {
         scene.answers(0, second, sized(size), &[1]);
     }
     assert_eq!(scene.snapshot(17).members[0].live_size, Value::Known(980));
+}
+
+/// Given one endpoint from each side of a split, the side that has the data is the cluster, in either order.
+#[test]
+fn an_empty_member_is_not_the_cluster() {
+    for (real, stray) in [(0, 1), (1, 0)] {
+        let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:3"]);
+        scene.answers(real, 0, status(1), &[1, 2, 3]);
+        let empty = StatusReply { cluster_id: ClusterId(8), revision: 1, ..status(9) };
+        scene.answers(stray, 0, empty, &[9]);
+        assert_eq!(scene.snapshot(1).cluster_id, Value::Known(ClusterId(7)));
+    }
 }

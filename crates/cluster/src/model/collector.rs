@@ -13,6 +13,7 @@ use tokio::time::MissedTickBehavior;
 use jiff::Timestamp;
 use quorate_client::{Client, Config, Endpoint};
 
+use super::access::without_user;
 use super::address::{is_same, of};
 use super::assemble::assemble;
 use super::endpoint_cache::{EndpointCache, PollTime};
@@ -20,7 +21,8 @@ use super::history::LeaderHistory;
 use super::observation::{Observation, ProbeError, ProbeKind};
 use super::probe::Probe;
 use super::recording::Recorder;
-use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, MemberState, Origin};
+use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, Origin};
+use crate::audit::{Audit, AuditOptions, Auditor};
 
 /// Capacity of the observation queue. Probe tasks block when it is full.
 const OBSERVATIONS_MAX: usize = 256;
@@ -33,9 +35,6 @@ const DISCOVERED_MAX: usize = 32;
 
 /// A partial snapshot is published after this long. A healthy round completes earlier.
 const ROUND_GRACE: Duration = Duration::from_millis(150);
-
-/// Polling interval of [`Collector::poll_once`].
-const SNAPSHOT_POLL_INTERVAL: Duration = Duration::from_millis(700);
 
 /// While all members are healthy, the non-urgent probes run at most this often.
 const HEALTHY_FULL_POLL_INTERVAL: Duration = Duration::from_millis(1_500);
@@ -50,11 +49,23 @@ pub struct CollectorOptions {
     pub interval: Duration,
     /// Timeout of each probe.
     pub timeout: Duration,
+    /// Base URLs that serve the members' `/metrics`, in any order. Needed if the client port does not.
+    pub metrics_urls: Vec<String>,
+    /// `None` skips the [audit](crate::audit).
+    pub audit: Option<AuditOptions>,
+}
+
+impl CollectorOptions {
+    /// Options that only poll the members' client ports.
+    pub fn new(config: Config, interval: Duration, timeout: Duration) -> Self {
+        Self { config, interval, timeout, metrics_urls: Vec::new(), audit: None }
+    }
 }
 
 /// A running collector. Dropping it stops all its tasks.
 #[derive(Debug)]
 pub struct Collector {
+    options: CollectorOptions,
     snapshots: watch::Receiver<Arc<ClusterSnapshot>>,
     commands: mpsc::Sender<Command>,
     recorder: Recorder,
@@ -64,37 +75,30 @@ pub struct Collector {
 #[derive(Debug)]
 enum Command {
     Refresh,
+    CompareData,
     SetInterval(Duration),
     SetPaused(bool),
 }
 
 impl Collector {
     /// Starts polling. Requires a tokio runtime.
-    pub fn start(options: CollectorOptions) -> Self {
+    pub fn start(mut options: CollectorOptions) -> Self {
+        // These URLs end up in reports and recordings, so they must not contain passwords.
+        options.metrics_urls.retain(|url| !url.trim().is_empty());
+        for url in options.config.endpoints.iter_mut().chain(&mut options.metrics_urls) {
+            *url = without_user(url.trim());
+        }
         let (publish, snapshots) = watch::channel(Arc::new(ClusterSnapshot::empty()));
         let (commands, receive_commands) = mpsc::channel(COMMANDS_MAX);
         let mut task = JoinSet::new();
         let recorder = Recorder::new(Access::of(&options.config));
-        task.spawn(Running::new(options, publish, recorder.clone()).run(receive_commands));
-        Self { snapshots, commands, recorder, _task: task }
+        task.spawn(Running::new(options.clone(), publish, recorder.clone()).run(receive_commands));
+        Self { options, snapshots, commands, recorder, _task: task }
     }
 
-    /// Polls until the snapshot is complete or `limit` has passed, and returns the latest snapshot.
-    pub async fn poll_once(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
-        // It takes several rounds to learn whether the peers can reach an unresponsive member.
-        let interval = SNAPSHOT_POLL_INTERVAL;
-        let collector = Self::start(CollectorOptions { config, interval, timeout: limit });
-        let mut snapshots = collector.snapshots();
-        let is_whole = |cluster: &Arc<ClusterSnapshot>| {
-            !cluster.members.is_empty()
-                && cluster.members.iter().all(is_classified)
-                && cluster.is_serving.known().is_some()
-        };
-        let whole = tokio::time::timeout(limit, snapshots.wait_for(is_whole)).await;
-        if let Ok(Ok(cluster)) = whole {
-            return cluster.clone();
-        }
-        collector.snapshots().borrow().clone()
+    /// The options that it was started with.
+    pub fn options(&self) -> &CollectorOptions {
+        &self.options
     }
 
     /// Subscribes to the latest snapshot.
@@ -107,7 +111,12 @@ impl Collector {
         &self.recorder
     }
 
-    /// Starts a round now. Does not block.
+    /// Compares the members' hashes now. The result appears in a later snapshot. Does not block.
+    pub fn compare_data(&self) {
+        self.send(Command::CompareData);
+    }
+
+    /// Starts a round now, and repeats the audit's cheap checks. Does not block.
     pub fn refresh(&self) {
         self.send(Command::Refresh);
     }
@@ -143,6 +152,7 @@ struct Running {
     observe: mpsc::Sender<Observation>,
     observations: mpsc::Receiver<Observation>,
     history: LeaderHistory,
+    audit: watch::Sender<Audit>,
     is_paused: bool,
     answers_missing: usize,
     publish_at: Option<tokio::time::Instant>,
@@ -168,6 +178,7 @@ impl Running {
             observe,
             observations,
             history: LeaderHistory::new(Duration::ZERO),
+            audit: watch::Sender::default(),
             is_paused: false,
             answers_missing: 0,
             publish_at: None,
@@ -180,6 +191,8 @@ impl Running {
         for endpoint in self.options.config.endpoints.clone() {
             self.add(&endpoint, Origin::Given);
         }
+        let auditor = self.start_auditor();
+        let mut audits = self.audit.subscribe();
         let mut ticks = ticks(self.options.interval);
         loop {
             let publish_at = self.publish_at;
@@ -191,7 +204,11 @@ impl Running {
             };
             tokio::select! {
                 command = commands.recv() => match command {
-                    Some(Command::Refresh) => self.begin_round(&ProbeKind::ALL),
+                    Some(Command::Refresh) => {
+                        self.begin_round(&ProbeKind::ALL);
+                        auditor.iter().for_each(Auditor::refresh);
+                    }
+                    Some(Command::CompareData) => auditor.iter().for_each(Auditor::compare_data),
                     Some(Command::SetInterval(interval)) => {
                         self.options.interval = interval;
                         ticks = self::ticks(interval);
@@ -200,16 +217,26 @@ impl Running {
                     None => return,
                 },
                 Some(observation) = self.observations.recv() => self.note(observation),
+                Ok(()) = audits.changed() => {
+                    self.recorder.audit(&audits.borrow_and_update());
+                    self.publish_at.get_or_insert_with(|| tokio::time::Instant::now() + LATE_GRACE);
+                }
                 _ = ticks.tick(), if !self.is_paused => self.begin_round(self.due()),
                 () = due => self.publish(),
             }
         }
     }
 
+    fn start_auditor(&self) -> Option<Auditor> {
+        let (options, client) = (self.options.audit.as_ref()?, self.login.as_ref().ok()?);
+        let snapshots = self.publish.subscribe();
+        Some(Auditor::start(options, client, self.options.timeout, &snapshots, &self.audit))
+    }
+
     /// The probes to run in the next round.
     fn due(&self) -> &'static [ProbeKind] {
         let is_recent = self.asked_all.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
-        let is_calm = self.endpoints.iter().all(EndpointCache::all_probes_succeed);
+        let is_calm = self.endpoints.iter().all(EndpointCache::is_calm);
         if is_recent && is_calm { &ProbeKind::URGENT } else { &ProbeKind::ALL }
     }
 
@@ -245,12 +272,14 @@ impl Running {
         let fresh_for = self.options.interval * 2 + self.options.timeout;
         let moment = PollTime { now, fresh_for, at: Timestamp::now() };
         let (history, round) = (&mut self.history, self.rounds.borrow().number);
-        let snapshot = assemble(&self.endpoints, moment, round, &self.access, |term, leader| {
-            history.note(now, term, leader)
-        });
+        let mut snapshot =
+            assemble(&self.endpoints, moment, round, &self.access, |term, leader| {
+                history.note(now, term, leader)
+            });
         let found_more = self.follow_member_list(&snapshot);
         // Newly discovered members must be polled before the snapshot is complete.
         if !found_more {
+            snapshot.audit = self.audit.borrow().clone();
             self.recorder.snapshot(round, moment);
             self.publish.send_replace(Arc::new(snapshot));
         }
@@ -300,7 +329,9 @@ impl Running {
             return;
         }
         let probe = match &self.login {
-            Ok(login) => Ok(Probe::new(login, endpoint, self.options.timeout)),
+            Ok(login) => {
+                Ok(Probe::new(login, endpoint, &self.options.metrics_urls, self.options.timeout))
+            }
             Err(error) => Err(error.clone()),
         };
         let probe = Arc::new(probe);
@@ -334,13 +365,6 @@ fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
         }
         _ => all,
     }
-}
-
-/// Whether further polling would reveal nothing new about the member.
-fn is_classified(member: &MemberSnapshot) -> bool {
-    let is_open = matches!(member.state, MemberState::NotAsked | MemberState::Silent { .. });
-    let is_incomplete = member.state.is_reached() && member.memory.is_pending();
-    !is_open && !is_incomplete
 }
 
 /// Creates the client shared by all probes. Invalid endpoints are skipped here and reported by their own probes.

@@ -10,8 +10,9 @@ use super::observation::{
     Answer, MemberListReply, Observation, ProbeError, ProbeKind, StatusReply,
 };
 use super::peer_report::PeerTraffic;
+use super::progress::ProgressTracker;
 use super::value::NO_RESPONSE_YET;
-use super::{HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
+use super::{Histogram, HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
 
 /// Percentiles cover a minute, so that even an idle member has a few fsyncs in the window.
 const PERCENTILE_WINDOW: Duration = Duration::from_secs(60);
@@ -117,6 +118,7 @@ pub(super) struct EndpointCache {
     pub commit: HistogramWindow,
     pub puts: RateWindow,
     pub revisions: RateWindow,
+    pub progress: ProgressTracker,
     /// What this member's metrics show about its traffic with each peer.
     pub traffic: BTreeMap<MemberId, PeerTraffic>,
     /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
@@ -138,6 +140,7 @@ impl EndpointCache {
             commit: HistogramWindow::default(),
             puts: RateWindow::default(),
             revisions: RateWindow::default(),
+            progress: ProgressTracker::default(),
             traffic: BTreeMap::new(),
             live_size: None,
             defragmented: None,
@@ -149,7 +152,7 @@ impl EndpointCache {
         match (question, result) {
             (_, Ok(Answer::Status(answer, took))) => self.note_status(at, answer, took),
             (_, Ok(Answer::Members(answer))) => self.members.note(at, Ok(answer)),
-            (_, Ok(Answer::Metrics(scrape))) => self.note_scrape(at, scrape),
+            (_, Ok(Answer::Metrics(scrape))) => self.note_scrape(at, *scrape),
             (_, Ok(Answer::Read(took))) => self.read.note(at, Ok(took)),
             (ProbeKind::Status, Err(error)) => self.status.note(at, Err(error)),
             (ProbeKind::Members, Err(error)) => self.members.note(at, Err(error)),
@@ -165,6 +168,7 @@ impl EndpointCache {
             // A different member now responds at this URL, so its predecessor's counters are meaningless.
             *self = Self::new(&self.endpoint, self.origin);
         }
+        self.progress.note_status(at, &answer);
         self.revisions.push(at, answer.revision as f64, RATE_WINDOW);
         if self.defragmented.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
             let size = self.live_size.map_or(answer.db_size, |size| size.min(answer.db_size));
@@ -183,6 +187,8 @@ impl EndpointCache {
         if let Some(puts) = scrape.puts {
             self.puts.push(at, puts, RATE_WINDOW);
         }
+        let fsyncs = scrape.fsync.as_ref().map(Histogram::count);
+        self.progress.note_scrape(at, scrape.pending_proposals, fsyncs);
         self.note_defragmentation(at, &scrape);
         let traffic =
             |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));
@@ -202,12 +208,9 @@ impl EndpointCache {
         self.live_size = None;
     }
 
-    /// Whether the latest attempt of every probe succeeded.
-    pub(super) fn all_probes_succeed(&self) -> bool {
-        self.status.answers()
-            && self.members.answers()
-            && self.metrics.answers()
-            && self.read.answers()
+    /// Whether the member works. Unreadable metrics do not count, because in some layouts they stay that way.
+    pub(super) fn is_calm(&self) -> bool {
+        self.status.answers() && self.members.answers() && self.read.answers()
     }
 
     /// The last successful Status response.

@@ -84,7 +84,7 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
 }
 
 /// Whether the URL's host is a loopback address.
-pub(super) fn is_loopback(url: &str) -> bool {
+pub(crate) fn is_loopback(url: &str) -> bool {
     let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
     let host = rest.split('/').next().unwrap_or(rest);
     host.starts_with("127.") || host.starts_with("localhost") || host.starts_with("[::1]")

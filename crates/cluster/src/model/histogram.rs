@@ -96,6 +96,12 @@ impl HistogramWindow {
         }
     }
 
+    /// The time between the oldest and the newest sample.
+    pub fn span(&self) -> Duration {
+        let ends = self.readings.front().zip(self.readings.back());
+        ends.map_or(Duration::ZERO, |((from, _), (to, _))| to.saturating_sub(*from))
+    }
+
     /// The quantile over the window.
     ///
     /// # Errors
@@ -109,7 +115,7 @@ impl HistogramWindow {
             return Err("waiting for a second sample".into());
         }
         let delta = last.since(first).ok_or("the counter was reset")?;
-        let seconds = delta.quantile(q).ok_or("no observations in the last minute")?;
+        let seconds = delta.quantile(q).ok_or("no recent writes")?;
         Duration::try_from_secs_f64(seconds).map_err(|_| "not a duration".into())
     }
 }

@@ -6,7 +6,7 @@ use super::assemble::Frame;
 use super::endpoint_cache::EndpointCache;
 use super::liveness::{health, member_liveness};
 use super::observation::{ListedMember, StatusReply};
-use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Value};
+use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Totals, Value};
 
 /// `endpoint` is the endpoint that represents the member, if there is one.
 pub(super) fn member_snapshot(
@@ -71,6 +71,13 @@ pub(super) fn member_snapshot(
         last_compaction: figures.time(|scrape| scrape.last_compaction),
         is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
+        latency_window: asked.fsync.span(),
+        metrics_url: metrics.clone().map(|it| it.url.as_ref().unwrap_or(&asked.endpoint).clone()),
+        progress: status.map(|_| {
+            asked.progress.progress(frame.speakers.iter().map(|(_, speaker)| &speaker.progress))
+        }),
+        since_start: metrics.clone().map(Totals::of),
+        features: metrics.clone().map(|scrape| scrape.features.clone()),
         clock_ahead_seconds: metrics.try_map(|scrape| {
             scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())
         }),

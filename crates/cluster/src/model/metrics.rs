@@ -10,6 +10,15 @@ use super::{Histogram, MemberId};
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct Scrape {
+    /// The member that the page is about.
+    pub member_id: Option<MemberId>,
+    /// Where the page was read, unless that is the member's endpoint.
+    pub url: Option<String>,
+    pub pending_proposals: Option<f64>,
+    /// Proposals that failed since the start.
+    pub failed_proposals: Option<f64>,
+    /// The feature gates that are on.
+    pub features: Vec<String>,
     /// WAL fsync duration.
     pub fsync: Option<Histogram>,
     /// Backend commit duration.
@@ -54,6 +63,9 @@ pub struct Peer {
     pub received: Option<f64>,
     /// Whether the connection is reported as active. etcd keeps reporting that for a while after the peer stops.
     pub is_active: Option<bool>,
+    /// The number of measured round trips, and their total time.
+    pub round_trips: Option<f64>,
+    pub round_trip_seconds: Option<f64>,
 }
 
 impl Scrape {
@@ -91,17 +103,9 @@ impl Scrape {
                     scrape.defragmentations = value();
                 }
                 "quorate_request_bytes_in_flight" => scrape.is_quorate = true,
-                "etcd_network_peer_received_bytes_total" => {
-                    if let Some(peer) = scrape.peer(rest, "From=\"") {
-                        peer.received = value();
-                    }
-                }
-                "etcd_network_active_peers" => {
-                    if let Some(peer) = scrape.peer(rest, "Remote=\"") {
-                        peer.is_active = value().map(|value| value > 0.0);
-                    }
-                }
-                _ => {}
+                "etcd_server_proposals_pending" => scrape.pending_proposals = value(),
+                "etcd_server_proposals_failed_total" => scrape.failed_proposals = value(),
+                _ => scrape.read_labelled(name, rest),
             }
         }
         scrape.puts = scrape.puts.or(old_puts);
@@ -110,13 +114,53 @@ impl Scrape {
         scrape
     }
 
+    /// Reads the metrics whose labels matter.
+    fn read_labelled(&mut self, name: &str, rest: &str) {
+        let is_set = || value(rest).map(|value| value > 0.0);
+        match name {
+            "etcd_server_id" if is_set() == Some(true) => {
+                self.member_id = member_label(rest, "server_id=\"");
+            }
+            "etcd_server_feature_enabled" if is_set() == Some(true) => {
+                self.features.extend(label(rest, "name=\"").map(str::to_owned));
+            }
+            "etcd_network_peer_received_bytes_total" => {
+                if let Some(peer) = self.peer(rest, "From=\"") {
+                    peer.received = value(rest);
+                }
+            }
+            "etcd_network_active_peers" => {
+                if let Some(peer) = self.peer(rest, "Remote=\"") {
+                    peer.is_active = is_set();
+                }
+            }
+            "etcd_network_peer_round_trip_time_seconds_count" => {
+                if let Some(peer) = self.peer(rest, "To=\"") {
+                    peer.round_trips = value(rest);
+                }
+            }
+            "etcd_network_peer_round_trip_time_seconds_sum" => {
+                if let Some(peer) = self.peer(rest, "To=\"") {
+                    peer.round_trip_seconds = value(rest);
+                }
+            }
+            _ => {}
+        }
+    }
+
     /// Finds or creates the entry for the peer that the label names.
     fn peer(&mut self, labels: &str, name: &str) -> Option<&mut Peer> {
-        let id = MemberId(u64::from_str_radix(label(labels, name)?, 16).ok()?);
+        let id = member_label(labels, name)?;
         let at = match self.peers.iter().position(|peer| peer.id == id) {
             Some(at) => at,
             None => {
-                self.peers.push(Peer { id, received: None, is_active: None });
+                self.peers.push(Peer {
+                    id,
+                    received: None,
+                    is_active: None,
+                    round_trips: None,
+                    round_trip_seconds: None,
+                });
                 self.peers.len() - 1
             }
         };
@@ -153,6 +197,10 @@ fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     labels[start..].split('"').next()
 }
 
+fn member_label(labels: &str, name: &str) -> Option<MemberId> {
+    u64::from_str_radix(label(labels, name)?, 16).ok().map(MemberId)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -170,6 +218,11 @@ etcd_mvcc_put_total 42
 grpc_server_handled_total{grpc_code="OK",grpc_method="Put {odd} name"} 5
 etcd_network_active_peers{Local="8e9e05c52164694d",Remote="ff"} 1
 etcd_network_peer_received_bytes_total{From="ff"} 1.5e+06
+etcd_network_peer_round_trip_time_seconds_sum{To="ff"} 0.5
+etcd_network_peer_round_trip_time_seconds_count{To="ff"} 2
+etcd_server_id{server_id="a1"} 1
+etcd_server_feature_enabled{name="Off",stage="BETA"} 0
+etcd_server_feature_enabled{name="On",stage="BETA"} 1
 "#;
 
     /// Buckets, gauges with exponents and labels with spaces and braces are read.
@@ -180,7 +233,14 @@ etcd_network_peer_received_bytes_total{From="ff"} 1.5e+06
         assert_eq!(scrape.puts, Some(42.0), "the newer name wins");
         let fsync = scrape.fsync.unwrap();
         assert_eq!(fsync.count(), 10.0);
-        let peer = Peer { id: MemberId(255), received: Some(1.5e6), is_active: Some(true) };
+        let peer = Peer {
+            id: MemberId(255),
+            received: Some(1.5e6),
+            is_active: Some(true),
+            round_trips: Some(2.0),
+            round_trip_seconds: Some(0.5),
+        };
+        assert_eq!((scrape.member_id, scrape.features), (Some(MemberId(0xa1)), vec!["On".into()]));
         assert_eq!(scrape.peers, [peer]);
     }
 

@@ -21,15 +21,19 @@ mod join;
 mod liveness;
 mod metrics;
 mod observation;
+mod once;
 mod peer_report;
 mod probe;
+mod progress;
 mod recording;
 mod replay;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
+mod scraper;
 mod series;
 mod snapshot;
 mod state;
+mod totals;
 mod value;
 mod window;
 
@@ -37,7 +41,9 @@ pub use crate::findings::{self, Finding, Report, Severity, Thresholds};
 pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;
 pub use id::{ClusterId, MemberId};
+pub use once::ONCE_INTERVAL;
 pub use probe::diagnose_rejection;
+pub use progress::Progress;
 pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
 pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
@@ -48,8 +54,12 @@ pub use snapshot::{
 pub use state::{
     Address, Contact, Failure, Fault, MemberState, Origin, PeerContact, PeerReport, Refusal,
 };
+pub use totals::{PeerLatency, Totals};
 pub use value::Value;
 
+pub(crate) use access::without_user;
+pub(crate) use address::{host_and_port, is_same};
+pub(crate) use health::is_loopback;
 use histogram::{Histogram, HistogramWindow};
 use metrics::Scrape;
 pub(crate) use snapshot::span;

@@ -40,7 +40,7 @@ pub(super) enum Answer {
     /// The Status response and its round-trip time.
     Status(StatusReply, Duration),
     Members(MemberListReply),
-    Metrics(Scrape),
+    Metrics(Box<Scrape>),
     /// How long the linearizable read took.
     Read(Duration),
 }

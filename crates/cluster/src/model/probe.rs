@@ -1,19 +1,19 @@
-//! Sends the probes to one endpoint. This is the only file in the model that uses the network.
+//! Sends the probes to one endpoint. Apart from [`super::scraper`], nothing else in the model uses the network.
 //!
 //! Each endpoint has a dedicated connection, so none waits for another. All share one auth token.
 
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use jiff::Timestamp;
-use jiff::fmt::rfc2822;
-use quorate_client::{Client, ClientError, Code, Config, HttpEndpoint, Obstacle, diagnose, knock};
+use quorate_client::{Client, ClientError, Code, Config, Obstacle, diagnose, knock};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
+use tokio::sync::watch;
 
 use super::observation::{Answer, ProbeError, ProbeKind};
+use super::scraper::{ScrapeError, Scraper};
 use super::value::NO_RESPONSE_YET;
-use super::{Failure, Refusal, Scrape};
+use super::{Failure, MemberId, Refusal};
 
 /// The key used for the health read, the same as etcdctl's.
 const HEALTH_KEY: &[u8] = b"health";
@@ -30,21 +30,28 @@ pub(super) struct Probe {
     config: Config,
     timeout: Duration,
     client: Result<Client, ProbeError>,
-    pages: Result<HttpEndpoint, ProbeError>,
+    scraper: Scraper,
+    /// The member ID in the last Status response. The outer `None` means that no attempt has finished.
+    member: watch::Sender<Option<Option<MemberId>>>,
     found: Mutex<Option<(Instant, String, Obstacle)>>,
 }
 
 impl Probe {
     /// Does not connect yet. An invalid configuration becomes the error of every probe.
-    pub(super) fn new(login: &Client, endpoint: &str, timeout: Duration) -> Self {
+    pub(super) fn new(
+        login: &Client,
+        endpoint: &str,
+        metrics_urls: &[String],
+        timeout: Duration,
+    ) -> Self {
         let config = login.config().clone();
         // The probe has its own timeout. A second one in the client would only make the error ambiguous.
         let client = login.at(endpoint).map(|client| client.with_timeout(None));
         Self {
             endpoint: endpoint.to_owned(),
             client: client.map_err(|error| ProbeError::unusable(&error)),
-            pages: HttpEndpoint::new(&config, endpoint)
-                .map_err(|error| ProbeError::unusable(&error)),
+            scraper: Scraper::new(&config, endpoint, metrics_urls, timeout),
+            member: watch::Sender::new(None),
             config,
             timeout,
             found: Mutex::new(None),
@@ -53,6 +60,18 @@ impl Probe {
 
     /// Runs one probe. Dropping the future cancels the request.
     pub(super) async fn ask(&self, question: ProbeKind) -> Result<Answer, ProbeError> {
+        let result = self.request(question).await;
+        if question == ProbeKind::Status {
+            let known = self.member.borrow().flatten();
+            self.member.send_replace(Some(match &result {
+                Ok(Answer::Status(status, _)) => Some(status.member_id),
+                _ => known,
+            }));
+        }
+        result
+    }
+
+    async fn request(&self, question: ProbeKind) -> Result<Answer, ProbeError> {
         let client = self.client.as_ref().map_err(ProbeError::clone)?;
         let answer = async {
             match question {
@@ -77,25 +96,27 @@ impl Probe {
     }
 
     async fn scrape(&self) -> Result<Answer, RequestError> {
-        let pages = self.pages.as_ref().map_err(|error| RequestError::Page(error.clone()))?;
-        let page = pages.get("/metrics", self.timeout).await?;
-        if page.status != 200 {
-            let reason = format!("GET /metrics returned HTTP {}", page.status);
-            return Err(RequestError::Page(ProbeError { failure: OTHER, reason }));
+        // A page can only be attributed once Status has told which member this is.
+        let mut member = self.member.subscribe();
+        let member = member.wait_for(Option::is_some).await.ok().and_then(|id| id.flatten());
+        match self.scraper.scrape(member).await {
+            Ok(scrape) => Ok(Answer::Metrics(Box::new(scrape))),
+            Err(ScrapeError::Request(error)) => Err(error.into()),
+            Err(ScrapeError::Page(reason)) => {
+                Err(RequestError::Page(ProbeError { failure: OTHER, reason }))
+            }
         }
-        let mut scrape = Scrape::parse(&page.text());
-        scrape.certificate_ends = page.certificate_ends;
-        let date = page.date.and_then(|date| rfc2822::parse(&date.replace("GMT", "+0000")).ok());
-        let now = Timestamp::now().as_second();
-        scrape.clock_ahead = date.map(|date| date.timestamp().as_second() - now);
-        Ok(Answer::Metrics(scrape))
     }
 
     /// Classifies a timeout by checking whether the host accepts connections.
     async fn late(&self, question: ProbeKind) -> ProbeError {
         let reason = format!("no response within {:.1} s", self.timeout.as_secs_f64());
+        // A server that is still waiting to join its cluster accepts connections, but completes no TLS handshake.
         let is_taken = question != ProbeKind::Status
-            || knock(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await.is_ok();
+            || matches!(
+                knock(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await,
+                Ok(()) | Err(Obstacle::NoAnswer)
+            );
         let failure = if is_taken { Failure::NoAnswer } else { Failure::NoConnection };
         ProbeError { failure, reason }
     }

@@ -22,6 +22,7 @@ use serde_json::Value as Json;
 use super::endpoint_cache::PollTime;
 use super::observation::{Observation, ProbeKind};
 use super::{Access, Origin};
+use crate::audit::Audit;
 use crate::plan::AuditRecord;
 
 /// The `format` field of the header.
@@ -64,6 +65,8 @@ pub(super) enum Line {
     Change { endpoint: String, question: ProbeKind, patch: Json },
     /// A snapshot was published from the responses so far.
     Picture { round: u64, now: Duration, fresh_for: Duration, at: Timestamp },
+    /// The latest results of the audit.
+    Audit { audit: Box<Audit> },
     /// An action that this session ran on the cluster.
     Operation { act: Box<AuditRecord> },
     /// Data that a screen read, such as keys, leases or users. The screen defines the format.
@@ -86,6 +89,7 @@ struct RecorderState {
     endpoints: BTreeMap<String, Origin>,
     /// The last response and the failures since, which are repeated at the start of each minute.
     answers: BTreeMap<(String, ProbeKind), Known>,
+    audit: Option<Box<Audit>>,
     file: Option<Output>,
     write_error: Option<String>,
 }
@@ -117,6 +121,7 @@ impl Recorder {
             part_began: None,
             endpoints: BTreeMap::new(),
             answers: BTreeMap::new(),
+            audit: None,
             file: None,
             write_error: None,
         };
@@ -194,6 +199,12 @@ impl Recorder {
         self.lock_state().answer(observation);
     }
 
+    pub(super) fn audit(&self, audit: &Audit) {
+        let mut inner = self.lock_state();
+        inner.audit = Some(Box::new(audit.clone()));
+        inner.line(&Line::Audit { audit: Box::new(audit.clone()) });
+    }
+
     pub(super) fn snapshot(&self, round: u64, moment: PollTime) {
         let mut inner = self.lock_state();
         let PollTime { now, fresh_for, at } = moment;
@@ -256,7 +267,7 @@ impl RecorderState {
         for (url, origin) in self.endpoints.clone() {
             self.line(&Line::Endpoint { url, origin });
         }
-        let mut lines = Vec::new();
+        let mut lines = Vec::from_iter(self.audit.clone().map(|audit| Line::Audit { audit }));
         for known in self.answers.values_mut() {
             let parts = [&known.good, &known.first_failure, &known.last_failure];
             for observation in parts.into_iter().flatten() {

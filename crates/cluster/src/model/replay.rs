@@ -15,6 +15,7 @@ use super::endpoint_cache::{EndpointCache, PollTime};
 use super::history::LeaderHistory;
 use super::observation::{Observation, ProbeKind};
 use super::recording::{FORMAT, Line, RECORD_VERSION, RecordHeader, merge};
+use crate::audit::Audit;
 use crate::plan::AuditRecord;
 
 /// Why a recording cannot be replayed.
@@ -58,6 +59,7 @@ pub struct Replay {
     written: BTreeMap<(String, ProbeKind), Json>,
     newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
+    audit: Audit,
     n_skipped: usize,
     ends: Timestamp,
 }
@@ -107,6 +109,7 @@ impl Replay {
             written: BTreeMap::new(),
             newest: BTreeMap::new(),
             history: LeaderHistory::new(Duration::ZERO),
+            audit: Audit::default(),
             n_skipped: 0,
             ends,
         })
@@ -135,6 +138,7 @@ impl Replay {
     }
 
     fn forget(&mut self) {
+        self.audit = Audit::default();
         self.endpoints.clear();
         self.written.clear();
         self.newest.clear();
@@ -182,11 +186,14 @@ impl Replay {
             Line::Picture { round, now, fresh_for, at } => {
                 let (moment, history) = (PollTime { now, fresh_for, at }, &mut self.history);
                 let access = &self.header.access;
-                let snapshot = assemble(&self.endpoints, moment, round, access, |term, leader| {
-                    history.note(now, term, leader)
-                });
+                let mut snapshot =
+                    assemble(&self.endpoints, moment, round, access, |term, leader| {
+                        history.note(now, term, leader)
+                    });
+                snapshot.audit = self.audit.clone();
                 return Some(Played::Snapshot(Arc::new(snapshot)));
             }
+            Line::Audit { audit } => self.audit = *audit,
             Line::Operation { act } => return Some(Played::Operation(act)),
             Line::Note { at, name, note } => return Some(Played::Note { at, name, note }),
         }

@@ -6,8 +6,12 @@ use jiff::Timestamp;
 
 use super::{
     Access, Address, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Contact, Failure, Fault, Health,
-    LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerReport, Quorum,
-    Role, UnmatchedEndpoint, UnmatchedState, Value,
+    LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerLatency,
+    PeerReport, Progress, Quorum, Role, Totals, UnmatchedEndpoint, UnmatchedState, Value,
+};
+use crate::audit::{
+    AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
+    Dated, MemberHash,
 };
 
 const MIB: u64 = 1 << 20;
@@ -47,6 +51,46 @@ pub fn healthy() -> ClusterSnapshot {
         members: (0..3).map(member).collect(),
         strangers: Vec::new(),
         dissenting_member_lists: Vec::new(),
+        audit: audit(),
+    }
+}
+
+/// An audit of [`healthy`] in which every check passed.
+fn audit() -> Audit {
+    fn dated<T>(result: T) -> Option<Dated<T>> {
+        Some(Dated { at: moment() - Duration::from_secs(240), result })
+    }
+    let hash =
+        |member| MemberHash { member, revision: 1_204_000, compact_revision: 1_200_000, hash: 77 };
+    let found = IDS.map(|id| certificate(CertificateRole::Server, Some(id), 200)).into();
+    Audit {
+        data: dated(Comparison { hashes: IDS.map(hash).into(), gaps: Vec::new() }),
+        certificates: dated(Certificates { found, gaps: Vec::new() }),
+        anonymous_access: dated(AnonymousAccess { closed: IDS.into(), ..Default::default() }),
+        backup: dated(Ok(BackupStatus {
+            source: "/run/quorate-backup-agent/status.json".into(),
+            last_success: Some(moment() - Duration::from_secs(720)),
+            is_agent_healthy: Some(true),
+            problem: None,
+        })),
+    }
+}
+
+/// A certificate without defects that expires in `days`.
+pub fn certificate(role: CertificateRole, member: Option<MemberId>, days: i64) -> Certificate {
+    Certificate {
+        role,
+        member,
+        source: "https://10.0.0.1:2379".into(),
+        subject: "CN=etcd".into(),
+        issuer: "CN=etcd-ca".into(),
+        not_before: days_ago(365 - days),
+        not_after: days_ago(-days),
+        names: vec!["10.0.0.1".into()],
+        missing_name: None,
+        allows_server_auth: true,
+        allows_client_auth: true,
+        is_auto_generated: false,
     }
 }
 
@@ -99,6 +143,16 @@ pub fn member(at: usize) -> MemberSnapshot {
         certificate_ends: Value::Known(days_ago(-200)),
         clock_ahead_seconds: Value::Known(0),
         linearizable_read: Value::Known(Duration::from_micros(1_300)),
+        latency_window: Duration::from_secs(60),
+        metrics_url: Value::Known(format!("http://127.0.0.1:{port}")),
+        progress: Value::Known(Progress::default()),
+        since_start: Value::Known(Totals {
+            fsync_p99: Value::Known(Duration::from_millis(4)),
+            commit_p99: Value::Known(Duration::from_millis(8)),
+            failed_proposals: 0,
+            peer_round_trips: vec![PeerLatency { peer: IDS[(at + 1) % 3], mean_ms: 0.8 }],
+        }),
+        features: Value::Known(Vec::new()),
     }
 }
 
@@ -149,6 +203,10 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
     stale(&mut member.is_defragmenting, age);
     stale(&mut member.certificate_ends, age);
     stale(&mut member.clock_ahead_seconds, age);
+    stale(&mut member.metrics_url, age);
+    stale(&mut member.progress, age);
+    stale(&mut member.since_start, age);
+    stale(&mut member.features, age);
     member.lag = Value::unknown("member not responding");
 }
 
@@ -249,6 +307,9 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     member.is_defragmenting = Value::Unknown(no_metrics());
     member.certificate_ends = Value::Unknown(no_metrics());
     member.clock_ahead_seconds = Value::Unknown(no_metrics());
+    member.metrics_url = Value::Unknown(no_metrics());
+    member.since_start = Value::Unknown(no_metrics());
+    member.features = Value::Unknown(no_metrics());
     snapshot.quorum = Value::Known(Quorum { voters: 1, up: 1 });
     snapshot.puts_per_second = Value::unknown("cannot read the leader's metrics");
     snapshot

@@ -8,7 +8,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::value::NO_RESPONSE_YET;
-use super::{Address, ClusterId, MemberId, MemberState, PeerReport, Refusal, Value};
+use super::{
+    Address, ClusterId, MemberId, MemberState, PeerReport, Progress, Refusal, Totals, Value,
+};
+use crate::audit::Audit;
 use crate::text::printable;
 
 /// Everything known about a cluster at one moment.
@@ -44,6 +47,9 @@ pub struct ClusterSnapshot {
     pub strangers: Vec<UnmatchedEndpoint>,
     /// Endpoints whose member list differs from the one shown.
     pub dissenting_member_lists: Vec<String>,
+    /// The latest results of the checks that do not run in every round.
+    #[serde(default)]
+    pub audit: Audit,
 }
 
 impl ClusterSnapshot {
@@ -69,6 +75,7 @@ impl ClusterSnapshot {
             members: Vec::new(),
             strangers: Vec::new(),
             dissenting_member_lists: Vec::new(),
+            audit: Audit::default(),
         }
     }
 
@@ -164,7 +171,7 @@ pub struct MemberSnapshot {
     /// Server version, as in `3.7.4`.
     pub version: Value<String>,
     /// The server binary: `etcd` or `quorate-server`.
-    #[serde(default = "unknown_program")]
+    #[serde(default = "not_recorded")]
     pub program: Value<String>,
     /// Storage version, etcd 3.6 and newer.
     pub storage_version: Value<String>,
@@ -184,10 +191,10 @@ pub struct MemberSnapshot {
     /// The size of the live data: the file size after the last observed defragmentation, if almost no history was left.
     pub live_size: Value<u64>,
     pub alarms: Value<Vec<AlarmKind>>,
-    /// p99 WAL fsync latency over the last minute.
+    /// p99 WAL fsync latency over [`MemberSnapshot::latency_window`].
     #[serde(rename = "fsync_p99_ms", with = "value_ms")]
     pub fsync_p99: Value<Duration>,
-    /// p99 backend commit latency over the last minute.
+    /// p99 backend commit latency over [`MemberSnapshot::latency_window`].
     #[serde(rename = "commit_p99_ms", with = "value_ms")]
     pub commit_p99: Value<Duration>,
     pub puts_per_second: Value<f64>,
@@ -216,6 +223,19 @@ pub struct MemberSnapshot {
     /// Latency of a linearizable read, which involves the leader and a quorum.
     #[serde(rename = "linearizable_read_ms", with = "value_ms")]
     pub linearizable_read: Value<Duration>,
+    /// The time that the percentiles cover: about a minute, or less early in a session and after a restart.
+    #[serde(default, rename = "latency_window_seconds", with = "span")]
+    pub latency_window: Duration,
+    /// Where its metrics are read, or why they cannot be.
+    #[serde(default = "not_recorded")]
+    pub metrics_url: Value<String>,
+    #[serde(default = "not_recorded")]
+    pub progress: Value<Progress>,
+    #[serde(default = "not_recorded")]
+    pub since_start: Value<Totals>,
+    /// The feature gates that are on. Empty before etcd 3.6.
+    #[serde(default = "not_recorded")]
+    pub features: Value<Vec<String>>,
 }
 
 impl ClusterSnapshot {
@@ -238,7 +258,7 @@ impl ClusterSnapshot {
     }
 }
 
-fn unknown_program() -> Value<String> {
+fn not_recorded<T>() -> Value<T> {
     Value::unknown("not recorded")
 }
 
@@ -246,6 +266,14 @@ impl MemberSnapshot {
     /// The name, escaped for display, or the ID if the member has no name yet.
     pub fn label(&self) -> String {
         if self.name.is_empty() { self.id.to_string() } else { printable(self.name.as_bytes()) }
+    }
+
+    /// How long its process has been running at `now`.
+    pub fn uptime(&self, now: Timestamp) -> Option<Duration> {
+        // The start time is by the member's clock.
+        let ahead = self.clock_ahead_seconds.known().copied().unwrap_or_default();
+        let seconds = now.as_second() + ahead - self.started.known()?.as_second();
+        Some(Duration::from_secs(seconds.max(0).unsigned_abs()))
     }
 }
 
@@ -381,7 +409,7 @@ pub(crate) mod span {
 }
 
 /// Serialises a duration as milliseconds, rounded to microseconds, the useful precision of a network measurement.
-mod value_ms {
+pub(super) mod value_ms {
     use std::time::Duration;
 
     use serde::{Deserialize, Deserializer, Serialize, Serializer};

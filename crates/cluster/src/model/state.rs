@@ -90,6 +90,11 @@ impl MemberState {
             || matches!(self, Self::Silent { .. } | Self::Unreachable { is_heard: true, .. })
     }
 
+    /// Whether polling has not yet shown if it is running.
+    pub fn is_undecided(&self) -> bool {
+        matches!(self, Self::NotAsked | Self::Silent { .. })
+    }
+
     /// Whether it is confirmed down. Only such members count as evidence of a lost quorum.
     pub fn is_gone(&self) -> bool {
         matches!(self, Self::Dead { .. } | Self::Hung { .. })

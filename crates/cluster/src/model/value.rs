@@ -62,7 +62,7 @@ impl<T> Value<T> {
     }
 
     /// Whether it has not been polled yet, so waiting may help.
-    pub(super) fn is_pending(&self) -> bool {
+    pub(crate) fn is_pending(&self) -> bool {
         self.reason() == Some(NO_RESPONSE_YET)
     }
 

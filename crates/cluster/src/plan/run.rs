@@ -100,11 +100,17 @@ impl PlanError {
 #[derive(Debug)]
 pub struct ConfirmedPlan {
     plan: Plan,
+    metrics_urls: Vec<String>,
 }
 
 impl ConfirmedPlan {
     pub(super) fn new(plan: Plan) -> ConfirmedPlan {
-        ConfirmedPlan { plan }
+        ConfirmedPlan { plan, metrics_urls: Vec::new() }
+    }
+
+    /// Sets [`Runner::with_metrics_urls`] for [`ConfirmedPlan::run`].
+    pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
+        Self { metrics_urls, ..self }
     }
 
     /// Runs the steps, calling `done` with each successful result. Dropping the future stops the plan and leaves the
@@ -117,7 +123,7 @@ impl ConfirmedPlan {
         client: &Client,
         done: impl FnMut(&Step, StepOutput),
     ) -> Result<(), PlanError> {
-        let runner = Runner::new(client);
+        let runner = Runner::new(client).with_metrics_urls(self.metrics_urls);
         runner.go(&self.plan, &mut Listener { progress_tx: None, done }, None).await.1
     }
 }
@@ -127,18 +133,29 @@ impl ConfirmedPlan {
 pub struct Runner {
     client: Client,
     poll_config: Config,
+    metrics_urls: Vec<String>,
     is_read_only: bool,
 }
 
 impl Runner {
     /// A runner that sends changes through `client` and polls the same endpoints.
     pub fn new(client: &Client) -> Self {
-        Self { client: client.clone(), poll_config: client.config().clone(), is_read_only: false }
+        Self {
+            client: client.clone(),
+            poll_config: client.config().clone(),
+            metrics_urls: Vec::new(),
+            is_read_only: false,
+        }
     }
 
     /// Makes the runner reject every plan that changes the cluster.
     pub fn read_only(self) -> Self {
         Self { is_read_only: true, ..self }
+    }
+
+    /// Tells the runner where the members serve their metrics, which confirm that a silent member is down.
+    pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
+        Self { metrics_urls, ..self }
     }
 
     /// Makes the runner poll different endpoints.
@@ -199,7 +216,8 @@ impl Runner {
 
     /// Takes a fresh cluster snapshot.
     pub(super) async fn poll(&self) -> std::sync::Arc<ClusterSnapshot> {
-        Collector::poll_once(self.poll_config.clone(), SNAPSHOT_TIMEOUT).await
+        Collector::poll_once_with(self.poll_config.clone(), &self.metrics_urls, SNAPSHOT_TIMEOUT)
+            .await
     }
 
     pub(super) fn client(&self) -> &Client {

@@ -30,12 +30,5 @@ pub(super) fn change(member: &MemberSnapshot, known: &Known, at: Timestamp) -> (
 
 /// Formats a duration in a single unit.
 pub(super) fn format_duration(span: SignedDuration) -> String {
-    let ms = span.as_millis();
-    match ms {
-        ..=9_999 => format!("{:.1} s", ms as f64 / 1e3),
-        10_000..=119_999 => format!("{}s", ms / 1_000),
-        120_000..=7_199_999 => format!("{}m", ms / 60_000),
-        7_200_000..=172_799_999 => format!("{}h", ms / 3_600_000),
-        _ => format!("{}d", ms / 86_400_000),
-    }
+    crate::text::short_duration(span.unsigned_abs())
 }

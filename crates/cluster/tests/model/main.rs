@@ -36,11 +36,7 @@ fn watch_as(endpoints: Vec<String>, credentials: Option<Credentials>) -> Collect
 }
 
 fn watch_with(config: Config) -> Collector {
-    Collector::start(CollectorOptions {
-        config,
-        interval: Duration::from_millis(250),
-        timeout: PROBE_TIMEOUT,
-    })
+    Collector::start(CollectorOptions::new(config, Duration::from_millis(250), PROBE_TIMEOUT))
 }
 
 /// Waits for a snapshot that satisfies `fits`.
@@ -68,8 +64,8 @@ fn named<'a>(snapshot: &'a ClusterSnapshot, name: &str) -> &'a MemberSnapshot {
 
 fn rules(snapshot: &ClusterSnapshot) -> Vec<&'static str> {
     let report = findings::evaluate(snapshot, &Thresholds::default());
-    // Ignore the latency rules, which depend on this host's disk.
-    let speed = ["fsync", "commit", "read-latency"];
+    // Ignore the rules that depend on this host's speed, and the age of the reference releases.
+    let speed = ["fsync", "commit", "read-latency", "peer-latency", "slow-applies", "release"];
     report.findings.iter().map(|f| f.rule).filter(|rule| !speed.contains(rule)).collect()
 }
 

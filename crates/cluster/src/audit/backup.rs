@@ -1,0 +1,268 @@
+//! Looks up the last backup in the backup agent's status file, in its metrics, or with its `check` command.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use quorate_client::{Config, http_get};
+use serde::Deserialize;
+use tokio::process::Command;
+
+use super::{BackupStatus, Gap};
+use crate::model::{ClusterId, without_user};
+use crate::text::printable;
+
+/// Generous, because the store may be remote.
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(30);
+
+const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Where the packaged systemd unit writes the status, and the variable that overrides it.
+const STATUS_FILE: &str = "/run/quorate-backup-agent/status.json";
+const STATUS_FILE_VARIABLE: &str = "QUORATE_BACKUP_STATUS_FILE";
+
+/// A running agent rewrites its status file every 10 s.
+const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
+
+/// The agent's exit code for a store without a backup.
+const NO_BACKUP: i32 = 4;
+
+const NAME_THE_AGENT: &str = "Pass the status file or metrics URL of this cluster's backup agent: \
+    --backup-status for `quoratectl doctor`, or backup-status in a dashboard profile.";
+
+/// Where to get the time of the last backup.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum BackupSource {
+    /// The file of the agent's `--status-file`.
+    File(PathBuf),
+    /// The address of the agent's `--metrics-address`.
+    Page(String),
+    /// An agent command that inspects the store.
+    Agent(Vec<String>),
+}
+
+impl BackupSource {
+    /// Uses the profile's `backup-status`, or else the store that its `backup` command writes to.
+    pub fn of(status: Option<&str>, backup: &[String]) -> Option<Self> {
+        match status {
+            Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
+            Some(path) => Some(Self::File(path.into())),
+            None => {
+                let question = ["check", "--output", "json", "--max-age", "3650d"];
+                agent_for(backup, &question).map(Self::Agent)
+            }
+        }
+    }
+
+    /// Returns the status, and the ID of the backed-up cluster if the source reveals it.
+    async fn ask(&self) -> Result<(BackupStatus, Option<ClusterId>), String> {
+        match self {
+            Self::File(path) => {
+                let text = tokio::fs::read_to_string(path).await;
+                let text = text.map_err(|error| error.to_string())?;
+                in_status(self.label(), &text, Timestamp::now())
+            }
+            Self::Page(url) => {
+                let page = http_get(&Config::default(), url, "/metrics", PAGE_TIMEOUT).await;
+                let page = page.map_err(|error| error.message())?;
+                Ok((in_metrics(self.label(), &page.text())?, None))
+            }
+            Self::Agent(command) => {
+                let (source, last_success) = (self.label(), by_command(command).await?);
+                let status =
+                    BackupStatus { source, last_success, is_agent_healthy: None, problem: None };
+                Ok((status, None))
+            }
+        }
+    }
+
+    fn label(&self) -> String {
+        match self {
+            Self::File(path) => path.display().to_string(),
+            Self::Page(url) => without_user(url),
+            Self::Agent(_) => "the backup store".into(),
+        }
+    }
+}
+
+/// Asks `source`, or else the agent on this host.
+pub(super) async fn look_up(
+    source: Option<&BackupSource>,
+    cluster: Option<ClusterId>,
+) -> Result<BackupStatus, Gap> {
+    let source = source.cloned().or_else(local_agent);
+    let source = source.ok_or_else(|| Gap::new("no backup agent on this host", NAME_THE_AGENT))?;
+    let (status, backed_up) = source.ask().await.map_err(|cause| {
+        let cause = printable(cause.as_bytes());
+        Gap::new(
+            format!("cannot read the backup status from {}: {cause}", source.label()),
+            "Check that the backup agent is running. Only root can read the packaged agent's status file.",
+        )
+    })?;
+    match backed_up.filter(|other| cluster.is_some_and(|ours| ours != *other)) {
+        Some(other) => {
+            let reason = format!("{} is about another cluster, {other}", status.source);
+            Err(Gap::new(reason, NAME_THE_AGENT))
+        }
+        None => Ok(status),
+    }
+}
+
+fn local_agent() -> Option<BackupSource> {
+    let named = std::env::var_os(STATUS_FILE_VARIABLE).filter(|path| !path.is_empty());
+    // An agent whose directory is closed to this user is reported as unreadable, not as absent.
+    let is_packaged = || !matches!(Path::new(STATUS_FILE).try_exists(), Ok(false));
+    let path = named.map(PathBuf::from).or_else(|| is_packaged().then(|| STATUS_FILE.into()));
+    path.map(BackupSource::File)
+}
+
+/// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
+/// becomes `AGENT WORDS --store X`. Returns `None` if the command is not the agent's.
+pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
+    let at = backup.windows(2).position(|words| words == ["backup", "now"])?;
+    let words = words.iter().map(|word| (*word).to_owned());
+    let mut command: Vec<String> = backup[..at].iter().cloned().chain(words).collect();
+    let names_store = |flag: &str| {
+        let names = ["--store", "--s3-", "--config", "--identity-file"];
+        names.iter().any(|name| flag.starts_with(name))
+    };
+    let mut flags = backup[at + 2..].iter().peekable();
+    while let Some(flag) = flags.next() {
+        if names_store(flag) {
+            command.push(flag.clone());
+            // The flag's value may be a separate argument.
+            let value = flags.next_if(|next| !flag.contains('=') && !next.starts_with("--"));
+            command.extend(value.cloned());
+        }
+    }
+    Some(command)
+}
+
+fn in_status(
+    source: String,
+    text: &str,
+    now: Timestamp,
+) -> Result<(BackupStatus, Option<ClusterId>), String> {
+    #[derive(Deserialize)]
+    struct Status {
+        // Required, so that an unrelated JSON file does not read as "no backup".
+        #[serde(deserialize_with = "Option::deserialize")]
+        last_success_at: Option<Timestamp>,
+        problem: Option<String>,
+        timeline: Option<String>,
+        updated_at: Option<Timestamp>,
+    }
+    let status: Status = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let stopped_at = status.updated_at.filter(|at| now.duration_since(*at) > STATUS_STALE_AFTER);
+    let problem = match stopped_at {
+        Some(at) => Some(format!("the agent has not updated its status since {at:.0}")),
+        None => status.problem.map(|problem| printable(problem.as_bytes())),
+    };
+    // A timeline's name is the cluster ID, optionally followed by a dot and a number.
+    let cluster = status.timeline.as_deref().and_then(|name| name.split('.').next());
+    let cluster = cluster.and_then(|id| u64::from_str_radix(id, 16).ok()).map(ClusterId);
+    let (last_success, is_agent_healthy) = (status.last_success_at, Some(problem.is_none()));
+    Ok((BackupStatus { source, last_success, is_agent_healthy, problem }, cluster))
+}
+
+fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
+    const PREFIX: &str = "quorate_backup_";
+    let mut samples = text.lines().filter_map(|line| line.strip_prefix(PREFIX));
+    let value = |name: &str| -> Option<f64> {
+        let line = samples.clone().find(|line| line.split([' ', '{']).next() == Some(name))?;
+        line.split_whitespace().last()?.parse().ok()
+    };
+    let last_success = value("last_success_timestamp_seconds")
+        .and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
+    let is_agent_healthy = value("healthy").map(|flag| flag > 0.0);
+    samples.next().ok_or("the page has no metrics of the backup agent")?;
+    Ok(BackupStatus { source, last_success, is_agent_healthy, problem: None })
+}
+
+async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
+    #[derive(Deserialize)]
+    struct Checked {
+        age_seconds: i64,
+    }
+    let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
+    let mut command = Command::new(program);
+    command.args(arguments).stdin(Stdio::null()).kill_on_drop(true);
+    // A separate process group keeps the terminal's signals away from the agent.
+    #[cfg(unix)]
+    command.process_group(0);
+    #[cfg(windows)]
+    command.creation_flags(0x200); // CREATE_NEW_PROCESS_GROUP
+    let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
+    let output = output.map_err(|_| format!("{program} timed out"))?;
+    let output = output.map_err(|error| format!("{program}: {error}"))?;
+    if output.status.code() == Some(NO_BACKUP) {
+        return Ok(None);
+    }
+    match serde_json::from_slice::<Checked>(&output.stdout) {
+        Ok(Checked { age_seconds }) => {
+            let age = SignedDuration::from_secs(age_seconds);
+            Timestamp::now().checked_sub(age).map(Some).map_err(|error| error.to_string())
+        }
+        Err(_) => {
+            let errors = String::from_utf8_lossy(&output.stderr);
+            let last = errors.lines().rfind(|line| !line.trim().is_empty());
+            Err(last.unwrap_or("the backup agent printed no output").to_owned())
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(line: &str) -> Vec<String> {
+        line.split(' ').map(str::to_owned).collect()
+    }
+
+    /// The check command targets the backup's store, and omits the flags that it does not accept.
+    #[test]
+    fn check_command_targets_the_backup_store() {
+        let backup = "ssh b agent --config c backup now --endpoints x:1 --store s3://b/p --s3-region=eu --yes";
+        let asked = "ssh b agent --config c check --output json --max-age 3650d --store s3://b/p --s3-region=eu";
+        assert_eq!(BackupSource::of(None, &words(backup)), Some(BackupSource::Agent(words(asked))));
+        assert_eq!(BackupSource::of(None, &words("make backup")), None);
+        let named = |status| BackupSource::of(Some(status), &words(backup));
+        assert_eq!(named("/run/a.json"), Some(BackupSource::File("/run/a.json".into())));
+        assert_eq!(named("http://a:9379"), Some(BackupSource::Page("http://a:9379".into())));
+    }
+
+    #[test]
+    fn status_file_is_parsed() {
+        let at = Timestamp::from_second(1_780_272_000).unwrap();
+        let text = r#"{"last_success_at":"2026-06-01T00:00:00Z","updated_at":"2026-06-01T00:00:00Z","timeline":"ff.2"}"#;
+        let (status, cluster) = in_status(String::new(), text, at).unwrap();
+        assert_eq!((status.last_success, status.is_agent_healthy), (Some(at), Some(true)));
+        assert_eq!(cluster, Some(ClusterId(255)));
+        let (killed, _) = in_status(String::new(), text, at + Duration::from_secs(600)).unwrap();
+        assert_eq!(killed.is_agent_healthy, Some(false));
+        let (empty, _) = in_status(String::new(), r#"{"last_success_at":null}"#, at).unwrap();
+        assert_eq!(empty.last_success, None);
+        assert!(in_status(String::new(), "{}", at).is_err());
+    }
+
+    #[test]
+    fn metrics_are_parsed() {
+        let page =
+            "quorate_backup_healthy 0\nquorate_backup_last_success_timestamp_seconds 1780272000\n";
+        let status = in_metrics(String::new(), page).unwrap();
+        assert_eq!(status.last_success, Timestamp::from_second(1_780_272_000).ok());
+        assert_eq!(status.is_agent_healthy, Some(false));
+        assert!(in_metrics(String::new(), "other 1\n").is_err());
+    }
+
+    #[tokio::test]
+    async fn backups_of_another_cluster_do_not_count() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        std::fs::write(&file, r#"{"last_success_at":null,"timeline":"ff"}"#).unwrap();
+        let source = BackupSource::File(file.path().into());
+        assert!(look_up(Some(&source), Some(ClusterId(255))).await.is_ok());
+        let gap = look_up(Some(&source), Some(ClusterId(7))).await.unwrap_err();
+        assert!(gap.reason.ends_with("is about another cluster, ff"), "{gap:?}");
+    }
+}

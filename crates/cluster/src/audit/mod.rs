@@ -1,0 +1,20 @@
+//! Checks that are too slow or too intrusive for every polling round: data hashes, certificates, anonymous access and
+//! the last backup.
+//!
+//! The collector runs them in the background, and attaches their latest results to each snapshot as an [`Audit`].
+
+mod anonymous;
+mod backup;
+mod certificates;
+mod handshake;
+mod hashes;
+mod results;
+mod schedule;
+
+pub use backup::{BackupSource, agent_for};
+pub use results::{
+    AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
+    Dated, Gap, MemberHash,
+};
+pub use schedule::AuditOptions;
+pub(crate) use schedule::Auditor;

@@ -1,0 +1,190 @@
+//! Decides when each of the audit's checks runs: at the start, periodically, after a change of members, and on request.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_client::Client;
+use tokio::sync::{Notify, watch};
+use tokio::task::JoinSet;
+use tokio::time::{Instant, timeout};
+
+use super::{Audit, BackupSource, Dated, anonymous, backup, certificates, hashes};
+use crate::model::{ClusterSnapshot, MemberId, MemberState};
+
+/// Each run costs the members a few log lines about rejected connections, or a scan of their database.
+const PAUSE: Duration = Duration::from_hours(1);
+
+/// The pause while a certificate needs attention, so that its renewal is noticed.
+const PAUSE_WHILE_URGENT: Duration = Duration::from_secs(30);
+
+/// Backups are typically hourly, and each request to an object store costs money.
+const BACKUP_PAUSE: Duration = Duration::from_secs(60);
+
+/// How often a waiting check looks for members that came or went.
+const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Clone)]
+pub struct AuditOptions {
+    /// Larger databases are hashed only on request, because etcd delays writes while it hashes.
+    pub hash_up_to_bytes: u64,
+    /// The time limit of one comparison of hashes.
+    pub hash_timeout: Duration,
+    /// `None` looks for an agent on this host.
+    pub backup: Option<BackupSource>,
+}
+
+impl Default for AuditOptions {
+    fn default() -> Self {
+        Self { hash_up_to_bytes: 64 << 20, hash_timeout: Duration::from_secs(60), backup: None }
+    }
+}
+
+/// The running checks. Dropping it stops them.
+#[derive(Debug)]
+pub(crate) struct Auditor {
+    wakers: Vec<(Check, Arc<Notify>)>,
+    _tasks: JoinSet<()>,
+}
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum Check {
+    Data,
+    Certificates,
+    AnonymousAccess,
+    Backup,
+}
+
+impl Auditor {
+    /// `timeout` limits each connection and each cheap request.
+    pub(crate) fn start(
+        options: &AuditOptions,
+        client: &Client,
+        timeout: Duration,
+        snapshots: &watch::Receiver<Arc<ClusterSnapshot>>,
+        results: &watch::Sender<Audit>,
+    ) -> Self {
+        let (mut wakers, mut tasks) = (Vec::new(), JoinSet::new());
+        for check in [Check::Data, Check::Certificates, Check::AnonymousAccess, Check::Backup] {
+            let wake = Arc::<Notify>::default();
+            wakers.push((check, Arc::clone(&wake)));
+            let task = Task {
+                check,
+                options: options.clone(),
+                client: client.clone(),
+                timeout,
+                snapshots: snapshots.clone(),
+                results: results.clone(),
+                wake,
+            };
+            tasks.spawn(task.repeat());
+        }
+        Self { wakers, _tasks: tasks }
+    }
+
+    /// Repeats every check except the comparison of hashes.
+    pub(crate) fn refresh(&self) {
+        self.wake(|check| check != Check::Data);
+    }
+
+    /// Compares the hashes, whatever the size of the database.
+    pub(crate) fn compare_data(&self) {
+        self.wake(|check| check == Check::Data);
+    }
+
+    fn wake(&self, is_wanted: impl Fn(Check) -> bool) {
+        for (_, wake) in self.wakers.iter().filter(|(check, _)| is_wanted(*check)) {
+            wake.notify_one();
+        }
+    }
+}
+
+struct Task {
+    check: Check,
+    options: AuditOptions,
+    client: Client,
+    timeout: Duration,
+    snapshots: watch::Receiver<Arc<ClusterSnapshot>>,
+    results: watch::Sender<Audit>,
+    wake: Arc<Notify>,
+}
+
+impl Task {
+    async fn repeat(mut self) {
+        if self.snapshots.wait_for(|cluster| !cluster.members.is_empty()).await.is_err() {
+            return;
+        }
+        let is_polled = |cluster: &Arc<ClusterSnapshot>| {
+            cluster.members.iter().all(|member| member.state != MemberState::NotAsked)
+        };
+        // After the timeout, the check starts with the members that are known by then.
+        drop(timeout(self.timeout * 2, self.snapshots.wait_for(is_polled)).await);
+        let mut is_requested = false;
+        loop {
+            let cluster = self.snapshots.borrow().clone();
+            let pause = Box::pin(self.run(&cluster, is_requested)).await;
+            is_requested = self.wait(&attendance(&cluster), Instant::now() + pause).await;
+        }
+    }
+
+    /// Waits until the next run is due. Returns whether it was requested.
+    async fn wait(&self, members: &[(MemberId, bool, bool)], until: Instant) -> bool {
+        while Instant::now() < until {
+            if timeout(MEMBERS_INTERVAL, self.wake.notified()).await.is_ok() {
+                return true;
+            }
+            if attendance(&self.snapshots.borrow()) != members {
+                break;
+            }
+        }
+        false
+    }
+
+    /// Runs the check once, and returns the pause before the next run.
+    async fn run(&self, cluster: &ClusterSnapshot, is_requested: bool) -> Duration {
+        let config = self.client.config();
+        match self.check {
+            Check::Data => {
+                self.compare_data(cluster, is_requested).await;
+                PAUSE
+            }
+            Check::Certificates => {
+                let found = certificates::inspect(config, cluster, self.timeout).await;
+                let is_urgent = certificates::is_urgent(&found, cluster.at);
+                self.results.send_modify(|audit| audit.certificates = dated(found));
+                if is_urgent { PAUSE_WHILE_URGENT } else { PAUSE }
+            }
+            Check::AnonymousAccess => {
+                let found = anonymous::probe(config, cluster, self.timeout).await;
+                self.results.send_modify(|audit| audit.anonymous_access = dated(found));
+                PAUSE
+            }
+            Check::Backup => {
+                let cluster_id = cluster.cluster_id.last().copied();
+                let found = backup::look_up(self.options.backup.as_ref(), cluster_id).await;
+                self.results.send_modify(|audit| audit.backup = dated(found));
+                BACKUP_PAUSE
+            }
+        }
+    }
+
+    async fn compare_data(&self, cluster: &ClusterSnapshot, is_requested: bool) {
+        let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
+        if is_requested || sizes.copied().max() <= Some(self.options.hash_up_to_bytes) {
+            let found = hashes::compare(&self.client, &self.snapshots, self.options.hash_timeout);
+            let found = found.await;
+            self.results.send_modify(|audit| audit.data = dated(found));
+        } else if self.results.borrow().data.is_none() {
+            self.results.send_modify(|audit| audit.data = dated(hashes::only_on_request()));
+        }
+    }
+}
+
+fn dated<T>(result: T) -> Option<Dated<T>> {
+    Some(Dated { at: Timestamp::now(), result })
+}
+
+/// Each member's ID, whether it is a learner, and whether it responds.
+fn attendance(cluster: &ClusterSnapshot) -> Vec<(MemberId, bool, bool)> {
+    cluster.members.iter().map(|m| (m.id, m.is_learner, m.revision.known().is_some())).collect()
+}

@@ -1,0 +1,304 @@
+//! Checks the rules that rest on the audit or on counters, and the reporting of what could not be checked.
+
+use std::time::Duration;
+
+use super::tests::{found, report};
+use super::*;
+use crate::audit::{BackupStatus, Certificate, CertificateRole as Role, Comparison, Gap};
+use crate::model::samples::{self, IDS};
+use crate::model::{ClusterSnapshot, Fault, MemberState, Progress, Totals, Value};
+use crate::plan::Operation;
+
+fn comparison(cluster: &mut ClusterSnapshot) -> &mut Comparison {
+    &mut cluster.audit.data.as_mut().unwrap().result
+}
+
+fn at_rest(cluster: &mut ClusterSnapshot, revisions: [i64; 3]) {
+    for (member, revision) in cluster.members.iter_mut().zip(revisions) {
+        member.progress = Value::Known(Progress { is_at_rest: true, ..Progress::default() });
+        (member.applied_index, member.revision) = (Value::Known(9), Value::Known(revision));
+    }
+}
+
+fn totals(cluster: &mut ClusterSnapshot, at: usize) -> &mut Totals {
+    let Value::Known(totals) = &mut cluster.members[at].since_start else { panic!("no totals") };
+    totals
+}
+
+fn started(cluster: &mut ClusterSnapshot, at: usize, ago: Duration) {
+    cluster.members[at].started = Value::Known(samples::moment() - ago);
+}
+
+fn add(cluster: &mut ClusterSnapshot, certificate: Certificate) {
+    cluster.audit.certificates.as_mut().unwrap().result.found.push(certificate);
+}
+
+fn is_unchecked(report: &Report, rule: &str) -> bool {
+    report.not_checked.iter().any(|it| it.rule == rule)
+        && report.passed.iter().all(|it| it.rule != rule)
+}
+
+#[test]
+fn divergent_member_is_named_by_hash_or_by_revision() {
+    let by_hash = report(|s| comparison(s).hashes[2].hash = 5);
+    for report in [by_hash, report(|s| at_rest(s, [3, 3, 2]))] {
+        let [finding] = &report.findings[..] else { panic!("{report:#?}") };
+        assert_eq!((finding.severity, &finding.members[..]), (Severity::Critical, &IDS[2..]));
+        let repair = &finding.remedies[0].act;
+        assert!(
+            matches!(repair, Some(Operation::CureCorruption { member, .. }) if *member == IDS[2])
+        );
+    }
+    assert!(found(|s| at_rest(s, [3, 3, 3])).is_empty());
+    let busy = found(|s| {
+        at_rest(s, [3, 3, 2]);
+        s.members[2].progress = Value::Known(Progress::default());
+    });
+    assert!(busy.is_empty(), "a member that is applying entries proves nothing");
+}
+
+#[test]
+fn without_a_majority_no_member_is_blamed() {
+    let all_differ = report(|s| at_rest(s, [1, 2, 3]));
+    let one_missing = report(|s| {
+        comparison(s).hashes.pop();
+        comparison(s).hashes[1].hash = 5;
+    });
+    let contradictory = report(|s| {
+        at_rest(s, [3, 3, 2]);
+        comparison(s).hashes[0].hash = 5;
+    });
+    for report in [all_differ, one_missing, contradictory] {
+        let [finding] = &report.findings[..] else { panic!("{report:#?}") };
+        assert!(finding.title.contains("no majority") && finding.members.is_empty());
+        assert!(finding.remedies.iter().all(|remedy| remedy.act.is_none()));
+    }
+}
+
+#[test]
+fn consistency_passes_only_if_every_voter_was_hashed() {
+    let passed = report(|_| {}).passed.into_iter().find(|it| it.rule == "consistency").unwrap();
+    assert!(passed.statement.ends_with("(hashed 4m ago)"), "{passed:?}");
+    assert!(is_unchecked(&report(|s| s.audit.data = None), "consistency"));
+    assert!(is_unchecked(&report(|s| comparison(s).hashes.truncate(2)), "consistency"));
+    assert!(is_unchecked(
+        &report(|s| comparison(s).gaps = vec![Gap::new("a", "b")]),
+        "consistency"
+    ));
+    let single = report(|s| s.members.truncate(1));
+    assert!(single.not_applicable.iter().any(|it| it.rule == "consistency"));
+}
+
+#[test]
+fn one_member_without_input_keeps_a_rule_from_passing() {
+    let blind = report(|s| s.members[1].metrics_url = Value::unknown("HTTP 404"));
+    assert!(is_unchecked(&blind, "fsync"));
+    assert_eq!(blind.not_checked[0].reason, "no metrics from n2");
+    assert!(blind.not_checked[0].remedy.contains("--metrics-urls"));
+    assert_eq!((blind.findings[0].rule, blind.state), ("metrics", ClusterState::Healthy));
+    assert!(is_unchecked(&report(|s| *s = samples::one_down()), "quota"));
+}
+
+#[test]
+fn expiry_of_each_kind_of_certificate() {
+    let with = |role, member, days| {
+        let report = report(|s| add(s, samples::certificate(role, member, days)));
+        report.findings.first().map(|it| format!("{} {}", it.severity.word(), it.title))
+    };
+    let expect = |text: &str| Some(text.to_owned());
+    assert_eq!(
+        with(Role::Peer, Some(IDS[2]), -1),
+        expect("critical peer certificate of n3 has expired")
+    );
+    assert_eq!(
+        with(Role::Server, Some(IDS[0]), 9),
+        expect("warning server certificate of n1 expires in 9d")
+    );
+    assert_eq!(with(Role::Ca, None, 9), expect("warning CA certificate expires in 9d"));
+    assert_eq!(with(Role::Client, None, 1), expect("warning client certificate expires in 24h"));
+    assert_eq!(with(Role::Ca, None, 31), None);
+    let short_lived = Certificate {
+        not_before: samples::moment(),
+        ..samples::certificate(Role::Client, None, 1)
+    };
+    assert!(found(|s| add(s, short_lived)).is_empty());
+}
+
+#[test]
+fn names_and_usage_of_certificates() {
+    let peer = samples::certificate(Role::Peer, Some(IDS[2]), 90);
+    let with = |certificate| found(|s| add(s, certificate));
+    let misnamed = Certificate { missing_name: Some("10.0.0.3".into()), ..peer.clone() };
+    assert_eq!(with(misnamed.clone()), ["warning certificate"]);
+    assert!(with(Certificate { is_auto_generated: true, ..misnamed }).is_empty());
+    assert_eq!(
+        with(Certificate { allows_client_auth: false, ..peer.clone() }),
+        ["info certificate"]
+    );
+    assert_eq!(with(Certificate { not_before: peer.not_after, ..peer }), ["critical certificate"]);
+}
+
+#[test]
+fn member_with_an_expired_peer_certificate_is_not_replaced() {
+    let report = report(|s| {
+        *s = samples::one_down();
+        s.members[2].state = MemberState::Lost { since: Duration::from_secs(9) };
+        add(s, samples::certificate(Role::Peer, Some(IDS[2]), -1));
+    });
+    let up = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
+    assert!(up.title.contains("peer certificate") && up.remedies.is_empty(), "{up:?}");
+}
+
+#[test]
+fn elections_before_the_session_count() {
+    let with = |seen, minutes| {
+        found(|s| {
+            s.members[0].leader_changes_seen = Value::Known(seen);
+            started(s, 0, Duration::from_mins(minutes));
+        })
+    };
+    assert_eq!(with(6, 2), ["warning leader-changes"]);
+    assert_eq!(with(6, 600), ["info leader-changes"]);
+    assert!(with(4, 2).is_empty(), "the first leader is not a change");
+}
+
+#[test]
+fn latency_names_its_true_window() {
+    let recent = report(|s| {
+        s.members[0].fsync_p99 = Value::Known(Duration::from_millis(700));
+        s.members[0].latency_window = Duration::from_secs(2);
+    });
+    assert!(recent.findings[0].evidence.starts_with("p99 over the last 2 s: n1 700 ms"));
+    let idle = |total| {
+        report(|s| {
+            s.members[0].fsync_p99 = Value::unknown("no recent writes");
+            totals(s, 0).fsync_p99 = total;
+        })
+    };
+    let past = idle(Value::Known(Duration::from_secs(2)));
+    assert!(past.findings[0].evidence.starts_with("p99 since start"));
+    assert_eq!(past.findings[0].severity, Severity::Info);
+    assert!(is_unchecked(&idle(Value::unknown("too few")), "fsync"));
+}
+
+#[test]
+fn stalled_members() {
+    let apply =
+        |seconds| Progress { apply_stalled: Duration::from_secs(seconds), ..Progress::default() };
+    let pending = Progress { proposals_stalled: Duration::from_secs(4), ..Progress::default() };
+    let with = |at: usize, progress| found(|s| s.members[at].progress = Value::Known(progress));
+    assert!(with(1, apply(2)).is_empty());
+    assert_eq!(with(1, apply(4)), ["warning stall"]);
+    assert_eq!(with(0, apply(4)), ["critical stall"]);
+    assert_eq!(with(0, pending), ["critical stall"]);
+    assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
+    let fault = Fault::ReadsFail { reason: "no response".into() };
+    assert_eq!(
+        found(|s| s.members[1].state = MemberState::Impaired { fault }),
+        ["warning serving"]
+    );
+}
+
+#[test]
+fn missing_compaction() {
+    let with = |compacted, hours| {
+        found(|s| {
+            for member in &mut s.members {
+                member.compact_revision = Value::Known(compacted);
+                member.last_compaction =
+                    Value::Known(samples::moment() - Duration::from_hours(hours));
+            }
+        })
+    };
+    assert_eq!(with(-1, 0), ["info compaction"]);
+    assert_eq!(with(1_000, 72), ["info compaction"]);
+    assert!(with(1_000, 1).is_empty() && with(1_200_000, 72).is_empty());
+}
+
+#[test]
+fn counters_are_weighed_against_uptime() {
+    let with = |hours| {
+        found(|s| {
+            s.members[1].slow_applies = Value::Known(50);
+            totals(s, 1).failed_proposals = 50;
+            started(s, 1, Duration::from_hours(hours));
+        })
+    };
+    assert_eq!(with(1), ["info slow-applies", "info failed-proposals"]);
+    assert!(with(1_000).is_empty());
+}
+
+#[test]
+fn peer_latency_is_judged_by_the_timeouts() {
+    let mut cluster = samples::healthy();
+    totals(&mut cluster, 1).peer_round_trips[0].mean_ms = 600.0;
+    totals(&mut cluster, 2).peer_round_trips[0].mean_ms = 600.0;
+    let finding = &evaluate(&cluster, &Thresholds::default()).findings[0];
+    assert_eq!((finding.severity, &finding.members[..]), (Severity::Warning, &IDS[2..]));
+    assert!(finding.advice.contains("--heartbeat-interval=600 --election-timeout=6000"));
+    let [heartbeat, election] = [600, 6_000].map(|ms| Some(Duration::from_millis(ms)));
+    assert_eq!(evaluate(&cluster, &Thresholds::for_timeouts(heartbeat, election)).findings, []);
+}
+
+#[test]
+fn releases_with_data_loss_bugs() {
+    let with = |program: &str, version: &str| {
+        let report = report(|s| {
+            for member in &mut s.members {
+                member.program = Value::Known(program.into());
+                member.version = Value::Known(version.into());
+            }
+        });
+        report.findings.into_iter().next()
+    };
+    let early = with("etcd", "3.5.2").unwrap();
+    assert!(early.evidence.contains("#13908") && early.advice.contains("3.5.23"), "{early:?}");
+    assert!(!with("etcd", "3.5.3").unwrap().evidence.contains("#13908"));
+    assert!(with("etcd", "3.6.0-rc.1").is_some());
+    assert_eq!([with("etcd", "3.5.23"), with("quorate-server", "3.5.2")], [None, None]);
+}
+
+#[test]
+fn unequal_settings() {
+    let quota =
+        report(|s| s.members[..2].iter_mut().for_each(|m| m.db_quota = Value::Known(8 << 30)));
+    assert!(quota.findings[0].advice.contains("Restart n3 with --quota-backend-bytes=8589934592"));
+    assert_eq!(
+        found(|s| s.members[0].features = Value::Known(vec!["A".into()])),
+        ["info settings"]
+    );
+    assert_eq!(found(|s| s.members[0].peer_urls = vec!["https://a:1".into()]), ["info settings"]);
+}
+
+#[test]
+fn anonymous_access_matters_beyond_loopback() {
+    let with = |url: &str| {
+        found(|s| {
+            s.audit.anonymous_access.as_mut().unwrap().result.open = vec![IDS[0]];
+            s.members[0].client_urls = vec![url.into()];
+        })
+    };
+    assert_eq!(with("http://10.0.0.1:2379"), ["info anonymous-access"]);
+    assert!(with("http://localhost:2379").is_empty());
+}
+
+#[test]
+fn age_of_the_last_backup() {
+    let with = |hours: Option<u64>, is_agent_healthy| {
+        let last_success = hours.map(|hours| samples::moment() - Duration::from_hours(hours));
+        let status =
+            BackupStatus { source: "a".into(), last_success, is_agent_healthy, problem: None };
+        found(|s| s.audit.backup.as_mut().unwrap().result = Ok(status))
+    };
+    assert!(with(Some(25), None).is_empty());
+    assert_eq!(with(Some(27), Some(false)), ["warning backup"]);
+    assert_eq!(with(None, None), ["warning backup"]);
+    assert_eq!(with(Some(100), Some(true)), ["info backup"], "a weekly schedule");
+    assert_eq!(with(Some(1), Some(false)), ["info backup"]);
+}
+
+#[test]
+fn clock_skew_and_open_files() {
+    assert_eq!(found(|s| s.members[0].clock_ahead_seconds = Value::Known(-30)), ["info clock"]);
+    assert_eq!(found(|s| s.members[0].open_files = Value::Known(60_000)), ["warning files"]);
+}

@@ -1,0 +1,40 @@
+//! Rule about the age of the last backup.
+
+use super::coverage::not_audited;
+use super::{Finding, Remedy, Severity, Thresholds, Verdict};
+use crate::audit::BackupStatus;
+use crate::model::ClusterSnapshot;
+use crate::text::short_duration;
+
+pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let status = match cluster.audit.backup.as_ref().map(|audit| &audit.result) {
+        None => return Verdict::Blocked(not_audited(cluster)),
+        Some(Err(gap)) => return Verdict::Blocked(gap.clone()),
+        Some(Ok(status)) => status,
+    };
+    let BackupStatus { source, last_success, is_agent_healthy, problem } = status;
+    let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
+    let fact = match age {
+        Some(age) => format!("the last backup is {} old", short_duration(age)),
+        None => "there is no backup".to_owned(),
+    };
+    let (severity, title) = match (age.map(|age| age <= thresholds.backup_age), is_agent_healthy) {
+        (Some(true), Some(true) | None) => return Verdict::Passed(fact),
+        (Some(true), Some(false)) => {
+            (Severity::Info, format!("the backup agent is unhealthy; {fact}"))
+        }
+        // The agent is on schedule, so the long interval is intended.
+        (Some(false), Some(true)) => (Severity::Info, fact),
+        (Some(false) | None, _) => (Severity::Warning, fact),
+    };
+    let when = last_success.map_or_else(|| "none".into(), |at| format!("{at:.0}"));
+    let problem = problem.as_ref().map_or_else(String::new, |problem| format!("; {problem}"));
+    let finding = Finding::new("backup", severity, title)
+        .evidence(format!("last valid backup according to {source}: {when}{problem}"))
+        .advice("A restore loses the writes since the last backup or delta. Check the agent's log and its --schedule.")
+        .remedy(Remedy::manual(
+            "read the packaged agent's log, on its host",
+            &["journalctl --unit quorate-backup-agent --lines 50 --no-pager"],
+        ));
+    Verdict::Checked(vec![finding])
+}

@@ -1,0 +1,235 @@
+//! Rule about certificates: validity period, names and key usage, for servers, peers, this client and their CAs.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use jiff::Timestamp;
+
+use super::coverage::{names, not_audited};
+use super::{Finding, Severity, Thresholds, Verdict};
+use crate::audit::{Certificate, CertificateRole as Role};
+use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
+use crate::text::ago;
+
+/// What is wrong with a certificate.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Defect {
+    Expiry,
+    NotYetValid,
+    Name,
+    Usage,
+}
+
+pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let Some(audit) = &cluster.audit.certificates else {
+        let seen: Vec<_> = cluster.members.iter().filter_map(seen_while_polling).collect();
+        return Verdict::Partly(findings(cluster, &seen, thresholds), vec![not_audited(cluster)]);
+    };
+    let (found, gaps) = (&audit.result.found, &audit.result.gaps);
+    let findings = findings(cluster, found, thresholds);
+    let Some(first) = found.iter().map(|certificate| certificate.not_after).min() else {
+        return match gaps.is_empty() {
+            true => Verdict::NotApplicable("the cluster does not use TLS".into()),
+            false => Verdict::Partly(findings, gaps.clone()),
+        };
+    };
+    if !findings.is_empty() || !gaps.is_empty() {
+        return Verdict::Partly(findings, gaps.clone());
+    }
+    let mut roles: Vec<Role> = found.iter().map(|certificate| certificate.role).collect();
+    roles.sort();
+    roles.dedup();
+    Verdict::Passed(format!(
+        "the {} certificates are valid until {} or later (read {})",
+        roles.into_iter().map(Role::word).collect::<Vec<_>>().join(", "),
+        first.strftime("%Y-%m-%d"),
+        ago(audit.at, cluster.at)
+    ))
+}
+
+/// Without an audit, as in older recordings, only the expiry of the server certificate is known.
+fn seen_while_polling(member: &MemberSnapshot) -> Option<Certificate> {
+    Some(Certificate {
+        role: Role::Server,
+        member: Some(member.id),
+        source: member.endpoint.clone()?,
+        subject: "the certificate".into(),
+        issuer: String::new(),
+        not_before: Timestamp::MIN,
+        not_after: *member.certificate_ends.last()?,
+        names: Vec::new(),
+        missing_name: None,
+        allows_server_auth: true,
+        allows_client_auth: true,
+        is_auto_generated: false,
+    })
+}
+
+/// Whether `member` presents a peer certificate that the other members reject as outside its validity period.
+pub(super) fn has_lapsed_peer_certificate(
+    cluster: &ClusterSnapshot,
+    member: &MemberSnapshot,
+) -> bool {
+    let mut found = cluster.audit.certificates.iter().flat_map(|audit| &audit.result.found);
+    found.any(|it| {
+        (it.role, it.member) == (Role::Peer, Some(member.id))
+            && !it.is_auto_generated
+            && !(it.not_before..it.not_after).contains(&cluster.at)
+    })
+}
+
+/// Certificates are usually issued and renewed together, so alike ones share a finding.
+fn findings(
+    cluster: &ClusterSnapshot,
+    all: &[Certificate],
+    thresholds: &Thresholds,
+) -> Vec<Finding> {
+    let mut groups: BTreeMap<(Defect, Role, Severity), Vec<&Certificate>> = BTreeMap::new();
+    for certificate in
+        all.iter().filter(|it| it.member.is_none_or(|id| cluster.member(id).is_some()))
+    {
+        for (defect, severity) in defects(cluster, certificate, thresholds) {
+            groups.entry((defect, certificate.role, severity)).or_default().push(certificate);
+        }
+    }
+    let each = groups.into_iter().map(|((defect, role, severity), alike)| {
+        let has_one =
+            |member: &&MemberSnapshot| alike.iter().any(|it| it.member == Some(member.id));
+        let owners: Vec<_> = cluster.members.iter().filter(has_one).collect();
+        let of = if owners.is_empty() {
+            String::new()
+        } else {
+            format!(" of {}", names(owners.clone()))
+        };
+        let title =
+            format!("{} certificate{of} {}", role.word(), complaint(defect, &alike, cluster.at));
+        let subject = match (defect, role) {
+            (Defect::Expiry, Role::Server) => severity.word().to_owned(),
+            _ => format!("{} {defect:?} {}", role.word(), severity.word()).to_lowercase(),
+        };
+        let evidence: Vec<String> = alike.iter().map(|it| evidence(defect, it)).collect();
+        Finding::new("certificate", severity, title)
+            .about(owners.iter().map(|member| member.id))
+            .subject(subject)
+            .evidence(evidence.join("; "))
+            .advice(advice(defect, role))
+    });
+    each.collect()
+}
+
+fn defects(
+    cluster: &ClusterSnapshot,
+    certificate: &Certificate,
+    thresholds: &Thresholds,
+) -> Vec<(Defect, Severity)> {
+    let is_peer = certificate.role == Role::Peer;
+    // With --peer-auto-tls the members do not verify each other, and a single member has no peers.
+    let is_unused = is_peer && (certificate.is_auto_generated || cluster.members.len() == 1);
+    let owner = certificate.member.and_then(|id| cluster.member(id));
+    // A working member may have a separate certificate for outgoing connections, or clients may use another name.
+    let unless_working = match owner.is_none_or(|owner| owner.state == MemberState::Well) {
+        true => Severity::Info,
+        false => Severity::Warning,
+    };
+    let is_usable = match certificate.role {
+        Role::Server => certificate.allows_server_auth,
+        Role::Peer => certificate.allows_server_auth && certificate.allows_client_auth,
+        Role::Client => certificate.allows_client_auth,
+        Role::Ca => true,
+    };
+    let lacks_name = certificate.missing_name.is_some() && !certificate.is_auto_generated;
+    let all = [
+        (Defect::Expiry, expiry(certificate, cluster.at, thresholds)),
+        (Defect::NotYetValid, (certificate.not_before > cluster.at).then_some(Severity::Critical)),
+        (
+            Defect::Name,
+            lacks_name.then_some(if is_peer { Severity::Warning } else { unless_working }),
+        ),
+        (Defect::Usage, (!is_usable && !certificate.is_auto_generated).then_some(unless_working)),
+    ];
+    let found = all.into_iter().filter_map(|(defect, severity)| Some((defect, severity?)));
+    found
+        .map(|(defect, severity)| (defect, if is_unused { Severity::Info } else { severity }))
+        .collect()
+}
+
+fn expiry(certificate: &Certificate, now: Timestamp, thresholds: &Thresholds) -> Option<Severity> {
+    let left = time_left(certificate.not_after, now);
+    let (warning, critical) = match certificate.role {
+        // An operator's certificate may be short-lived by design, and the cluster does not depend on it.
+        Role::Client => {
+            let lifetime = time_left(certificate.not_after, certificate.not_before);
+            (thresholds.certificate_warning.min(lifetime / 10), Duration::ZERO)
+        }
+        _ => (thresholds.certificate_warning, thresholds.certificate_critical),
+    };
+    match left {
+        left if left <= critical => Some(Severity::Critical),
+        left if left < warning => Some(Severity::Warning),
+        _ => None,
+    }
+}
+
+fn time_left(until: Timestamp, now: Timestamp) -> Duration {
+    Duration::try_from(until.duration_since(now)).unwrap_or_default()
+}
+
+fn complaint(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
+    let first = alike.iter().map(|it| it.not_after).min().unwrap_or(now);
+    match (defect, time_left(first, now).as_secs() / 3600) {
+        (Defect::Expiry, _) if first <= now => "has expired".into(),
+        (Defect::Expiry, hours @ 0..48) => format!("expires in {hours}h"),
+        (Defect::Expiry, hours) => format!("expires in {}d", hours / 24),
+        (Defect::NotYetValid, _) => "is not valid yet".into(),
+        (Defect::Name, _) => "does not match the member's address".into(),
+        (Defect::Usage, _) => "lacks a key usage".into(),
+    }
+}
+
+fn evidence(defect: Defect, certificate: &Certificate) -> String {
+    let Certificate { subject, source, not_before, not_after, names, .. } = certificate;
+    let fact = match defect {
+        Defect::Expiry => format!("is valid until {not_after}"),
+        Defect::NotYetValid => format!("is valid from {not_before}"),
+        Defect::Name if names.is_empty() => "has no subject alternative names".into(),
+        Defect::Name => format!("is valid only for {}", names.join(", ")),
+        Defect::Usage if certificate.role == Role::Client || certificate.allows_server_auth => {
+            "does not allow clientAuth".into()
+        }
+        Defect::Usage => "does not allow serverAuth".into(),
+    };
+    format!("{subject} at {source} {fact}")
+}
+
+fn advice(defect: Defect, role: Role) -> String {
+    let problem = match (defect, role) {
+        (Defect::Expiry, Role::Server) => "Clients cannot connect after it expires. Renew it.",
+        (Defect::Expiry, Role::Peer) => {
+            "Open connections outlive it, but the member cannot rejoin after a restart or a network failure. Renew it."
+        }
+        (Defect::Expiry, Role::Client) => "The members reject it after it expires. Renew it.",
+        (Defect::Expiry, Role::Ca) => {
+            "Every certificate that it signed fails after it expires. Renew it."
+        }
+        (Defect::NotYetValid, _) => {
+            "Check the clocks of this host and of the issuer. If they are right, reissue it."
+        }
+        (Defect::Name, _) => "Reissue it with the host of that URL as a subject alternative name.",
+        (Defect::Usage, Role::Peer) => {
+            "Unless the member has a --peer-client-cert-file, it needs both serverAuth and clientAuth. Reissue it."
+        }
+        (Defect::Usage, _) => "Reissue it with that extended key usage.",
+    };
+    let install = match role {
+        Role::Server => "Replace the files of --cert-file and --key-file. No restart is needed.",
+        Role::Peer => {
+            "Replace the files of --peer-cert-file and --peer-key-file. No restart is needed."
+        }
+        Role::Client => "Replace the files of --cert and --key.",
+        Role::Ca => {
+            "Add the new certificate to every --trusted-ca-file, --peer-trusted-ca-file and --cacert. Then restart \
+             the members one at a time."
+        }
+    };
+    format!("{problem} {install}")
+}

@@ -1,0 +1,60 @@
+//! Explains what a rule could not check, and what would make the check possible.
+
+use super::rules::Input;
+use crate::audit::Gap;
+use crate::model::{ClusterSnapshot, MemberSnapshot};
+
+pub(super) const PASS_METRICS_URLS: &str =
+    "Pass --metrics-urls with each member's --listen-metrics-urls or --listen-client-http-urls.";
+
+const FIX_FINDINGS: &str = "Fix the findings first.";
+
+const CHECK_AGAIN: &str = "Check again in a moment.";
+
+/// The gap of a rule that could not run at all.
+pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
+    let is_working = cluster.is_serving.known() == Some(&true);
+    let is_blind = cluster.members.iter().all(|member| member.metrics_url.known().is_none());
+    match (is_working, is_blind) {
+        (false, _) => Gap::new(reason, FIX_FINDINGS),
+        (true, true) => no_metrics(&cluster.members.iter().collect::<Vec<_>>()),
+        (true, false) => Gap::new(reason, CHECK_AGAIN),
+    }
+}
+
+/// The gap of a check that runs in the background and has no result yet.
+pub(super) fn not_audited(cluster: &ClusterSnapshot) -> Gap {
+    match cluster.members.is_empty() {
+        true => Gap::new("member list unknown", FIX_FINDINGS),
+        false => Gap::new("the check has not finished, or was not recorded", CHECK_AGAIN),
+    }
+}
+
+/// The members that lack `input`, with one gap per cause.
+pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
+    let lacking = cluster.members.iter().filter(|member| input(member).is_some());
+    let (silent, responding): (Vec<_>, Vec<_>) = lacking.partition(|m| m.term.known().is_none());
+    let (blind, others): (Vec<_>, Vec<_>) =
+        responding.into_iter().partition(|member| member.metrics_url.known().is_none());
+    let mut gaps = Vec::new();
+    if !silent.is_empty() {
+        gaps.push(Gap::new(format!("no status from {}", names(silent)), FIX_FINDINGS));
+    }
+    if !blind.is_empty() {
+        gaps.push(no_metrics(&blind));
+    }
+    if let Some(reason) = others.first().and_then(|member| input(member)) {
+        let remedy = "Check this on the member's host.";
+        gaps.push(Gap::new(format!("{}: {reason}", names(others)), remedy));
+    }
+    gaps
+}
+
+fn no_metrics(members: &[&MemberSnapshot]) -> Gap {
+    Gap::new(format!("no metrics from {}", names(members.iter().copied())), PASS_METRICS_URLS)
+}
+
+/// The members' labels, separated by commas.
+pub(super) fn names<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> String {
+    members.into_iter().map(MemberSnapshot::label).collect::<Vec<_>>().join(", ")
+}

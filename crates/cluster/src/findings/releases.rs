@@ -1,0 +1,95 @@
+//! Rule about etcd releases with bugs that lose or corrupt data. The facts are from etcd's changelogs.
+
+use std::collections::BTreeMap;
+
+use super::coverage::names;
+use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
+use crate::model::{ClusterSnapshot, MemberSnapshot};
+
+struct Bug {
+    /// The minor release of etcd 3, and its first patch release with the fix.
+    fixed_in: &'static [(u32, u32)],
+    effect: &'static str,
+    /// A pull request of etcd-io/etcd that fixed it.
+    pull_request: u32,
+}
+
+/// Worst first.
+const BUGS: &[Bug] = &[
+    Bug {
+        fixed_in: &[(5, 3)],
+        effect: "a member that is killed under load can silently miss committed writes",
+        pull_request: 13908,
+    },
+    Bug {
+        fixed_in: &[(4, 8)],
+        effect: "members can diverge because the consistent index is not saved",
+        pull_request: 11652,
+    },
+    Bug {
+        fixed_in: &[(4, 4)],
+        effect: "defragmentation can corrupt the database",
+        pull_request: 11613,
+    },
+    Bug {
+        fixed_in: &[(5, 6)],
+        effect: "a crash during defragmentation can leave a member at a different revision",
+        pull_request: 14733,
+    },
+    Bug {
+        fixed_in: &[(4, 21), (5, 5)],
+        effect: "a single-member cluster can lose an acknowledged write in a crash",
+        pull_request: 14424,
+    },
+    Bug {
+        fixed_in: &[(4, 32), (5, 14)],
+        effect: "a crash during compaction can decrease the revision",
+        pull_request: 17865,
+    },
+    Bug {
+        fixed_in: &[(4, 38), (5, 23), (6, 5)],
+        effect: "defragmenting a member while it applies a snapshot can corrupt its data",
+        pull_request: 20653,
+    },
+];
+
+pub(super) fn release(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    if let Some(reason) = all_unknown(cluster.members.iter().map(|member| &member.version)) {
+        return Verdict::NotKnown(reason);
+    }
+    // etcd and Quorate members cannot form one cluster.
+    if cluster.members.iter().any(|m| m.program.last().is_some_and(|it| it == "quorate-server")) {
+        return Verdict::NotApplicable("etcd's bugs do not apply to Quorate".into());
+    }
+    let mut by_version: BTreeMap<&str, Vec<&MemberSnapshot>> = BTreeMap::new();
+    for member in &cluster.members {
+        if let Some(version) = member.version.last() {
+            by_version.entry(version).or_default().push(member);
+        }
+    }
+    Verdict::Checked(by_version.iter().filter_map(|(version, on)| affected(version, on)).collect())
+}
+
+fn affected(version: &str, members: &[&MemberSnapshot]) -> Option<Finding> {
+    let mut numbers = version.strip_prefix("3.")?.split(['.', '-', '+']).map(str::parse::<u32>);
+    let (minor, patch) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+    let fix =
+        |bug: &Bug| bug.fixed_in.iter().find(|it| it.0 == minor && it.1 > patch).map(|it| it.1);
+    let bugs: Vec<(&Bug, u32)> = BUGS.iter().filter_map(|bug| Some((bug, fix(bug)?))).collect();
+    let safe = bugs.iter().map(|(_, fix)| *fix).max()?;
+    let each = bugs.iter().map(|(bug, fix)| {
+        format!("{} (etcd-io/etcd#{}, fixed in 3.{minor}.{fix})", bug.effect, bug.pull_request)
+    });
+    let on = names(members.iter().copied());
+    let title = format!("etcd 3.{minor}.{patch} on {on} has known data-loss bugs");
+    // Informational, because it describes a risk and not the state of the cluster. `consistency` reports actual damage.
+    let finding = Finding::new("release", Severity::Info, title)
+        .about(members.iter().map(|member| member.id))
+        .subject(version)
+        .evidence(each.collect::<Vec<_>>().join("; "))
+        .advice(format!(
+            "Take a backup. Then upgrade one member at a time to 3.{minor}.{safe} or a later 3.{minor} release. A \
+             distribution's package may include these fixes without changing the version."
+        ));
+    Some(finding)
+}

@@ -1,0 +1,83 @@
+//! The rule table, in display order. The dashboard and `quoratectl doctor` both evaluate all of it.
+
+use super::{
+    Thresholds, Verdict, backup, certificates, consistency, counters, exposure, host, latency,
+    leader, members, quorum, releases, settings, space, stall, versions,
+};
+use crate::model::{ClusterSnapshot, MemberSnapshot, Value};
+
+type Check = fn(&ClusterSnapshot, &Thresholds) -> Verdict;
+
+/// Says why a member's input to a rule is missing, or `None` if it is there.
+pub(super) type Input = fn(&MemberSnapshot) -> Option<&str>;
+
+pub(super) struct Rule {
+    /// Stable, because scripts match it.
+    pub(super) name: &'static str,
+    pub(super) check: Check,
+    /// What holds if the rule finds nothing.
+    pub(super) passed: &'static str,
+    /// What the rule needs from every member. A member that lacks it is reported as not checked.
+    pub(super) input: Option<Input>,
+}
+
+const fn rule(name: &'static str, check: Check, passed: &'static str) -> Rule {
+    Rule { name, check, passed, input: None }
+}
+
+impl Rule {
+    const fn needs(self, input: Input) -> Self {
+        Self { input: Some(input), ..self }
+    }
+}
+
+/// An [`Input`] for a value that has to be fresh.
+fn fresh<T>(value: &Value<T>) -> Option<&str> {
+    value.reason().or(value.is_stale().then_some("no recent response"))
+}
+
+fn status(member: &MemberSnapshot) -> Option<&str> {
+    fresh(&member.term)
+}
+
+fn metrics(member: &MemberSnapshot) -> Option<&str> {
+    fresh(&member.metrics_url)
+}
+
+#[rustfmt::skip]
+pub(super) const RULES: &[Rule] = &[
+    rule("reachable", quorum::reachable, "the endpoints respond and grant access"),
+    rule("quorum", quorum::quorum, "an odd number of voters has quorum, and tolerates a failure"),
+    rule("one-cluster", quorum::one_cluster, "all endpoints belong to one cluster"),
+    rule("consistency", consistency::consistency, "the members hold the same data").needs(status),
+    rule("leader", leader::has_leader, "the cluster has a leader"),
+    rule("stall", stall::stall, "no member has stopped applying writes").needs(status),
+    rule("serving", leader::serving, "linearizable reads succeed"),
+    rule("leader-agreement", leader::agreement, "all members follow the same leader").needs(status),
+    rule("leader-changes", leader::changes, "the leader is stable").needs(metrics),
+    rule("member-up", members::up, "every member is running").needs(|m| m.state.is_undecided().then_some("no response yet")),
+    rule("member-access", members::access, "no member denies access"),
+    rule("member-started", members::started, "no member was added without being started"),
+    rule("member-lag", members::lag, "no voter lags behind the leader").needs(status),
+    rule("member-lists", members::lists_agree, "the members agree on the member list").needs(status),
+    rule("learner", members::learner, "no learner is waiting to be promoted"),
+    rule("alarm", space::alarm, "no alarm is active"),
+    rule("quota", space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota)),
+    rule("fragmentation", space::fragmentation, "no large database is mostly free space").needs(status),
+    rule("compaction", counters::compaction, "old revisions are not piling up"),
+    rule("fsync", latency::fsync, "WAL fsync is fast").needs(metrics),
+    rule("commit", latency::commit, "backend commits are fast").needs(metrics),
+    rule("read-latency", latency::linearizable_read, "linearizable reads are fast").needs(status),
+    rule("peer-latency", counters::peer_latency, "peer round trips are within the heartbeat interval").needs(metrics),
+    rule("slow-applies", counters::slow_applies, "few requests were slow to apply").needs(metrics),
+    rule("failed-proposals", counters::failed_proposals, "few or no proposals have failed").needs(metrics),
+    rule("versions", versions::versions, "all members run the same version").needs(status),
+    rule("release", releases::release, "no member runs a release on the list of data-loss bugs").needs(status),
+    rule("settings", settings::settings, "quotas, feature gates and the use of TLS are the same on all members").needs(metrics),
+    rule("certificate", certificates::certificates, "no certificate is invalid or about to expire"),
+    rule("anonymous-access", exposure::anonymous_access, "clients without credentials are rejected").needs(status),
+    rule("clock", host::clock, "the members' clocks agree with this host's").needs(|m| fresh(&m.clock_ahead_seconds)),
+    rule("files", host::files, "no member is close to its open file limit").needs(|m| fresh(&m.open_files)),
+    rule("metrics", exposure::metrics, "every responding member's metrics are readable"),
+    rule("backup", backup::backup, "there is a recent backup"),
+];

@@ -1,0 +1,82 @@
+//! Rule about members that respond but have stopped making progress, which is how a hung disk looks from outside.
+
+use std::time::Duration;
+
+use super::{Finding, Remedy, Severity, Thresholds, Verdict};
+use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Role};
+use crate::plan::Operation;
+
+/// Three default election timeouts. A shorter pause is a matter for the latency rules.
+pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
+
+pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    let Some(leader) = cluster.leader_member() else {
+        return Verdict::NotKnown("there is no leader".into());
+    };
+    // A member without a leader receives no entries, and a new learner waits for a snapshot. Other rules report those.
+    let voters = cluster.members.iter().filter(|member| {
+        matches!(member.role.known(), Some(Role::Leader | Role::Follower))
+            && member.leader.known() == Some(&Some(leader.id))
+    });
+    let mut findings: Vec<Finding> = voters.filter_map(|m| not_applying(cluster, m)).collect();
+    // Followers' proposals wait for the leader, so only the leader's point to a cause.
+    if findings.is_empty() && !cluster.is_quorum_lost() {
+        findings.extend(not_committing(leader));
+    }
+    Verdict::Checked(findings)
+}
+
+fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
+    let stalled = member.progress.known()?.apply_stalled;
+    if stalled < STALL_AFTER {
+        return None;
+    }
+    let name = member.label();
+    let evidence = format!(
+        "its applied index has stayed at {} for at least {} s, with {} committed entries waiting",
+        member.applied_index.known()?,
+        stalled.as_secs(),
+        member.lag.known()?
+    );
+    if member.is_defragmenting.known() == Some(&true) {
+        let title = format!("{name} is paused by a defragmentation");
+        let finding = Finding::new("stall", Severity::Info, title).about([member.id]);
+        return Some(finding.evidence(evidence).advice("Wait for it to finish."));
+    }
+    let is_leader = member.role.known() == Some(&Role::Leader);
+    let severity = if is_leader { Severity::Critical } else { Severity::Warning };
+    let title = format!("{name} has stopped applying writes: its disk may be stalled");
+    let finding = stalled_disk(severity, title, member).evidence(evidence);
+    let is_keeping_up = |other: &&MemberSnapshot| {
+        other.role.known() == Some(&Role::Follower)
+            && other.progress.known().is_some_and(|it| it.apply_stalled < STALL_AFTER)
+    };
+    Some(match cluster.members.iter().find(is_keeping_up).filter(|_| is_leader) {
+        Some(to) => {
+            let title = format!("transfer leadership to {}", to.label());
+            finding.remedy(Remedy::by_plan(cluster, &title, Operation::MoveLeader { to: to.id }))
+        }
+        None => finding,
+    })
+}
+
+fn not_committing(leader: &MemberSnapshot) -> Option<Finding> {
+    let stalled = leader.progress.known()?.proposals_stalled;
+    (stalled >= STALL_AFTER).then(|| {
+        let title = format!("writes are stuck on {}: a disk may be stalled", leader.label());
+        stalled_disk(Severity::Critical, title, leader).evidence(format!(
+            "the leader has had pending proposals for at least {} s, but has completed no fsync and applied no entry",
+            stalled.as_secs()
+        ))
+    })
+}
+
+fn stalled_disk(severity: Severity, title: String, member: &MemberSnapshot) -> Finding {
+    Finding::new("stall", severity, title)
+        .about([member.id])
+        .advice(
+            "A hung fsync does not show in the latency metrics. Check the disk on the member's host with `iostat -x 1` \
+             and `dmesg`. If the disk does not recover, stop the member, provided that the others have quorum without it.",
+        )
+        .chart(Measure::Lag)
+}

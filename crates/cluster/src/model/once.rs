@@ -1,0 +1,85 @@
+//! One look at a cluster: polls only for as long as further rounds can change the result.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::Config;
+
+use super::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
+use crate::findings::STALL_AFTER;
+
+/// It takes several rounds to learn whether the peers can reach an unresponsive member.
+pub const ONCE_INTERVAL: Duration = Duration::from_millis(700);
+
+/// Rates, percentiles and stalls need two complete rounds. The first only discovers the members.
+const ROUNDS_MIN: u64 = 3;
+
+/// Time for the peers' reports on a silent member, and for a stall to reach its threshold.
+const DIAGNOSIS_TIME: Duration = Duration::from_secs(7);
+
+impl Collector {
+    /// Polls until every member's state is known or `limit` has passed, and returns the latest snapshot.
+    pub async fn poll_once(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
+        Self::poll_once_with(config, &[], limit).await
+    }
+
+    /// Like [`Collector::poll_once`], for members that serve their metrics at `metrics_urls`.
+    pub async fn poll_once_with(
+        config: Config,
+        metrics_urls: &[String],
+        limit: Duration,
+    ) -> Arc<ClusterSnapshot> {
+        let options = CollectorOptions::new(config, ONCE_INTERVAL, limit);
+        let options = CollectorOptions { metrics_urls: metrics_urls.to_vec(), ..options };
+        let is_whole = |cluster: &ClusterSnapshot| {
+            !cluster.members.is_empty()
+                && cluster.members.iter().all(is_classified)
+                && cluster.is_serving.known().is_some()
+        };
+        Self::start(options).wait_until(limit, is_whole).await
+    }
+
+    /// Waits until the snapshot has the input of every rule, as far as that is available.
+    pub async fn examine(&self) -> Arc<ClusterSnapshot> {
+        let options = self.options();
+        let is_ready = |cluster: &ClusterSnapshot| {
+            let has_evidence = match cluster.members.is_empty() {
+                true => cluster.strangers.len() >= options.config.endpoints.len(),
+                false => {
+                    cluster.members.iter().all(|m| is_classified(m) && !is_suspect(m))
+                        && (options.audit.is_none() || cluster.audit.is_complete())
+                }
+            };
+            cluster.round >= ROUNDS_MIN && has_evidence
+        };
+        self.wait_until(options.interval * 2 + options.timeout + DIAGNOSIS_TIME, is_ready).await
+    }
+
+    /// Returns the first snapshot that `is_wanted`, or the latest one after `limit`.
+    pub async fn wait_until(
+        &self,
+        limit: Duration,
+        is_wanted: impl Fn(&ClusterSnapshot) -> bool,
+    ) -> Arc<ClusterSnapshot> {
+        let mut snapshots = self.snapshots();
+        match tokio::time::timeout(limit, snapshots.wait_for(|cluster| is_wanted(cluster))).await {
+            Ok(Ok(cluster)) => cluster.clone(),
+            Ok(Err(_)) | Err(_) => self.snapshots().borrow().clone(),
+        }
+    }
+}
+
+/// Whether further polling would reveal nothing new about the member's state.
+fn is_classified(member: &MemberSnapshot) -> bool {
+    let is_incomplete = member.state.is_reached() && member.memory.is_pending();
+    !member.state.is_undecided() && !is_incomplete
+}
+
+/// Whether the member may be stalled, but has not been watched for long enough to tell.
+fn is_suspect(member: &MemberSnapshot) -> bool {
+    let Some(progress) = member.progress.known() else { return false };
+    let stalled = progress.apply_stalled.max(progress.proposals_stalled);
+    // Polls of one round are not simultaneous, so a busy member often appears stalled for a moment.
+    let is_undecided = (ONCE_INTERVAL / 2..STALL_AFTER).contains(&stalled);
+    is_undecided || member.linearizable_read.is_pending()
+}

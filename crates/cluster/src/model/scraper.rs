@@ -1,0 +1,142 @@
+//! Finds and reads the `/metrics` page of the member behind one endpoint.
+//!
+//! The page may be on the endpoint itself or at one of the `--metrics-urls`. It is attributed by the member ID that it
+//! carries, never by its address: behind a load balancer, one URL leads to all members.
+
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::{Duration, Instant};
+
+use futures::FutureExt;
+use futures::future::select_ok;
+use jiff::Timestamp;
+use jiff::fmt::rfc2822;
+use quorate_client::{ClientError, Config, HttpEndpoint};
+
+use super::{MemberId, Scrape};
+
+/// How many connections through a load balancer are tried before giving up on reaching the member.
+const RECONNECTS_MAX: usize = 16;
+
+/// How long to wait before searching the `--metrics-urls` again.
+const SEARCH_PAUSE: Duration = Duration::from_secs(10);
+
+pub(super) enum ScrapeError {
+    Request(ClientError),
+    /// A lower-case description of a response that is not this member's metrics.
+    Page(String),
+}
+
+pub(super) struct Scraper {
+    config: Config,
+    endpoint: String,
+    metrics_urls: Vec<String>,
+    timeout: Duration,
+    state: Mutex<State>,
+}
+
+#[derive(Clone)]
+enum State {
+    Searching,
+    Found(Arc<Source>),
+    /// The member's page is at none of the `--metrics-urls`.
+    NotListed(Instant),
+}
+
+struct Source {
+    url: String,
+    http: HttpEndpoint,
+}
+
+impl Scraper {
+    pub(super) fn new(
+        config: &Config,
+        endpoint: &str,
+        metrics_urls: &[String],
+        timeout: Duration,
+    ) -> Self {
+        Self {
+            config: config.clone(),
+            endpoint: endpoint.to_owned(),
+            metrics_urls: metrics_urls.to_vec(),
+            timeout,
+            state: Mutex::new(State::Searching),
+        }
+    }
+
+    /// `member` is the ID that the endpoint reports over gRPC, if it has responded.
+    pub(super) async fn scrape(&self, member: Option<MemberId>) -> Result<Scrape, ScrapeError> {
+        let state = self.state.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        if let State::Found(source) = &state {
+            match self.fetch(source).await {
+                Ok(scrape) if is_of(&scrape, member) => return Ok(scrape),
+                Ok(_) => self.set(State::Searching),
+                Err(error) => {
+                    self.set(State::Searching);
+                    return Err(error);
+                }
+            }
+        }
+        let is_pausing = matches!(state, State::NotListed(at) if at.elapsed() < SEARCH_PAUSE);
+        let mut listed_error = None;
+        if member.is_some() && !self.metrics_urls.is_empty() {
+            if !is_pausing {
+                // Set first, so that a URL that times out cannot keep the endpoint itself from ever being tried.
+                self.set(State::NotListed(Instant::now()));
+                let searches =
+                    self.metrics_urls.iter().map(|url| self.search(url, member, 1).boxed());
+                if let Ok((scrape, _)) = select_ok(searches).await {
+                    return Ok(scrape);
+                }
+            }
+            listed_error = Some("none of the --metrics-urls serves this member's metrics");
+        }
+        let own = self.search(&self.endpoint, member, RECONNECTS_MAX).await;
+        own.map_err(|error| listed_error.map_or(error, |text| ScrapeError::Page(text.into())))
+    }
+
+    /// Opens connections to `url` until one leads to `member`, and keeps that one.
+    async fn search(
+        &self,
+        url: &str,
+        member: Option<MemberId>,
+        attempts: usize,
+    ) -> Result<Scrape, ScrapeError> {
+        for _ in 0..attempts {
+            let http = HttpEndpoint::new(&self.config, url).map_err(ScrapeError::Request)?;
+            let source = Source { url: url.to_owned(), http };
+            let scrape = self.fetch(&source).await?;
+            // A page without an ID can only be attributed to the endpoint that serves it.
+            if is_of(&scrape, member) && (scrape.member_id.is_some() || url == self.endpoint) {
+                self.set(State::Found(Arc::new(source)));
+                return Ok(scrape);
+            }
+        }
+        Err(ScrapeError::Page(format!("{url} serves the metrics of another member")))
+    }
+
+    async fn fetch(&self, source: &Source) -> Result<Scrape, ScrapeError> {
+        let page = source.http.get("/metrics", self.timeout).await.map_err(ScrapeError::Request)?;
+        if page.status != 200 {
+            return Err(ScrapeError::Page(format!("GET /metrics returned HTTP {}", page.status)));
+        }
+        let mut scrape = Scrape::parse(&page.text());
+        if source.url == self.endpoint {
+            scrape.certificate_ends = page.certificate_ends;
+        } else {
+            scrape.url = Some(source.url.clone());
+        }
+        let date = page.date.and_then(|date| rfc2822::parse(&date.replace("GMT", "+0000")).ok());
+        let now = Timestamp::now().as_second();
+        scrape.clock_ahead = date.map(|date| date.timestamp().as_second() - now);
+        Ok(scrape)
+    }
+
+    fn set(&self, state: State) {
+        *self.state.lock().unwrap_or_else(PoisonError::into_inner) = state;
+    }
+}
+
+/// Whether nothing contradicts that the page is `member`'s.
+fn is_of(scrape: &Scrape, member: Option<MemberId>) -> bool {
+    scrape.member_id.zip(member).is_none_or(|(page, member)| page == member)
+}
