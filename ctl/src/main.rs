@@ -70,8 +70,17 @@ fn main() -> ExitCode {
             if !usage.is_empty() {
                 terminal::print_error(usage);
             }
-            ExitCode::from(exit::ERROR)
+            ExitCode::from(usage_exit_code(program, &arguments))
         }
+    }
+}
+
+/// `doctor` reserves etcdctl's error code for a cluster with warnings.
+fn usage_exit_code(program: &'static str, arguments: &[OsString]) -> u8 {
+    let matches = cli::definition(program).ignore_errors(true).try_get_matches_from(arguments);
+    match matches.is_ok_and(|matches| matches.subcommand_name() == Some("doctor")) {
+        true => command::doctor::UNKNOWN,
+        false => exit::ERROR,
     }
 }
 

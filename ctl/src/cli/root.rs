@@ -51,6 +51,7 @@ pub enum Command {
     Hashkv(c::snapshot_file::HashArgs),
     /// Migrates a stopped etcd member's database to the schema of another release
     Migrate(c::data_dir::MigrateArgs),
+    Doctor(c::doctor::Args),
     PutBack(c::put_back::Args),
     #[command(hide = true)]
     Generate(c::generate::Args),

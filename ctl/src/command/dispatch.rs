@@ -2,9 +2,9 @@
 
 use super::snapshot_file::OfflineContext;
 use super::{
-    alarm, auth, check, compaction, completion, data_dir, defrag, del, downgrade, elect, endpoint,
-    generate, get, lease, lock, make_mirror, member, move_leader, options, put, put_back, role,
-    snapshot, snapshot_file, txn, user, version, watch,
+    alarm, auth, check, compaction, completion, data_dir, defrag, del, doctor, downgrade, elect,
+    endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options, put, put_back,
+    role, snapshot, snapshot_file, txn, user, version, watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
@@ -46,6 +46,8 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         Command::Completion(args) => return completion::run(args, program),
         Command::Options(_) => return options::run(program),
         Command::Generate(args) => return generate::run(args, program),
+        // It has its own exit codes, also for invalid connection flags.
+        Command::Doctor(args) => return doctor::run(args, global, program).await,
         _ => {}
     }
     let command = match run_on_files(command, &global, program) {
@@ -109,6 +111,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         | Command::Completion(_)
         | Command::Options(_)
         | Command::Generate(_)
+        | Command::Doctor(_)
         | Command::Hashkv(_)
         | Command::Migrate(_) => Ok(()),
     }

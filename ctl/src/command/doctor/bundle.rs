@@ -1,0 +1,94 @@
+//! The support archive of `--bundle`: the report as text and JSON, and each member's metrics.
+//!
+//! It is meant to leave the operator's organisation. It names hosts, members and files, but no keys, values or secrets.
+
+use super::run::{Diagnosis, UNKNOWN};
+use super::text;
+use crate::failure::{Failure, Outcome};
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use futures::future::join_all;
+use quorate_client::{Config, http_get};
+use quorate_cluster::findings::Thresholds;
+use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+use tempfile::NamedTempFile;
+
+const METRICS_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The servers' own metrics, whose labels hold no user data. A program that embeds etcd may export others.
+const METRIC_PREFIXES: [&str; 6] = ["etcd_", "grpc_server_", "go_", "os_", "process_", "quorate_"];
+
+pub(super) struct Bundle {
+    path: PathBuf,
+    /// Readable only by its owner, and renamed to `path` once it is complete.
+    file: NamedTempFile,
+}
+
+impl Bundle {
+    /// Fails before the cluster is examined if the file cannot be written.
+    pub(super) fn prepare(path: &Path) -> Outcome<Self> {
+        if path.symlink_metadata().is_ok() {
+            return Err(failure(path, &io::Error::other("it already exists")));
+        }
+        let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        let file = NamedTempFile::new_in(dir).map_err(|error| failure(path, &error))?;
+        Ok(Self { path: path.to_owned(), file })
+    }
+
+    pub(super) async fn write(
+        self,
+        cluster: &ClusterSnapshot,
+        thresholds: &Thresholds,
+        config: &Config,
+    ) -> Outcome<PathBuf> {
+        let diagnosis = Diagnosis::of(cluster, thresholds);
+        let json = serde_json::to_string_pretty(&diagnosis);
+        let json = json.map_err(|error| failure(&self.path, &error.into()))?;
+        let mut files = vec![
+            ("report.txt".to_owned(), text::render(&diagnosis, text::WIDTH_MAX) + "\n"),
+            ("report.json".to_owned(), json),
+            ("version.txt".to_owned(), format!("quoratectl {}\n", env!("CARGO_PKG_VERSION"))),
+        ];
+        let pages = join_all(cluster.members.iter().map(|member| metrics(config, member))).await;
+        files.extend(pages.into_iter().flatten());
+        let Self { path, file } = self;
+        let written = archive(&file, &files, cluster.at.as_second().unsigned_abs())
+            .and_then(|()| file.persist_noclobber(&path).map_err(io::Error::from));
+        written.map_err(|error| failure(&path, &error))?;
+        Ok(path)
+    }
+}
+
+/// The file name and contents of a member's metrics, if they can be read and are its own.
+async fn metrics(config: &Config, member: &MemberSnapshot) -> Option<(String, String)> {
+    let page = http_get(config, member.metrics_url.known()?, "/metrics", METRICS_TIMEOUT).await;
+    let page = page.ok()?;
+    let is_kept = |line: &&str| METRIC_PREFIXES.iter().any(|prefix| line.starts_with(prefix));
+    let kept: String = page.text().lines().filter(is_kept).flat_map(|line| [line, "\n"]).collect();
+    // A load balancer may have picked another member.
+    let is_own = kept.contains(&format!("server_id=\"{}\"", member.id));
+    is_own.then(|| (format!("metrics/{}.txt", member.id), kept))
+}
+
+fn archive(file: &NamedTempFile, files: &[(String, String)], mtime: u64) -> io::Result<()> {
+    let mut archive = tar::Builder::new(GzEncoder::new(file.as_file(), Compression::default()));
+    for (name, contents) in files {
+        let mut header = tar::Header::new_ustar();
+        header.set_size(contents.len() as u64);
+        header.set_mode(0o600);
+        header.set_mtime(mtime);
+        archive.append_data(&mut header, format!("quorate-doctor/{name}"), contents.as_bytes())?;
+    }
+    archive.into_inner()?.finish()?.sync_all()
+}
+
+fn failure(path: &Path, error: &io::Error) -> Failure {
+    let text = format!(
+        "cannot write the support archive {}: {error}. Pass a new file in a writable directory to --bundle.",
+        path.display()
+    );
+    Failure::new(UNKNOWN, text)
+}

@@ -1,0 +1,134 @@
+//! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
+
+use super::{bundle, text};
+use crate::cli::Global;
+use crate::connect::Session;
+use crate::failure::{Failure, Outcome};
+use crate::print::Format;
+use crate::terminal;
+use quorate_cluster::audit::{AuditOptions, BackupSource};
+use quorate_cluster::findings::{Report, Thresholds, evaluate};
+use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
+use serde::Serialize;
+use std::path::PathBuf;
+use std::time::Duration;
+
+/// The exit code if the cluster could not be checked. Monitoring reads 1 and 2 as cluster states.
+pub const UNKNOWN: u8 = 3;
+
+/// The default of `--command-timeout`. A member that takes longer counts as not responding, as in the dashboard.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// Time for the result of a comparison that ran into its timeout to be published.
+const PUBLISH_TIME: Duration = Duration::from_secs(2);
+
+/// Audits the cluster and prints each problem with its evidence and a fix
+///
+/// Checks data consistency, certificates, quorum, space, disks, the network, settings, access and backups. It changes
+/// nothing. etcd delays writes while it hashes its data; pass --skip-hashes to avoid that.
+///
+/// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
+/// exit code. Use -w json for scripts.
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
+    #[arg(long, value_name = "FILE")]
+    bundle: Option<PathBuf>,
+    /// The backup agent's status file or metrics URL [default: the agent on this host]
+    #[arg(long, value_name = "FILE|URL")]
+    backup_status: Option<String>,
+    /// Do not hash the members' data
+    #[arg(long)]
+    skip_hashes: bool,
+    /// Time limit for hashing. A member that takes longer is reported as not checked
+    #[arg(long, default_value = "7s", value_name = "DURATION", value_parser = crate::cli::duration)]
+    hash_timeout: Duration,
+    /// The members' --heartbeat-interval, to judge latency by [default: 100]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    heartbeat_interval: Option<u64>,
+    /// The members' --election-timeout, to judge latency by [default: 1000]
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    election_timeout: Option<u64>,
+}
+
+/// The output of `-w json`: the fields of `quorate-tui --output json`, and the verdict.
+#[derive(Serialize)]
+pub(super) struct Diagnosis<'a> {
+    /// `healthy`, `warning`, `critical` or `unknown`.
+    pub verdict: &'static str,
+    pub exit_code: u8,
+    #[serde(flatten)]
+    pub report: Report,
+    #[serde(flatten)]
+    pub cluster: &'a ClusterSnapshot,
+}
+
+impl<'a> Diagnosis<'a> {
+    pub(super) fn of(cluster: &'a ClusterSnapshot, thresholds: &Thresholds) -> Self {
+        let report = evaluate(cluster, thresholds);
+        let exit_code = report.exit_code(cluster);
+        let verdict = match exit_code {
+            0 => "healthy",
+            1 => "warning",
+            2 => "critical",
+            _ => "unknown",
+        };
+        Self { verdict, exit_code, report, cluster }
+    }
+}
+
+pub async fn run(args: &Args, flags: Global, program: &'static str) -> Outcome {
+    match diagnose(args, flags, program).await {
+        Ok(0) => Ok(()),
+        Ok(code) => Err(Failure::silent(code)),
+        Err(failure) => Err(failure.with_code(UNKNOWN)),
+    }
+}
+
+async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<u8> {
+    let session = Session::open(flags, program).await?;
+    let format = session.printer.format;
+    if !matches!(format, Format::Simple | Format::Json) {
+        return Err(Failure::new(UNKNOWN, "doctor supports only -w simple and -w json"));
+    }
+    let bundle = args.bundle.as_deref().map(bundle::Bundle::prepare).transpose()?;
+    let cluster = observe(args, &session).await;
+    let [heartbeat, election] =
+        [args.heartbeat_interval, args.election_timeout].map(|ms| ms.map(Duration::from_millis));
+    let thresholds = Thresholds::for_timeouts(heartbeat, election);
+    let diagnosis = Diagnosis::of(&cluster, &thresholds);
+    terminal::print_line(match format {
+        Format::Json => serde_json::to_string(&diagnosis)
+            .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
+        _ => text::render(&diagnosis, text::width()),
+    });
+    if let Some(bundle) = bundle {
+        let path = bundle.write(&cluster, &thresholds, session.client.config()).await?;
+        terminal::print_error(format!("Wrote the support archive {}", path.display()));
+    }
+    Ok(diagnosis.exit_code)
+}
+
+/// Hashing comes last, because it would distort the latencies and could pass for a stall.
+async fn observe(args: &Args, session: &Session) -> ClusterSnapshot {
+    let collector = Collector::start(CollectorOptions {
+        config: session.client.config().clone(),
+        interval: ONCE_INTERVAL,
+        timeout: session.flags.command_timeout.unwrap_or(REQUEST_TIMEOUT),
+        metrics_urls: session.flags.metrics_urls.clone(),
+        audit: Some(AuditOptions {
+            hash_up_to_bytes: 0,
+            hash_timeout: args.hash_timeout,
+            backup: BackupSource::of(args.backup_status.as_deref(), &[]),
+        }),
+    });
+    let mut cluster = ClusterSnapshot::clone(&*collector.examine().await);
+    if !args.skip_hashes && !cluster.members.is_empty() {
+        collector.compare_data();
+        let is_new =
+            |now: &ClusterSnapshot| now.audit.data.as_ref().is_some_and(|it| it.at > cluster.at);
+        let hashed = collector.wait_until(args.hash_timeout + PUBLISH_TIME, is_new).await;
+        cluster.audit.data = hashed.audit.data.clone().filter(|_| is_new(&hashed));
+    }
+    cluster
+}

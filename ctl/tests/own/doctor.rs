@@ -1,0 +1,226 @@
+//! `doctor` against real etcd and Quorate clusters.
+
+use super::{ctl, ctl_ok, quorate_server};
+use serde_json::Value;
+use std::os::unix::fs::PermissionsExt;
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+use testbed::{Cluster, Leaf, Pki, Plan, Version, free_ports, reference};
+
+/// Runs `doctor -w json`, and checks that the exit code is the reported one.
+fn doctor(arguments: &[&str]) -> Value {
+    let output = ctl(&[&["doctor", "-w", "json"], arguments].concat());
+    let errors = String::from_utf8_lossy(&output.stderr);
+    let report: Value = serde_json::from_slice(&output.stdout).expect(&errors);
+    assert_eq!(report["exit_code"].as_i64(), output.status.code().map(i64::from));
+    report
+}
+
+/// Repeats `doctor` until its report fits, because a busy host can make any member look slow for a moment.
+fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) -> Value {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let report = doctor(arguments);
+        if fits(&report) {
+            return report;
+        }
+        assert!(Instant::now() < deadline, "{:#} {:#}", report["findings"], report["not_checked"]);
+    }
+}
+
+/// The first entry for `rule` in one of the report's lists.
+fn entry<'a>(report: &'a Value, list: &str, rule: &str) -> Option<&'a Value> {
+    report[list].as_array().unwrap().iter().find(|entry| entry["rule"] == rule)
+}
+
+fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
+    let mut findings = report["findings"].as_array().unwrap().iter();
+    findings.any(|it| it["rule"] == rule && it["title"].as_str().unwrap().contains(title))
+}
+
+fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
+    let program = reference(version, "etcd");
+    Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
+}
+
+fn restart(cluster: &mut Cluster) {
+    for member in &mut cluster.members {
+        member.process.start().unwrap();
+    }
+    cluster.wait_ready().unwrap();
+}
+
+#[test]
+fn healthy_tls_clusters_pass() {
+    for program in [reference(Version::V3_5_1, "etcd"), quorate_server()] {
+        let dir = tempfile::tempdir().unwrap();
+        let pki = Pki::new(&dir.path().join("pki")).unwrap();
+        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
+        let cluster = Cluster::start_tls(&plan, &pki).unwrap();
+        let mut flags = pki.client("root").unwrap().client_flags(&pki);
+        flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
+        let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+        let report = doctor_until(&flags, |report| {
+            let rules = ["consistency", "certificate", "anonymous-access", "stall", "settings"];
+            report["verdict"] == "healthy"
+                && rules.iter().all(|it| entry(report, "passed", it).is_some())
+        });
+        let statement = entry(&report, "passed", "certificate").unwrap()["statement"].to_string();
+        assert!(statement.contains("server, peer, client, CA"), "{statement}");
+        assert!(entry(&report, "not_checked", "backup").unwrap()["remedy"].is_string());
+        let is_quorate = program == quorate_server();
+        assert_eq!(entry(&report, "not_applicable", "release").is_some(), is_quorate);
+        assert_eq!(entry(&report, "findings", "release").is_some(), !is_quorate);
+    }
+}
+
+/// One member is restored from an older snapshot. First only its revision differs, and after a write its hash too.
+#[test]
+fn member_with_different_data_is_named() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = etcd(Version::V3_7_4, dir.path(), 3);
+    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let file = |name: &str| dir.path().join(name).display().to_string();
+    for colour in ["red", "green"] {
+        ctl_ok(&[&endpoint, "put", "/colour", colour]);
+        ctl_ok(&[&endpoint, "snapshot", "save", &file(colour)]);
+    }
+    let members = doctor(&[&endpoint, "--skip-hashes"])["members"].as_array().unwrap().clone();
+    let text = |value: &Value| value.as_str().unwrap().to_owned();
+    let peers: Vec<_> =
+        members.iter().map(|m| (text(&m["name"]), text(&m["peer_urls"][0]))).collect();
+    let initial: Vec<String> = peers.iter().map(|(name, url)| format!("{name}={url}")).collect();
+    for ((member, (name, url)), colour) in
+        cluster.members.iter_mut().zip(&peers).zip(["green", "green", "red"])
+    {
+        member.process.kill().unwrap();
+        let data_dir = format!("--data-dir={}", file(&format!("restored-{name}")));
+        let (initial, url) = (initial.join(","), format!("--initial-advertise-peer-urls={url}"));
+        ctl_ok(&[
+            "snapshot",
+            "restore",
+            &file(colour),
+            &data_dir,
+            "--name",
+            name,
+            "--initial-cluster",
+            &initial,
+            &url,
+        ]);
+        member.process.add_argument(&data_dir);
+    }
+    restart(&mut cluster);
+    let is_named_by = |evidence: &'static str| {
+        move |report: &Value| {
+            has_finding(report, "consistency", "m3 holds different data")
+                && report["findings"][0]["evidence"].as_str().unwrap().contains(evidence)
+        }
+    };
+    assert_eq!(
+        doctor_until(&[&endpoint], is_named_by("revision at applied index"))["exit_code"],
+        2
+    );
+    ctl_ok(&[&endpoint, "put", "/colour", "blue"]);
+    doctor_until(&[&endpoint], is_named_by("hash at revision 3"));
+}
+
+#[test]
+fn member_with_an_expired_peer_certificate_is_not_taken_for_dead() {
+    let dir = tempfile::tempdir().unwrap();
+    let pki = Pki::new(&dir.path().join("pki")).unwrap();
+    let program = reference(Version::V3_5_1, "etcd");
+    let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
+    let mut cluster = Cluster::start_tls(&plan, &pki).unwrap();
+    let expired =
+        pki.issue(&Leaf { file: "expired", is_expired: true, ..Leaf::default() }).unwrap();
+    let member = &mut cluster.members[2].process;
+    member.kill().unwrap();
+    expired.server_flags(&pki, "peer-").iter().for_each(|flag| member.add_argument(flag));
+    member.start().unwrap();
+    let mut flags = pki.client("root").unwrap().client_flags(&pki);
+    flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
+    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let report = doctor_until(&flags, |report| {
+        has_finding(report, "certificate", "peer certificate of m3 has expired")
+            && has_finding(report, "member-up", "m3 is running but cannot join")
+    });
+    assert_eq!(
+        entry(&report, "findings", "member-up").unwrap()["remedies"],
+        Value::Array(Vec::new())
+    );
+}
+
+/// The k3s layout: the client port serves only gRPC.
+#[test]
+fn metrics_on_another_port() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = etcd(Version::V3_7_4, dir.path(), 3);
+    let url = |port| format!("http://127.0.0.1:{port}");
+    let mut urls: Vec<String> = free_ports(3).unwrap().into_iter().map(url).collect();
+    for (member, url) in cluster.members.iter_mut().zip(&urls) {
+        member.process.kill().unwrap();
+        member.process.add_argument(&format!("--listen-client-http-urls={url}"));
+    }
+    restart(&mut cluster);
+    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+    let blind = doctor_until(&[&endpoints], |report| report["verdict"] == "healthy");
+    assert!(has_finding(&blind, "metrics", "m1, m2, m3"), "{blind:#}");
+    let remedy = entry(&blind, "not_checked", "files").unwrap()["remedy"].to_string();
+    assert!(remedy.contains("--metrics-urls"), "{remedy}");
+
+    // The order of the URLs must not matter.
+    urls.reverse();
+    let metrics = format!("--metrics-urls={}", urls.join(","));
+    let seeing = doctor_until(&[&endpoints, &metrics], |it| entry(it, "passed", "files").is_some());
+    assert_eq!(seeing["members"][0]["metrics_url"]["value"], urls[2]);
+
+    // Only the leader's metrics can confirm that a suspended follower is down.
+    let members = seeing["members"].as_array().unwrap();
+    let at = members.iter().position(|member| member["role"]["value"] == "follower").unwrap();
+    let pid = cluster.members[at].process.pid().unwrap();
+    assert!(
+        Command::new("sh").args(["-c", &format!("kill -STOP {pid}")]).status().unwrap().success()
+    );
+    doctor_until(&[&endpoints, &metrics], |report| has_finding(report, "member-up", "is hung"));
+    let id = members[at]["id"].as_str().unwrap();
+    let removal = [&endpoints, "member", "remove", id, "--dry-run", &metrics];
+    assert!(ctl_ok(&removal).contains("Nothing was changed"));
+}
+
+#[test]
+fn bundle_has_no_keys_values_or_secrets() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = super::start(dir.path(), 1);
+    let url = cluster.client_urls()[0].clone();
+    let plain = format!("--endpoints={url}");
+    ctl_ok(&[&plain, "user", "add", "root:planted-password"]);
+    ctl_ok(&[&plain, "auth", "enable"]);
+    let login = [
+        &format!("--endpoints={}", url.replace("//", "//eve:planted-url@")),
+        "--user=root:planted-password",
+    ];
+    ctl_ok(&[&login[..], &["put", "/planted-prefix/planted-key", "planted-value"]].concat());
+    let path = dir.path().join("support.tar.gz");
+    let arguments = [&login[..], &["--bundle", path.to_str().unwrap()]].concat();
+    let report = doctor(&arguments);
+    assert!(entry(&report, "passed", "anonymous-access").is_some(), "{report:#}");
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
+    let unpacked = Command::new("tar").arg("-xzOf").arg(&path).output().unwrap();
+    let contents = String::from_utf8(unpacked.stdout).unwrap();
+    for expected in ["Passed", "\"verdict\"", "etcd_server_has_leader 1"] {
+        assert!(contents.contains(expected), "{expected} is missing");
+    }
+    assert_eq!(contents.lines().find(|line| line.contains("planted")), None);
+    let again = ctl(&[&["doctor"], &arguments[..]].concat());
+    assert!(String::from_utf8_lossy(&again.stderr).contains("already exists"));
+}
+
+#[test]
+fn failure_to_check_exits_with_3() {
+    let closed = format!("--endpoints=127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    assert_eq!(doctor(&[&closed])["verdict"], "unknown");
+    for mistake in ["--no-such-flag", "--cacert=/no/such/file", "-wtable"] {
+        assert_eq!(ctl(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
+    }
+}
