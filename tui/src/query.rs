@@ -1,6 +1,7 @@
 //! The queries that screens send to a cluster, and their replies. Workers answer them live, and a replay answers them
 //! from the recording.
 
+use quorate_keyspace::usage::Usage;
 use serde::{Deserialize, Serialize};
 
 /// A read request. It gets the same kind of reply from a cluster as from a recording.
@@ -25,8 +26,8 @@ pub enum Query {
     Deleted {
         key: Vec<u8>,
     },
-    /// A sampled estimate of the space used under a prefix.
-    Space {
+    /// The space used under a prefix. Reads every key.
+    Usage {
         prefix: Vec<u8>,
     },
     /// Streams changes under a prefix until it is cancelled.
@@ -56,8 +57,10 @@ pub enum Reply {
     Value(Found),
     /// To [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
     Deleted(Option<Deleted>),
-    /// To [`Query::Space`].
-    Space(Vec<Share>),
+    /// To [`Query::Usage`].
+    Usage(Box<Usage>),
+    /// To [`Query::Usage`], any number of times before the result. Counts keys.
+    Scanning { done: u64, total: u64 },
     /// To [`Query::Watch`], which gets many replies.
     Watch(WatchUpdate),
     /// To [`Query::Count`].
@@ -152,19 +155,6 @@ pub fn reason(error: &str, word: &str) -> String {
         true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
         false => error.to_owned(),
     }
-}
-
-/// The space used by the keys under one prefix.
-#[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
-pub struct Share {
-    /// The prefix, or a single key.
-    pub prefix: Vec<u8>,
-    /// How many keys there are.
-    pub n_keys: u64,
-    /// Bytes of keys and values, estimated from the samples.
-    pub bytes: u64,
-    /// The number of keys sampled.
-    pub n_sampled: u64,
 }
 
 /// An update from a watch.

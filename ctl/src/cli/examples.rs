@@ -21,6 +21,8 @@ const CTL: &[&str] = &[
     "downgrade cancel",
     "downgrade enable 3.6.0",
     "downgrade validate 3.6.0",
+    "du /registry/ --depth 1",
+    "du --file backup.db -w json",
     "elect scheduler node-1",
     "elect scheduler --listen",
     "endpoint hashkv --cluster",

@@ -53,6 +53,7 @@ pub enum Command {
     Migrate(c::data_dir::MigrateArgs),
     Doctor(c::doctor::Args),
     PutBack(c::put_back::Args),
+    Du(c::du::Args),
     #[command(hide = true)]
     Generate(c::generate::Args),
 }

@@ -2,9 +2,9 @@
 
 use super::snapshot_file::OfflineContext;
 use super::{
-    alarm, auth, check, compaction, completion, data_dir, defrag, del, doctor, downgrade, elect,
-    endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options, put, put_back,
-    role, snapshot, snapshot_file, txn, user, version, watch,
+    alarm, auth, check, compaction, completion, data_dir, defrag, del, doctor, downgrade, du,
+    elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options, put,
+    put_back, role, snapshot, snapshot_file, txn, user, version, watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
@@ -88,6 +88,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         Command::Get(args) => get::run(args, session).await,
         Command::Put(args) => put::run(args, session).await,
         Command::PutBack(args) => put_back::run(args, session).await,
+        Command::Du(args) => du::run(args, session).await,
         Command::Del(args) => del::run(args, session).await,
         Command::Txn(args) => txn::run(args, session).await,
         Command::Compaction(args) => compaction::run(args, session).await,
@@ -136,6 +137,9 @@ fn run_on_files(
             Ok(args) => files().and_then(|files| data_dir::run_defrag(&args, &files)),
             Err(args) => return Err(Box::new(Command::Defrag(*args))),
         },
+        Command::Du(ref args @ du::Args { file: Some(ref path), .. }) => {
+            files().and_then(|files| du::run_on_file(args, path, &files.printer))
+        }
         Command::Hashkv(args) => files().and_then(|files| snapshot_file::run_hash(args, &files)),
         Command::Migrate(args) => files().and_then(|files| data_dir::run_migrate(&args, &files)),
         command => return Err(Box::new(command)),

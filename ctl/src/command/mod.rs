@@ -11,6 +11,7 @@ pub mod defrag;
 pub mod del;
 pub mod doctor;
 pub mod downgrade;
+pub mod du;
 pub mod elect;
 pub mod endpoint;
 pub mod generate;

@@ -11,6 +11,7 @@ mod printer;
 mod protobuf;
 mod simple;
 mod table;
+pub mod usage;
 
 pub use output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 pub use printer::{Format, Printer};

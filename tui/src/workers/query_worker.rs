@@ -55,7 +55,7 @@ impl QueryWorker {
                     }
                 }
                 question => {
-                    let reply = answer(&mut source, question.clone()).await;
+                    let reply = answer(&mut source, question.clone(), ticket, &answers).await;
                     if let Ok(reply) = &reply {
                         recorder.note(
                             NOTE,
@@ -92,7 +92,13 @@ fn without_value(reply: &Reply) -> Reply {
     }
 }
 
-async fn answer(source: &mut Source, question: Query) -> Result<Reply, String> {
+/// A long query sends its progress to `answers`, under `ticket`.
+async fn answer(
+    source: &mut Source,
+    question: Query,
+    ticket: u64,
+    answers: &mpsc::Sender<Message>,
+) -> Result<Reply, String> {
     match question {
         Query::Folder { prefix, from, to, is_from_end } => {
             let entries = prefix::folder(source, &prefix, from, to, is_from_end).await?;
@@ -100,7 +106,9 @@ async fn answer(source: &mut Source, question: Query) -> Result<Reply, String> {
         }
         Query::Value { key, revision } => Ok(Reply::Value(value(source, key, revision).await?)),
         Query::Deleted { key } => Ok(Reply::Deleted(deleted(source, &key).await?)),
-        Query::Space { prefix } => Ok(Reply::Space(space::space(source, prefix).await?)),
+        Query::Usage { prefix } => {
+            Box::pin(space::usage(source, ticket, prefix, answers.clone())).await
+        }
         Query::Count { prefix } => {
             let request = pb::RangeRequest {
                 range_end: prefix_end(&prefix),

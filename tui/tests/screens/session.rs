@@ -7,10 +7,11 @@ use std::time::Duration;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use quorate_cluster::model::{ClusterSnapshot, samples};
 use quorate_cluster::plan::Progress;
+use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, VersionedKey};
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
 use quorate_tui::query::{
     Auth, Change, Deleted, Entry, Found, Grant, KeyRow, KeyValue, Lease, Leases, Query, Reply,
-    Role, Share, User, WatchUpdate,
+    Role, User, WatchUpdate,
 };
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::workers::BackupSource;
@@ -167,12 +168,7 @@ fn answer(question: &Query) -> Vec<Reply> {
             _ => None,
         })],
         Query::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
-        Query::Space { .. } => vec![Reply::Space(vec![
-            share("/registry/pods/", 31_112, 310 << 20),
-            share("/registry/secrets/", 9_130, 240 << 20),
-            share("/registry/events/", 74_870, 150 << 20),
-            share("/registry/leases/", 812, 1_230_000),
-        ])],
+        Query::Usage { .. } => vec![Reply::Usage(Box::new(usage()))],
         Query::Watch { .. } => vec![Reply::Watch(WatchUpdate::Begun), Reply::Watch(changes())],
         Query::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
         Query::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
@@ -204,8 +200,34 @@ fn branch(prefix: &[u8]) -> Vec<Entry> {
     }
 }
 
-fn share(prefix: &str, n_keys: u64, bytes: u64) -> Share {
-    Share { prefix: prefix.into(), n_keys, bytes, n_sampled: 20 }
+fn usage() -> Usage {
+    let node = |prefix: &str, keys, live_bytes, children| Node {
+        prefix: prefix.into(),
+        size: Size { keys, live_bytes, history_bytes: 0 },
+        children,
+    };
+    let resources = vec![
+        node("/registry/pods/", 31_112, 310 << 20, vec![]),
+        node("/registry/secrets/", 9_130, 240 << 20, vec![]),
+        node("/registry/events/", 74_870, 150 << 20, vec![]),
+        node("/registry/leases/", 812, 1 << 20, vec![]),
+    ];
+    let registry = node("/registry/", 115_924, 701 << 20, resources);
+    let parts =
+        vec![(Part::Live, 701 << 20), (Part::Unmeasured, 523 << 20), (Part::Free, 312 << 20)];
+    Usage {
+        revision: 1_204_331,
+        has_history: false,
+        root: node("", 115_924, 701 << 20, vec![registry]),
+        largest_keys: vec![LargeKey { key: "/registry/pods/big".into(), bytes: 1 << 20 }],
+        most_versions: vec![VersionedKey {
+            key: "/registry/leases/a".into(),
+            versions: 90_112,
+            bytes: None,
+        }],
+        breakdown: Some(Breakdown { total_bytes: 1536 << 20, parts }),
+        notes: vec![],
+    }
 }
 
 /// Two versions of a text value. Older history is compacted.

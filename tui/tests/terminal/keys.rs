@@ -276,3 +276,35 @@ fn interrupt_action(is_killed: bool) {
     terminal.press("q");
     terminal.wait_for("ended-with=0");
 }
+
+/// Large values that follow many small ones are counted in full, and the operator can descend to them.
+#[test]
+fn space_is_exact_and_can_be_navigated() {
+    let server = reference(Version::V3_7_4, "etcd");
+    let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
+    let endpoint = cluster.endpoint(0);
+    for n in 0..25 {
+        etcdctl(&endpoint, &["put", &format!("/registry/configmaps/default/c{n}"), "x"]);
+    }
+    for n in 0..4 {
+        let key = format!("/registry/configmaps/shop/big{n}");
+        etcdctl(&endpoint, &["put", &key, &"x".repeat((100 << 10) + n)]);
+    }
+    let home = tempfile::tempdir().expect("a directory");
+    let terminal = open(&cluster, home.path());
+    terminal.wait_for("1 of 1 alive");
+    for key in ["4", "Tab", "Enter"] {
+        terminal.press(key);
+    }
+    terminal.wait_for("/registry/configmaps/   401 KiB in 29 keys");
+    terminal.press("Enter");
+    let screen = terminal.wait_for("/registry/configmaps/shop/   400 KiB in 4 keys");
+    assert!(screen.contains("big3") && screen.contains("100 KiB"), "{screen}");
+    terminal.press("Left");
+    terminal.wait_for("[largest keys]");
+    terminal.press("G");
+    terminal.press("Up");
+    terminal.press("Enter");
+    terminal.wait_for("SPACE  largest keys");
+    quit(&terminal);
+}

@@ -3,6 +3,7 @@
 mod browse;
 mod screen;
 mod space;
+mod space_view;
 mod tree;
 
 pub use screen::Keys;

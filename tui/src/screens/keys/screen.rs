@@ -7,7 +7,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use super::space::{self, Space};
+use super::space::{Item, Space};
 use super::tree::{self, Folder, Node};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
@@ -73,7 +73,10 @@ impl Keys {
     /// The prefix or key of the selected row.
     fn selected_key(&self, world: &World) -> Option<Vec<u8>> {
         if self.is_in_space {
-            return self.space.selected(world);
+            return match self.space.selected(world)? {
+                Item::Prefix(key) | Item::Key(key) => Some(key),
+                _ => None,
+            };
         }
         self.selected(world)?.node.key().map(<[u8]>::to_vec)
     }
@@ -157,20 +160,6 @@ impl Keys {
         }
         draw_table(&COLUMNS, &rows, &self.list, !self.is_in_space, look, &mut area, 0);
     }
-
-    fn draw_space(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
-        let (look, theme) = (&world.look, &world.look.theme);
-        let mut area = Area::new(buffer, rect, &look.symbols);
-        area.line(&Line::from(vec![
-            Span::styled(" SPACE  ", theme.quiet),
-            Span::styled(self.space.state(), theme.text),
-        ]));
-        let rows = self.space.rows(world);
-        if !rows.is_empty() {
-            let list = &self.space.list;
-            draw_table(&space::COLUMNS, &rows, list, self.is_in_space, look, &mut area, 0);
-        }
-    }
 }
 
 fn row(line: &tree::Line<'_>, world: &World) -> Row {
@@ -230,7 +219,8 @@ impl Screen for Keys {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let (open, part) = if self.is_in_space { ("measure", "tree") } else { ("open", "space") };
+        let open = if self.is_in_space && self.space.usage.is_none() { "measure" } else { "open" };
+        let part = if self.is_in_space { "tree" } else { "space" };
         let mut hints = vec![
             (Action::Open, open),
             (Action::Menu, "actions"),
@@ -261,7 +251,7 @@ impl Screen for Keys {
                 self.is_in_space = !self.is_in_space;
                 Vec::new()
             }
-            Action::Refresh => {
+            Action::Refresh if !self.is_in_space => {
                 let (prefix, list) = (self.root.prefix.clone(), self.list.clone());
                 (self.root, self.read) = (Folder::new(prefix, None), None);
                 self.list = list;
@@ -279,14 +269,8 @@ impl Screen for Keys {
                 Some(key) => crate::export::copy_key(&key),
                 None => Vec::new(),
             },
-            Action::Open if self.is_in_space => {
-                let prefix = self.root.prefix.clone();
-                self.space.measure(&prefix, world)
-            }
             action if self.is_in_space => {
-                let rows = self.space.rows(world);
-                self.space.list.handle_action(action, &rows);
-                Vec::new()
+                self.space.handle_action(action, &self.root.prefix, world)
             }
             action => self.handle_tree_action(action, world),
         }
@@ -301,7 +285,7 @@ impl Screen for Keys {
         self.space.on_reply(ticket, reply);
         let answer = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
-            Ok(_) => return Vec::new(),
+            Ok(_) => return self.space.stop_when_due(world.now),
             Err(error) => Err(error.clone()),
         };
         if !self.fill(ticket, answer, world) {
@@ -317,7 +301,7 @@ impl Screen for Keys {
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {
-        std::mem::take(&mut self.is_in_space)
+        self.is_in_space && (self.space.go_back() || std::mem::take(&mut self.is_in_space))
     }
 
     fn leave(&mut self) -> Vec<Request> {
@@ -332,7 +316,10 @@ impl Screen for Keys {
         let key = self.selected_key(world)?;
         let name = String::from_utf8(key).ok()?;
         let word = quoted(&name);
-        let is_key = matches!(self.selected(world)?.node, Node::Key(_));
+        let is_key = match self.is_in_space {
+            true => matches!(self.space.selected(world)?, Item::Key(_)),
+            false => matches!(self.selected(world)?.node, Node::Key(_)),
+        };
         let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {word}"))];
         let del = if is_key { "delete the key" } else { "delete all keys with this prefix" };
         let line = if is_key { format!("del {word}") } else { format!("del {word} --prefix") };
@@ -351,7 +338,7 @@ impl Screen for Keys {
 
     fn listing(&self, world: &World) -> Listing {
         let (rows, list, columns) = if self.is_in_space {
-            (self.space.rows(world), &self.space.list, &space::COLUMNS[..])
+            (self.space.rows(world), &self.space.list, self.space.columns())
         } else {
             (self.rows(world), &self.list, &COLUMNS[..])
         };
@@ -369,9 +356,9 @@ impl Screen for Keys {
             let left = rect.width * 55 / 100;
             self.draw_tree(world, buffer, Rect { width: left, ..rect });
             let right = Rect { x: rect.x + left, width: rect.width - left, ..rect };
-            self.draw_space(world, buffer, right);
+            self.space.draw(self.is_in_space, world, buffer, right);
         } else if self.is_in_space {
-            self.draw_space(world, buffer, rect);
+            self.space.draw(true, world, buffer, rect);
         } else {
             self.draw_tree(world, buffer, rect);
         }

@@ -1,153 +1,191 @@
-//! The space pane: size and write rate per prefix, measured only on request.
+//! The space pane: measures sizes and write rates on request, and navigates the result like `ncdu`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_keyspace::usage::{Node, Usage};
 
-use crate::app::{Effect, Request, World};
-use crate::query::{Query, Reply, Share, WatchUpdate};
-use crate::style::{bytes, count, percent, printable, rate};
-use crate::widgets::{Cell, Column, List, Row};
+use crate::app::{Effect, Location, Request, World};
+use crate::keymap::Action;
+use crate::query::{Query, Reply, WatchUpdate};
+use crate::widgets::{List, Row};
 
 /// How long writes are counted.
 const WATCH_SPAN: Duration = Duration::from_secs(10);
 
-pub const COLUMNS: [Column; 5] = [
-    Column::growing("PREFIX", 18),
-    Column::figures("KEYS", 9, 3),
-    Column::figures("SIZE", 9, 1),
-    Column::figures("SHARE", 6, 2),
-    Column::figures("WRITES", 7, 1),
-];
+/// What a row stands for. Every item but a key and the remainder can be opened as a page.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Item {
+    Prefix(Vec<u8>),
+    Key(Vec<u8>),
+    /// The keys of the current prefix that are in no other row.
+    Remainder,
+    LargestKeys,
+    MostWritten,
+}
 
 #[derive(Debug, Default)]
 pub struct Space {
     pub list: List,
-    shares: Option<Vec<Share>>,
-    writes: BTreeMap<Vec<u8>, u64>,
-    sizing: Option<u64>,
+    pub(super) usage: Option<Usage>,
+    /// The open pages, outermost first, each with the list state of the page before it.
+    pages: Vec<(Item, List)>,
+    pub(super) scan: Option<Scan>,
+    pub(super) error: Option<String>,
+    pub(super) writes: BTreeMap<Vec<u8>, u64>,
     watching: Option<(u64, Timestamp)>,
-    counted: Option<Duration>,
-    error: Option<String>,
+    /// For how long writes were counted, once that has ended.
+    pub(super) counted: Option<Duration>,
+    /// Queries to cancel at the next opportunity.
+    abandoned: Vec<u64>,
+}
+
+/// A running scan, with its progress in keys.
+#[derive(Debug, Clone, Copy)]
+pub(super) struct Scan {
+    ticket: u64,
+    pub done: u64,
+    pub total: u64,
 }
 
 impl Space {
-    pub fn measure(&mut self, prefix: &[u8], world: &mut World) -> Vec<Request> {
+    /// `root` is the prefix of the screen.
+    pub fn handle_action(
+        &mut self,
+        action: Action,
+        root: &[u8],
+        world: &mut World,
+    ) -> Vec<Request> {
+        let is_narrowed = self.usage.as_ref().is_some_and(|usage| usage.root.prefix != root);
+        match (action, self.selected(world)) {
+            _ if self.scan.is_some() => {}
+            (Action::Open, _) if self.usage.is_none() => return self.measure(root.to_vec(), world),
+            (Action::Refresh, _) if self.usage.is_some() => {
+                let prefix = self.node().map_or(root, |node| &node.prefix).to_vec();
+                return self.measure(prefix, world);
+            }
+            (Action::Open | Action::Right, Some(Item::Key(key))) => {
+                return vec![Request::Go(Location::Key(key))];
+            }
+            (Action::Open | Action::Right, Some(Item::Remainder)) => {
+                let prefix = self.node().map_or(root, |node| &node.prefix).to_vec();
+                return vec![Request::Go(Location::Keys(prefix))];
+            }
+            (Action::Open | Action::Right, Some(page)) => {
+                self.pages.push((page, std::mem::take(&mut self.list)));
+            }
+            (Action::Left, _) if self.pages.is_empty() && is_narrowed => {
+                return self.measure(root.to_vec(), world);
+            }
+            (Action::Left, _) => drop(self.go_back()),
+            (action, _) => {
+                let rows = self.rows(world);
+                self.list.handle_action(action, &rows);
+            }
+        }
+        Vec::new()
+    }
+
+    /// Cancels the scan, or else closes the innermost page. Returns `false` if there is neither.
+    pub fn go_back(&mut self) -> bool {
+        if self.scan.is_some() {
+            self.abandon();
+            return true;
+        }
+        self.pages.pop().map(|(_, list)| self.list = list).is_some()
+    }
+
+    fn measure(&mut self, prefix: Vec<u8>, world: &mut World) -> Vec<Request> {
         let mut requests = self.stop();
-        let (ticket, request) = world.ask(Query::Space { prefix: prefix.to_vec() });
-        *self = Self { sizing: Some(ticket), ..Self::default() };
-        requests.push(request);
-        let (ticket, request) = world.ask(Query::Watch { prefix: prefix.to_vec(), from: 0 });
+        let (ticket, scan) = world.ask(Query::Usage { prefix: prefix.clone() });
+        *self = Self { scan: Some(Scan { ticket, done: 0, total: 0 }), ..Self::default() };
+        let (ticket, watch) = world.ask(Query::Watch { prefix, from: 0 });
         self.watching = Some((ticket, world.now));
-        requests.push(request);
+        requests.extend([scan, watch]);
         requests
+    }
+
+    fn abandon(&mut self) {
+        self.abandoned.extend(self.scan.take().map(|scan| scan.ticket));
+        self.abandoned.extend(self.watching.take().map(|(ticket, _)| ticket));
     }
 
     /// Cancels the running queries.
     pub fn stop(&mut self) -> Vec<Request> {
-        let watching = self.watching.take().map(|(ticket, _)| ticket);
-        let tickets = self.sizing.take().into_iter().chain(watching);
-        tickets.map(|ticket| Request::Do(Effect::Forget(ticket))).collect()
+        self.abandon();
+        self.cancellations()
+    }
+
+    fn cancellations(&mut self) -> Vec<Request> {
+        self.abandoned.drain(..).map(|ticket| Request::Do(Effect::Forget(ticket))).collect()
     }
 
     pub fn on_reply(&mut self, ticket: u64, reply: &Result<Reply, String>) {
-        if self.sizing == Some(ticket) {
-            self.sizing = None;
+        if self.scan.is_some_and(|scan| scan.ticket == ticket) {
+            self.scan = None;
             match reply {
-                Ok(Reply::Space(shares)) => self.shares = Some(shares.clone()),
+                Ok(Reply::Scanning { done, total }) => {
+                    self.scan = Some(Scan { ticket, done: *done, total: *total });
+                }
+                Ok(Reply::Usage(usage)) => self.usage = Some(Usage::clone(usage)),
                 Ok(_) => {}
                 Err(error) => self.error = Some(error.clone()),
             }
         }
-        if self.watching.is_some_and(|(own, _)| own == ticket)
-            && let Ok(Reply::Watch(WatchUpdate::Changes(changes))) = reply
-        {
-            for change in changes {
-                *self.writes.entry(change.key.clone()).or_default() += 1;
-            }
-        }
-    }
-
-    /// Stops counting writes once the time is up.
-    pub fn stop_when_due(&mut self, now: Timestamp) -> Vec<Request> {
-        match self.watching {
-            Some((ticket, since)) if now.duration_since(since).unsigned_abs() >= WATCH_SPAN => {
-                self.counted = Some(now.duration_since(since).unsigned_abs());
-                self.watching = None;
-                vec![Request::Do(Effect::Forget(ticket))]
-            }
-            _ => Vec::new(),
-        }
-    }
-
-    /// The status line of the measurement.
-    pub fn state(&self) -> String {
-        if let Some(error) = &self.error {
-            return format!("measurement failed: {error}");
-        }
-        match (&self.shares, self.sizing, self.watching) {
-            (None, None, _) => "Enter samples 20 values per prefix and 10 s of writes".into(),
-            (None, ..) => "sampling".into(),
-            (Some(shares), _, watching) => {
-                let n: u64 = shares.iter().map(|share| share.n_sampled).sum();
-                let more = if watching.is_some() { ", counting writes for 10 s" } else { "" };
-                format!("{} values sampled{more}", count(n))
-            }
-        }
-    }
-
-    /// The rows, the largest first.
-    pub fn rows(&self, world: &World) -> Vec<Row> {
-        let (look, theme) = (&world.look, &world.look.theme);
-        let Some(shares) = &self.shares else { return Vec::new() };
-        let total: u64 = shares.iter().map(|share| share.bytes).sum();
-        let about = look.symbols.stale;
-        let row = |share: &Share| {
-            let part = share.bytes as f64 / total.max(1) as f64;
-            let n_writes: u64 = self
-                .writes
-                .iter()
-                .filter(|(key, _)| key.starts_with(&share.prefix))
-                .map(|(_, n)| *n)
-                .sum();
-            let writes = match self.counted {
-                Some(span) => {
-                    let per_second = n_writes as f64 / span.as_secs_f64().max(1.0);
-                    let text = if n_writes == 0 {
-                        "0/s".into()
-                    } else {
-                        format!("{}/s", rate(per_second))
-                    };
-                    Cell::number(per_second, text, theme.text)
+        if self.watching.is_some_and(|(own, _)| own == ticket) {
+            match reply {
+                Ok(Reply::Watch(WatchUpdate::Changes(changes))) => {
+                    for change in changes {
+                        *self.writes.entry(change.key.clone()).or_default() += 1;
+                    }
                 }
-                None => Cell::text(look.symbols.unknown, theme.quiet),
-            };
-            Row {
-                id: share.prefix.escape_ascii().to_string(),
-                sign: None,
-                cells: vec![
-                    Cell::text(printable(&share.prefix), theme.text),
-                    Cell::number(share.n_keys as f64, count(share.n_keys), theme.quiet),
-                    Cell::number(
-                        share.bytes as f64,
-                        format!("{about}{}", bytes(share.bytes)),
-                        theme.text,
-                    ),
-                    Cell::number(part, format!("{about}{}", percent(part)), theme.text),
-                    writes,
-                ],
+                // Without a watch, the write rates stay unknown instead of becoming zero.
+                Err(_) => self.watching = None,
+                Ok(_) => {}
             }
-        };
-        shares.iter().map(row).collect()
+        }
     }
 
-    /// The prefix of the selected row.
-    pub fn selected(&self, world: &World) -> Option<Vec<u8>> {
-        let rows = self.rows(world);
+    /// Stops counting writes once the time is up, and cancels abandoned queries.
+    pub fn stop_when_due(&mut self, now: Timestamp) -> Vec<Request> {
+        if let Some((ticket, since)) = self.watching
+            && now.duration_since(since).unsigned_abs() >= WATCH_SPAN
+        {
+            self.counted = Some(now.duration_since(since).unsigned_abs());
+            self.watching = None;
+            self.abandoned.push(ticket);
+        }
+        self.cancellations()
+    }
+
+    /// The innermost open page.
+    pub(super) fn page(&self) -> Option<&Item> {
+        self.pages.last().map(|(page, _)| page)
+    }
+
+    /// The prefix that is shown. At first this is the level at which the keys diverge, because a single row such as
+    /// `/registry/` tells nothing.
+    pub(super) fn node(&self) -> Option<&Node> {
+        let mut node = &self.usage.as_ref()?.root;
+        if let Some(Item::Prefix(prefix)) = self.page() {
+            return node.find(prefix);
+        }
+        while let [only] = &node.children[..]
+            && only.size == node.size
+        {
+            node = only;
+        }
+        Some(node)
+    }
+
+    pub fn rows(&self, world: &World) -> Vec<Row> {
+        self.items(world).into_iter().map(|(_, row)| row).collect()
+    }
+
+    pub fn selected(&self, world: &World) -> Option<Item> {
+        let (items, rows): (Vec<_>, Vec<_>) = self.items(world).into_iter().unzip();
         let id = &self.list.row(&rows)?.id;
-        let share =
-            self.shares.iter().flatten().find(|s| s.prefix.escape_ascii().to_string() == *id);
-        share.map(|share| share.prefix.clone())
+        items.into_iter().nth(rows.iter().position(|row| row.id == *id)?)
     }
 }

@@ -1,0 +1,22 @@
+#!/bin/sh
+# Measures time and peak memory on generated snapshots. Needs GNU time and 5 GiB in TMPDIR.
+# Usage: crates/keyspace/benchmark.sh [DIRECTORY-WITH-BINARIES]    Without a directory, it builds them in release mode.
+set -eu
+cd "$(dirname "$0")/../.."
+[ $# -gt 0 ] || cargo build --release --workspace --bins --example sample_snapshot
+bin=${1:-target/release}
+work=$(mktemp -d)
+trap 'rm -rf "$work"' EXIT
+
+measure() {
+    label=$1
+    shift
+    /usr/bin/time -f "  $label: %e s (%U user, %S system), %M KiB" "$@" > /dev/null
+}
+
+# Each pair is the size of the data in MiB, and the size of a value in bytes.
+for shape in ${SHAPES:-102:2000 1024:2000 102:40 1024:40}; do
+    rm -rf "${work:?}"/*
+    "$bin/examples/sample_snapshot" "$work/snapshot.db" "${shape%:*}" "${shape#*:}"
+    measure du "$bin/quoratectl" du --depth 3 --file "$work/snapshot.db"
+done

@@ -1,0 +1,68 @@
+//! Writes a snapshot for `benchmark.sh`: `sample_snapshot FILE MIB VALUE_BYTES`.
+//!
+//! The keys look like those of Kubernetes, in 8 resources and 100 namespaces. Every fifth row overwrites an earlier key.
+
+use std::fs::File;
+use std::io::{Read, Seek, Write};
+use std::path::Path;
+
+use prost::Message;
+use quorate_etcd_files::Error;
+use quorate_etcd_files::bbolt::write_file;
+use quorate_etcd_files::rows::{Revision, bucket};
+use quorate_proto::mvccpb::KeyValue;
+use sha2::{Digest, Sha256};
+
+const RESOURCES: [&str; 8] =
+    ["pods", "events", "secrets", "configmaps", "services", "leases", "jobs", "roles"];
+/// The size of a row in the file, apart from its `KeyValue`.
+const ROW_OVERHEAD: usize = 16 + Revision::BYTES;
+
+fn main() -> Result<(), Box<dyn std::error::Error>> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let [path, mib, value_bytes] = &arguments[..] else {
+        return Err("usage: sample_snapshot FILE MIB VALUE_BYTES".into());
+    };
+    let (path, size, value_bytes) =
+        (Path::new(path), mib.parse::<usize>()? << 20, value_bytes.parse()?);
+    let mut file = File::options().read(true).write(true).create_new(true).open(path)?;
+    let (mut rows, mut written) = (0, 0);
+    write_file(&file, path, |image| {
+        image.begin_bucket(bucket::KEY).map_err(Error::io("write", path))?;
+        while written < size {
+            let row = pair(rows, value_bytes).encode_to_vec();
+            let revision = Revision { main: rows + 2, sub: 0 }.encode();
+            image.push(&revision, &row).map_err(Error::io("write", path))?;
+            (rows, written) = (rows + 1, written + ROW_OVERHEAD + row.len());
+        }
+        Ok(())
+    })?;
+    file.rewind()?;
+    let (mut digest, mut chunk) = (Sha256::new(), vec![0; 1 << 20]);
+    while let length @ 1.. = file.read(&mut chunk)? {
+        digest.update(&chunk[..length]);
+    }
+    file.write_all(&digest.finalize())?;
+    println!(
+        "{rows} rows with values of {value_bytes} bytes, {} MiB",
+        file.metadata()?.len() >> 20
+    );
+    Ok(())
+}
+
+fn pair(row: i64, value_bytes: usize) -> KeyValue {
+    let created = if row % 5 == 4 { row - 4 } else { row };
+    let resource = RESOURCES[created as usize % RESOURCES.len()];
+    // Hexadecimal text, which compresses about as well as real objects do.
+    let noise = |at: usize| {
+        (row as u64 * 4099 + at as u64).wrapping_pow(5).wrapping_mul(0x9e37_79b9_7f4a_7c15)
+    };
+    KeyValue {
+        key: format!("/registry/{resource}/ns-{}/{created:x}", created / 8 % 100).into(),
+        value: (0..value_bytes).map(|at| b"0123456789abcdef"[(noise(at) >> 60) as usize]).collect(),
+        create_revision: created + 2,
+        mod_revision: row + 2,
+        version: if created == row { 1 } else { 2 },
+        lease: 0,
+    }
+}

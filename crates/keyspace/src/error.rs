@@ -1,0 +1,51 @@
+//! This crate's errors. A message says what failed and why, and [`Error::hint`] says what to do.
+
+use std::io;
+use std::path::PathBuf;
+
+use quorate_client::{ClientError, EtcdError};
+use quorate_storage::StoppedError;
+
+pub type Result<T, E = Error> = std::result::Result<T, E>;
+
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// A snapshot, a database or a log cannot be read.
+    #[error(transparent)]
+    File(#[from] quorate_etcd_files::Error),
+    #[error("cannot read the data directory: {0}")]
+    Member(StoppedError),
+    #[error("a running server has {} open", .0.display())]
+    InUse(PathBuf),
+    #[error("cannot use a temporary file: {0}")]
+    Scratch(#[source] io::Error),
+    #[error(transparent)]
+    Cluster(#[from] ClientError),
+    #[error("revision {0} has been compacted")]
+    Compacted(i64),
+    #[error("revision {wanted} does not exist: the newest revision is {newest}")]
+    FutureRevision { wanted: i64, newest: i64 },
+}
+
+impl Error {
+    /// What the operator should do, if the message does not make it obvious.
+    pub fn hint(&self) -> Option<&'static str> {
+        match self {
+            Self::File(error) if error.is_damaged() => Some("Use another snapshot or member."),
+            Self::File(error) if error.is_not_found() => None,
+            Self::File(error) => error.hint(),
+            Self::InUse(_) => Some("Read the live cluster instead, or stop the server first."),
+            Self::Scratch(_) => Some("Set TMPDIR to a directory with enough free space."),
+            Self::Cluster(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {
+                Some("Choose a prefix that this user may access, or log in as root.")
+            }
+            Self::Compacted(_) => Some("Use a later revision, or a backup that contains this one."),
+            _ => None,
+        }
+    }
+
+    /// The message followed by the hint, for programs that show one text.
+    pub fn with_hint(&self) -> String {
+        self.hint().map_or_else(|| self.to_string(), |hint| format!("{self}. {hint}"))
+    }
+}

@@ -1,0 +1,139 @@
+//! Opens a snapshot file or a stopped member, and scans its rows in revision order.
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_etcd_files::Error as FileError;
+use quorate_etcd_files::bbolt::Database;
+use quorate_etcd_files::datadir::{Access, FileLock, TailPolicy};
+use quorate_etcd_files::rows::bucket;
+use quorate_etcd_files::snapfile::{SnapshotFile, current_revision};
+use quorate_storage::{StoppedError, StoppedMember};
+use tempfile::TempDir;
+
+use super::Row;
+use crate::{Error, Progress, Result, Unit};
+
+/// Bytes scanned between two progress reports.
+const REPORT_EVERY: u64 = 1 << 20;
+/// What bbolt stores for a row in addition to its key and value.
+const ROW_HEADER: u64 = 16;
+
+/// The keys of a file at one revision. Cheap to clone.
+#[derive(Clone, Debug)]
+pub struct FileView {
+    pub(crate) snapshot: SnapshotFile,
+    pub(crate) database: Database,
+    revision: i64,
+    warnings: Vec<String>,
+    /// Keeps a server from opening a bare database while it is read.
+    _lock: Arc<FileLock>,
+    /// Holds the snapshot that a stopped member was exported to.
+    export: Option<Arc<TempDir>>,
+}
+
+impl FileView {
+    /// Opens a snapshot, a bare database, or the data directory of a stopped etcd or Quorate member. A directory is
+    /// exported, with the committed part of its log, to a temporary file in `scratch`.
+    ///
+    /// This does not verify the checksum; see [`FileView::verify`].
+    pub fn open(path: &Path, scratch: &Path) -> Result<Self> {
+        if path.is_dir() { Self::open_member(path, scratch) } else { Self::open_file(path) }
+    }
+
+    /// Like [`FileView::open`], for a path that is known to be a file.
+    pub fn open_file(path: &Path) -> Result<Self> {
+        let lock = FileLock::try_take(path, Access::Shared)?;
+        let lock = lock.ok_or_else(|| Error::InUse(path.to_owned()))?;
+        let snapshot = SnapshotFile::open(path)?;
+        let database = snapshot.database()?;
+        if database.bucket(bucket::KEY)?.is_none() {
+            return Err(FileError::unsupported(path, "not an etcd database").into());
+        }
+        let warnings = Vec::from_iter(snapshot.digest().is_none().then(|| {
+            "This is a bare database: it has no checksum, and lacks the writes that are only in \
+             the member's log."
+                .to_owned()
+        }));
+        let revision = current_revision(&database)?;
+        Ok(Self { snapshot, database, revision, warnings, _lock: Arc::new(lock), export: None })
+    }
+
+    fn open_member(path: &Path, scratch: &Path) -> Result<Self> {
+        let export = tempfile::Builder::new().prefix("quorate-keys-").tempdir_in(scratch);
+        let export = export.map_err(Error::Scratch)?;
+        let file = export.path().join("member.db");
+        let member = StoppedMember::new(path, None, Some(Duration::ZERO)).with_scratch(scratch);
+        let exported =
+            member.export(TailPolicy::CommittedOnly, &file).map_err(|error| match error {
+                error if error.is_in_use() => Error::InUse(path.to_owned()),
+                StoppedError::Files(error) => Error::File(error),
+                StoppedError::Room(error) => Error::Scratch(error),
+                error => Error::Member(error),
+            })?;
+        let mut view = Self::open_file(&file)?;
+        view.export = Some(Arc::new(export));
+        view.warnings
+            .extend(exported.lost.map(|lost| format!("The log has lost entries: {lost}.")));
+        if exported.tail > 0 {
+            view.warnings.push(format!(
+                "The last {} log entries are left out, because they may not be committed. To \
+                 include them, use `quoratectl snapshot export --with-tail`.",
+                exported.tail
+            ));
+        }
+        Ok(view)
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Why the file may lack data that the operator expects.
+    pub fn warnings(&self) -> &[String] {
+        &self.warnings
+    }
+
+    /// Whether the view reads a temporary export of a data directory.
+    pub(crate) fn is_export(&self) -> bool {
+        self.export.is_some()
+    }
+
+    /// Compares a snapshot with its checksum, which reads the whole file. A bare database has none.
+    pub fn verify(&self) -> Result<()> {
+        match self.snapshot.digest() {
+            Some(_) if !self.is_export() => Ok(self.snapshot.verify_digest()?),
+            _ => Ok(()),
+        }
+    }
+
+    /// Visits every version and deletion that `database` holds, oldest first.
+    pub(crate) fn scan(
+        database: &Database,
+        progress: &Progress,
+        mut visit: impl FnMut(Row<'_>) -> Result<()>,
+    ) -> Result<()> {
+        let Some(rows) = database.bucket(bucket::KEY)? else { return Ok(()) };
+        let (mut done, mut reported) = (0, 0);
+        for row in rows.rows()? {
+            let (revision, encoded) = row?;
+            let row = Row::parse(&revision, &encoded).ok_or_else(|| FileError::DamagedRow {
+                path: database.path().to_owned(),
+                bucket: bucket::KEY.to_owned(),
+                key: revision.to_vec(),
+                what: "it is not a revision with a key-value pair",
+            })?;
+            // A revision bump writes a row without a key.
+            if !row.key.is_empty() {
+                visit(row)?;
+            }
+            done += ROW_HEADER + (revision.len() + encoded.len()) as u64;
+            if done - reported >= REPORT_EVERY {
+                reported = done;
+                progress.report(Unit::Bytes, done, database.size());
+            }
+        }
+        Ok(())
+    }
+}

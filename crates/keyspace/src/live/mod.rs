@@ -1,0 +1,6 @@
+//! Keys in a live cluster, read page by page at one revision.
+
+mod pager;
+mod view;
+
+pub use view::{DEFAULT_RATE, LiveView};

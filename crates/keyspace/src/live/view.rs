@@ -1,0 +1,150 @@
+//! Pins a revision of a live cluster, and scans keys at that revision within a rate limit.
+
+use std::time::Duration;
+
+use quorate_client::{Client, ClientError, Code, EtcdError, from_key_end};
+use quorate_proto::etcdserverpb as pb;
+use quorate_proto::mvccpb::KeyValue;
+use tokio::time::Instant;
+
+use super::pager::Pager;
+use crate::selection::KeyRange;
+use crate::{Error, Progress, Result, Selection, Unit};
+
+/// The default limit of a scan, in bytes per second.
+pub const DEFAULT_RATE: u64 = 32 << 20;
+/// What a key counts against the rate limit in addition to its size, because small keys also cost the server CPU time.
+const KEY_COST: u64 = 512;
+
+/// The keys of a live cluster at one revision. Dropping the future of a scan cancels it.
+#[derive(Clone)]
+pub struct LiveView {
+    pub(crate) client: Client,
+    revision: i64,
+    rate: u64,
+    is_best_effort: bool,
+}
+
+impl LiveView {
+    /// Pins the cluster's current revision. The user needs read access only to `selection`.
+    pub async fn pin(client: &Client, selection: &Selection) -> Result<Self> {
+        Self::open(client, selection, false).await
+    }
+
+    /// Like [`LiveView::pin`], for statistics. Reads need no quorum, and a scan whose revision is compacted continues
+    /// at the current one.
+    pub(crate) async fn best_effort(client: &Client, selection: &Selection) -> Result<Self> {
+        Self::open(client, selection, true).await
+    }
+
+    async fn open(client: &Client, selection: &Selection, is_best_effort: bool) -> Result<Self> {
+        let mut view =
+            Self { client: client.clone(), revision: 0, rate: DEFAULT_RATE, is_best_effort };
+        view.revision = view.current_revision(selection).await?;
+        Ok(view)
+    }
+
+    async fn current_revision(&self, selection: &Selection) -> Result<i64> {
+        let key = selection.ranges().pop().map_or_else(from_key_end, |range| range.start);
+        let serializable = self.is_best_effort;
+        let request =
+            pb::RangeRequest { key, count_only: true, serializable, ..Default::default() };
+        Ok(self.client.kv().range(request).await?.header.unwrap_or_default().revision)
+    }
+
+    /// Limits scans to `rate` bytes per second. 0 removes the limit.
+    pub fn with_rate(self, rate: u64) -> Self {
+        Self { rate, ..self }
+    }
+
+    pub fn revision(&self) -> i64 {
+        self.revision
+    }
+
+    /// Visits the selected keys in order. Returns the revision that the last of them was read at, which differs from
+    /// the pinned one only for a best-effort view.
+    pub(crate) async fn scan(
+        &self,
+        selection: &Selection,
+        progress: &Progress,
+        mut visit: impl FnMut(&KeyValue) + Send,
+    ) -> Result<i64> {
+        let (mut view, mut done) = (self.clone(), 0);
+        let mut ranges = selection.ranges();
+        loop {
+            match view.scan_ranges(&mut ranges, &mut done, selection, progress, &mut visit).await {
+                Err(Error::Compacted(_)) if self.is_best_effort => {
+                    view.revision = view.current_revision(selection).await?;
+                }
+                outcome => return outcome.map(|()| view.revision),
+            }
+        }
+    }
+
+    /// Removes what it has read from `ranges`, so that a caller can continue after an error.
+    async fn scan_ranges(
+        &self,
+        ranges: &mut Vec<KeyRange>,
+        done: &mut u64,
+        selection: &Selection,
+        progress: &Progress,
+        visit: &mut (dyn FnMut(&KeyValue) + Send),
+    ) -> Result<()> {
+        let mut counts = Vec::new();
+        for range in ranges.iter() {
+            let request = pb::RangeRequest { count_only: true, ..self.request(range) };
+            counts.push(self.range(request).await?.count.unsigned_abs());
+        }
+        let total = *done + counts.iter().sum::<u64>();
+        for count in counts {
+            let mut pager = Pager::new(ranges[0].clone(), count);
+            while let Some((window, limit)) = pager.next() {
+                let started = Instant::now();
+                let request = pb::RangeRequest { limit: limit as i64, ..self.request(&window) };
+                let page = match self.range(request).await {
+                    Err(Error::Cluster(error)) if is_too_heavy(&error) && pager.shrink() => {
+                        continue;
+                    }
+                    page => page?,
+                };
+                page.kvs.iter().filter(|kv| selection.contains(&kv.key)).for_each(&mut *visit);
+                pager.record(window, &page.kvs, page.count.unsigned_abs());
+                ranges[0] = pager.rest().clone();
+                *done += page.kvs.len() as u64;
+                progress.report(Unit::Keys, *done, total);
+                tokio::time::sleep_until(started + self.time_for(&page.kvs)).await;
+            }
+            ranges.remove(0);
+        }
+        Ok(())
+    }
+
+    /// How long reading `page` must take to stay within the rate limit.
+    fn time_for(&self, page: &[KeyValue]) -> Duration {
+        let cost = page.iter().map(|kv| KEY_COST + (kv.key.len() + kv.value.len()) as u64);
+        Duration::from_micros((cost.sum::<u64>() * 1_000_000).checked_div(self.rate).unwrap_or(0))
+    }
+
+    fn request(&self, range: &KeyRange) -> pb::RangeRequest {
+        pb::RangeRequest {
+            key: range.start.clone(),
+            range_end: range.end.clone().unwrap_or_else(from_key_end),
+            revision: self.revision,
+            serializable: self.is_best_effort,
+            ..Default::default()
+        }
+    }
+
+    async fn range(&self, request: pb::RangeRequest) -> Result<pb::RangeResponse> {
+        self.client.kv().range(request).await.map_err(|error| match error.etcd() {
+            Some(EtcdError::Compacted) => Error::Compacted(self.revision),
+            _ => error.into(),
+        })
+    }
+}
+
+/// Whether a smaller page might succeed.
+fn is_too_heavy(error: &ClientError) -> bool {
+    matches!(error, ClientError::Timeout { last: None, .. })
+        || error.code() == Code::ResourceExhausted
+}

@@ -1,0 +1,39 @@
+//! Progress reports of long scans.
+
+use std::sync::Arc;
+
+/// What a scan counts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Unit {
+    Bytes,
+    Keys,
+}
+
+/// Receives the unit, the amount done and the total. The default ignores them.
+#[derive(Clone)]
+pub struct Progress(Arc<dyn Fn(Unit, u64, u64) + Send + Sync>);
+
+impl Progress {
+    /// `report` is called about once per page of keys or per megabyte, possibly on another thread. It must not block.
+    pub fn new(report: impl Fn(Unit, u64, u64) + Send + Sync + 'static) -> Self {
+        Self(Arc::new(report))
+    }
+
+    pub(crate) fn report(&self, unit: Unit, done: u64, total: u64) {
+        (self.0)(unit, done, total);
+    }
+
+    /// Reports to `self` as pass `index` of `count` equally long passes.
+    pub(crate) fn pass(&self, index: u64, count: u64) -> Self {
+        let whole = self.clone();
+        Self::new(move |unit, done, total| {
+            whole.report(unit, (index * total + done) / count, total);
+        })
+    }
+}
+
+impl Default for Progress {
+    fn default() -> Self {
+        Self::new(|_, _, _| ())
+    }
+}

@@ -1,0 +1,62 @@
+//! Which keys a command works on. Every reader filters through this type.
+
+use std::collections::BTreeSet;
+
+use bytes::Bytes;
+use quorate_client::{from_key_end, prefix_end};
+
+/// Up to this many listed keys are requested one by one. More are read as the range that spans them.
+const SINGLE_READS_MAX: usize = 64;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Selection {
+    /// All keys that start with these bytes. The empty prefix selects every key.
+    Prefix(Bytes),
+    /// Exactly these keys.
+    Keys(BTreeSet<Bytes>),
+}
+
+/// The keys from `start` up to, but not including, `end`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct KeyRange {
+    pub start: Bytes,
+    /// `None` is the end of the key space.
+    pub end: Option<Bytes>,
+}
+
+impl Selection {
+    pub fn key(key: Bytes) -> Self {
+        Self::Keys(BTreeSet::from([key]))
+    }
+
+    pub fn contains(&self, key: &[u8]) -> bool {
+        match self {
+            Self::Prefix(prefix) => key.starts_with(prefix),
+            Self::Keys(keys) => keys.contains(key),
+        }
+    }
+
+    /// Disjoint ranges in key order that cover the selection. They may also cover other keys.
+    pub(crate) fn ranges(&self) -> Vec<KeyRange> {
+        let span = |first: &Bytes, last: &Bytes| KeyRange {
+            start: first.clone(),
+            end: Some(successor(last)),
+        };
+        match self {
+            Self::Prefix(prefix) => {
+                let start = if prefix.is_empty() { successor(prefix) } else { prefix.clone() };
+                let end = Some(prefix_end(prefix)).filter(|end| *end != from_key_end());
+                vec![KeyRange { start, end }]
+            }
+            Self::Keys(keys) => match keys.first().zip(keys.last()) {
+                Some((first, last)) if keys.len() > SINGLE_READS_MAX => vec![span(first, last)],
+                _ => keys.iter().map(|key| span(key, key)).collect(),
+            },
+        }
+    }
+}
+
+/// The smallest key that is greater than `key`.
+pub(crate) fn successor(key: &[u8]) -> Bytes {
+    [key, &[0]].concat().into()
+}

@@ -1,0 +1,194 @@
+//! `du` on skewed data, compared with what was written, for etcd and Quorate.
+
+use super::{ctl, ctl_ok, json, quorate_server};
+use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
+use quorate_client::{Client, Config};
+use quorate_keyspace::Progress;
+use quorate_keyspace::usage::{Options, of_cluster};
+use serde_json::Value;
+use std::collections::BTreeMap;
+use std::path::Path;
+use testbed::{Cluster, Plan, Version, reference};
+
+/// The size of each live key, and of each old version or deletion.
+#[derive(Default)]
+struct Written {
+    live: BTreeMap<Vec<u8>, u64>,
+    history: Vec<(Vec<u8>, u64)>,
+}
+
+impl Written {
+    async fn put(&mut self, client: &Client, pairs: impl Iterator<Item = (Vec<u8>, usize)>) {
+        let mut success = Vec::new();
+        for (key, size) in pairs {
+            let old = self.live.insert(key.clone(), (key.len() + size) as u64);
+            self.history.extend(old.map(|old| (key.clone(), old)));
+            let (key, value) = (key.into(), vec![b'x'; size].into());
+            let put = pb::PutRequest { key, value, ..Default::default() };
+            success.push(pb::RequestOp { request: Some(Request::RequestPut(put)) });
+        }
+        client.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+    }
+
+    /// Many small keys, and large values that follow small ones under the same prefix.
+    async fn skewed(client: &Client, url: &str) -> Self {
+        let mut written = Self::default();
+        let one = |key: &str, size| std::iter::once((key.as_bytes().to_vec(), size));
+        for batch in 0..40 {
+            let event = |n| (format!("/registry/events/ns{batch}/e{n}").into_bytes(), n);
+            written.put(client, (0..125).map(event)).await;
+        }
+        let small = |n| (format!("/registry/configmaps/default/c{n}").into_bytes(), 1);
+        written.put(client, (0..25).map(small).chain([(b"\xff\x00/\x1b".to_vec(), 9)])).await;
+        for n in 0..6 {
+            let key = format!("/registry/configmaps/shop/big{n}");
+            written.put(client, one(&key, 800_000 + n)).await;
+        }
+        for n in 0..12 {
+            written.put(client, one("/registry/leases/busy", 20_000 + n)).await;
+        }
+        let key = "/registry/configmaps/shop/big0";
+        ctl_ok(&["--endpoints", url, "del", key]);
+        let old = written.live.remove(key.as_bytes()).unwrap();
+        written.history.push((key.into(), old + key.len() as u64));
+        written
+    }
+
+    /// Compares a node of the JSON output, and all below it.
+    fn check(&self, node: &Value, has_history: bool) {
+        use base64::Engine as _;
+        let prefix = node["prefix_base64"].as_str().unwrap();
+        let prefix = base64::engine::general_purpose::STANDARD.decode(prefix).unwrap();
+        let live = self.live.iter().filter(|(key, _)| key.starts_with(&prefix));
+        assert_eq!(node["keys"], live.clone().count(), "{node}");
+        assert_eq!(node["live_bytes"], live.map(|(_, size)| size).sum::<u64>(), "{node}");
+        let history = self.history.iter().filter(|(key, _)| key.starts_with(&prefix));
+        let history = has_history.then(|| history.map(|(_, size)| size).sum());
+        assert_eq!(node["history_bytes"].as_u64(), history, "{node}");
+        let children = node["children"].as_array().unwrap();
+        children.iter().for_each(|child| self.check(child, has_history));
+    }
+}
+
+fn part(usage: &Value, name: &str) -> u64 {
+    let parts = usage["database"]["parts"].as_array().unwrap();
+    let sum: u64 = parts.iter().map(|part| part["bytes"].as_u64().unwrap()).sum();
+    assert_eq!(usage["database"]["total_bytes"], sum, "{usage}");
+    parts.iter().find(|part| part["part"] == name).unwrap()["bytes"].as_u64().unwrap()
+}
+
+async fn start(program: &Path, dir: &Path) -> (Cluster, String, Client) {
+    let cluster = Cluster::start(&Plan { program, members: 1, dir, extra: &[] }).unwrap();
+    let url = cluster.client_urls().remove(0);
+    let client = Client::connect(Config::new([&url])).await.unwrap().with_timeout(None);
+    (cluster, url, client)
+}
+
+#[tokio::test]
+async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
+    let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4].map(|it| reference(it, "etcd"));
+    for program in etcd.into_iter().chain([quorate_server()]) {
+        let directory = tempfile::tempdir().unwrap();
+        let path = |name| directory.path().join(name).to_str().unwrap().to_owned();
+        let (mut cluster, url, client) = start(&program, directory.path()).await;
+        let mut written = Written::skewed(&client, &url).await;
+        ctl_ok(&["--endpoints", &url, "snapshot", "save", &path("saved.db")]);
+
+        let live = json(&["--endpoints", &url, "du", "--depth=3"]);
+        written.check(&live["root"], false);
+        assert_eq!(live["root"]["live_bytes"], part(&live, "live"));
+        let file = json(&["du", "--depth=3", "--file", &path("saved.db")]);
+        written.check(&file["root"], true);
+        assert_eq!(file["root"]["history_bytes"], part(&file, "history"));
+        let length = std::fs::metadata(path("saved.db")).unwrap().len();
+        assert_eq!(file["database"]["total_bytes"], length);
+        for usage in [&live, &file] {
+            let largest = &usage["root"]["children"][0]["children"][0]["children"][0];
+            assert_eq!(largest["prefix"], "/registry/configmaps/shop/");
+            assert_eq!(usage["largest_keys"][0]["key"], "/registry/configmaps/shop/big5");
+            assert_eq!(usage["most_versions"][0]["key"], "/registry/leases/busy");
+            assert_eq!(usage["most_versions"][0]["versions"], 12);
+        }
+        let below = json(&["du", "/registry/conf", "--file", &path("saved.db")]);
+        written.check(&below["root"], true);
+        assert!(part(&below, "other_keys") > 0 && part(&below, "free") == part(&file, "free"));
+        let text = ctl_ok(&["--endpoints", &url, "du"]);
+        assert!(text.contains("not measured"), "{text}");
+        assert!(text.contains(r"\xff\x00/"), "{text}");
+
+        let running = ctl(&["du", "--file", &path("m1")]);
+        assert!(String::from_utf8_lossy(&running.stderr).contains("a running server"));
+        written.put(&client, std::iter::once((b"/only/in/the/log".to_vec(), 5))).await;
+        cluster.members[0].process.kill().unwrap();
+        written.check(&json(&["du", "--file", &path("m1")])["root"], true);
+    }
+}
+
+#[tokio::test]
+async fn free_pages_match_etcds_count_and_damage_is_an_error() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_cluster, url, client) =
+        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
+    let mut written = Written::skewed(&client, &url).await;
+    let revision = client.kv().get("any").await.unwrap().header.unwrap().revision;
+    ctl_ok(&["--endpoints", &url, "compaction", "--physical", &revision.to_string()]);
+    let saved = directory.path().join("saved.db");
+    let file = saved.to_str().unwrap();
+    // etcd counts a page as free only some commits after releasing it. Each snapshot commits.
+    for _ in 0..3 {
+        written.put(&client, std::iter::once((b"/commit".to_vec(), 1))).await;
+        ctl_ok(&["--endpoints", &url, "snapshot", "save", file]);
+    }
+    let (ours, theirs) = (json(&["du", "--file", file]), json(&["--endpoints", &url, "du"]));
+    let (free, total) = (part(&ours, "free"), ours["database"]["total_bytes"].as_u64().unwrap());
+    assert!(free > 800_000 && part(&ours, "history") < 100, "{ours}");
+    assert!(free.abs_diff(part(&theirs, "free")) < total / 100, "{ours}\n{theirs}");
+
+    let mut bytes = std::fs::read(&saved).unwrap();
+    let value = bytes.windows(8).rposition(|window| window == b"xxxxxxxx").unwrap();
+    bytes[value] = b'y';
+    std::fs::write(&saved, bytes).unwrap();
+    let damaged = ctl(&["du", "--file", file]);
+    assert!(damaged.stdout.is_empty());
+    assert!(String::from_utf8_lossy(&damaged.stderr).contains("expected sha256"));
+}
+
+#[tokio::test]
+async fn a_scan_survives_a_compaction_and_explains_missing_permissions() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_cluster, url, client) =
+        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
+    let written = Written::skewed(&client, &url).await;
+    let (endpoint, once) = (url.clone(), std::sync::Once::new());
+    let compact_midway = Progress::new(move |_, done, _| {
+        if done > 1000 {
+            once.call_once(|| {
+                let revision =
+                    &json(&["--endpoints", &endpoint, "put", "outside", "1"])["header"]["revision"];
+                ctl_ok(&["--endpoints", &endpoint, "compaction", &revision.to_string()]);
+            });
+        }
+    });
+    let options = Options { prefix: "/".into(), depth: 1, top_keys: 1, prefixes_max: 10 };
+    let usage = of_cluster(&client, &options, 0, &compact_midway).await.unwrap();
+    let below = written.live.iter().filter(|(key, _)| key.starts_with(b"/"));
+    assert_eq!(usage.root.size.live_bytes, below.map(|(_, size)| size).sum::<u64>());
+    assert!(usage.notes[0].contains("compacted during the scan"), "{:?}", usage.notes);
+
+    for line in [
+        "user add root:secret",
+        "user grant-role root root",
+        "user add app:secret",
+        "role add app",
+        "role grant-permission app read /registry/events/ --prefix",
+        "user grant-role app app",
+        "auth enable",
+    ] {
+        ctl_ok(&[&["--endpoints", &url], &line.split(' ').collect::<Vec<_>>()[..]].concat());
+    }
+    let denied = ctl(&["--endpoints", &url, "--user=app:secret", "du"]);
+    let error = String::from_utf8_lossy(&denied.stderr);
+    assert!(error.contains("permission denied. Choose a prefix"), "{error}");
+    let own = json(&["--endpoints", &url, "--user=app:secret", "du", "/registry/events/"]);
+    written.check(&own["root"], false);
+}

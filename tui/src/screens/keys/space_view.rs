@@ -1,0 +1,208 @@
+//! The rows of the space pane, and its drawing.
+
+use quorate_keyspace::usage::{Breakdown, Node, Part, Usage};
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::text::{Line, Span};
+
+use super::space::{Item, Space};
+use crate::app::World;
+use crate::query::reason;
+use crate::style::{Area, bytes, count, percent, printable, rate, several, wrap};
+use crate::widgets::{Cell, Column, Row, draw_table};
+
+/// The width of a bar.
+const BAR_CELLS: usize = 10;
+
+const SIZE_COLUMNS: [Column; 6] = [
+    Column::growing("PREFIX", 18),
+    Column::figures("KEYS", 9, 3),
+    Column::figures("SIZE", 9, 1),
+    Column::figures("SHARE", 6, 2),
+    Column::figures("WRITES", 7, 1),
+    Column::words("GRAPH", BAR_CELLS, 4),
+];
+
+const VERSION_COLUMNS: [Column; 2] =
+    [Column::growing("KEY", 18), Column::figures("WRITES SINCE CREATION", 23, 1)];
+
+/// One row of sizes.
+struct Share {
+    item: Item,
+    name: String,
+    keys: u64,
+    bytes: u64,
+}
+
+impl Share {
+    /// The row is named by the part of the key after `parent`.
+    fn of_key(key: &[u8], bytes: u64, parent: &[u8]) -> Self {
+        let name = printable(if key == parent { key } else { &key[parent.len()..] });
+        Self { item: Item::Key(key.to_vec()), name, keys: 1, bytes }
+    }
+}
+
+impl Space {
+    pub fn columns(&self) -> &'static [Column] {
+        if self.page() == Some(&Item::MostWritten) { &VERSION_COLUMNS } else { &SIZE_COLUMNS }
+    }
+
+    /// The rows of the open page, the largest first.
+    pub(super) fn items(&self, world: &World) -> Vec<(Item, Row)> {
+        let (Some(usage), Some(node)) = (&self.usage, self.node()) else { return Vec::new() };
+        let theme = &world.look.theme;
+        let row =
+            |item: Item, cells| (item.clone(), Row { id: format!("{item:?}"), sign: None, cells });
+        let sized = |share: Share| {
+            let cells = self.cells(&share, node.size.live_bytes, world);
+            row(share.item, cells)
+        };
+        match self.page() {
+            Some(Item::LargestKeys) => {
+                let keys = usage.largest_keys.iter();
+                keys.map(|it| sized(Share::of_key(&it.key, it.bytes, b""))).collect()
+            }
+            Some(Item::MostWritten) => {
+                let keys = usage.most_versions.iter().map(|it| {
+                    let writes = Cell::number(it.versions as f64, count(it.versions), theme.text);
+                    let name = Cell::text(printable(&it.key), theme.text);
+                    row(Item::Key(it.key.clone()), vec![name, writes])
+                });
+                keys.collect()
+            }
+            Some(_) => shares(usage, node).into_iter().map(sized).collect(),
+            None => {
+                let link = |(item, name)| {
+                    let mut cells = vec![Cell::text("", theme.quiet); SIZE_COLUMNS.len()];
+                    cells[0] = Cell::text(name, theme.key);
+                    row(item, cells)
+                };
+                let links = [
+                    (Item::LargestKeys, "[largest keys]"),
+                    (Item::MostWritten, "[most written keys]"),
+                ];
+                shares(usage, node).into_iter().map(sized).chain(links.map(link)).collect()
+            }
+        }
+    }
+
+    fn cells(&self, share: &Share, total: u64, world: &World) -> Vec<Cell> {
+        let theme = &world.look.theme;
+        let part = share.bytes as f64 / total.max(1) as f64;
+        let writes = match self.writes_per_second(&share.item) {
+            Some(0.0) => Cell::number(0.0, "0/s", theme.text),
+            Some(writes) => Cell::number(writes, format!("{}/s", rate(writes)), theme.text),
+            None => Cell::text(world.look.symbols.unknown, theme.quiet),
+        };
+        vec![
+            Cell::text(&share.name, theme.text),
+            Cell::number(share.keys as f64, count(share.keys), theme.quiet),
+            Cell::number(share.bytes as f64, bytes(share.bytes), theme.text),
+            Cell::number(part, percent(part), theme.text),
+            writes,
+            Cell::number(part, bar(part, world), theme.info),
+        ]
+    }
+
+    fn writes_per_second(&self, item: &Item) -> Option<f64> {
+        let seconds = self.counted?.as_secs_f64();
+        let writes = match item {
+            Item::Prefix(prefix) => {
+                let below = self.writes.range(prefix.clone()..);
+                below.take_while(|(key, _)| key.starts_with(prefix)).map(|(_, count)| count).sum()
+            }
+            Item::Key(key) => self.writes.get(key).copied().unwrap_or(0),
+            _ => return None,
+        };
+        Some(writes as f64 / seconds)
+    }
+
+    fn status(&self, world: &World) -> String {
+        if let Some(scan) = self.scan {
+            let bar = bar(scan.done as f64 / scan.total.max(1) as f64, world);
+            return match scan.total {
+                0 => "scanning; Esc cancels".to_owned(),
+                total => {
+                    format!("{bar} {} of {}; Esc cancels", count(scan.done), several(total, "key"))
+                }
+            };
+        }
+        match (self.page(), self.node(), &self.error) {
+            (_, _, Some(error)) => format!("scan failed: {}", reason(error, "keys")),
+            (_, None, _) => "Enter reads every key, and counts writes for 10 s".to_owned(),
+            (Some(Item::LargestKeys), ..) => "largest keys".to_owned(),
+            (Some(Item::MostWritten), ..) => "most written keys".to_owned(),
+            (_, Some(Node { prefix, size, .. }), _) => {
+                let name =
+                    if prefix.is_empty() { "all keys".to_owned() } else { printable(prefix) };
+                format!("{name}   {} in {}", bytes(size.live_bytes), several(size.keys, "key"))
+            }
+        }
+    }
+
+    pub fn draw(&self, has_focus: bool, world: &World, buffer: &mut Buffer, rect: Rect) {
+        let (look, theme) = (&world.look, &world.look.theme);
+        let mut area = Area::new(buffer, rect, &look.symbols);
+        area.line(&Line::from(vec![
+            Span::styled(" SPACE  ", theme.quiet),
+            Span::styled(self.status(world), theme.text),
+        ]));
+        let Some(usage) = &self.usage else { return };
+        let mut summary: Vec<_> = usage.breakdown.iter().flat_map(|it| parts(it, world)).collect();
+        let notes = usage.notes.iter().flat_map(|note| wrap(note, area.width().saturating_sub(6)));
+        summary.extend(notes.map(|line| Line::styled(format!("     {line}"), theme.warning)));
+        summary.iter().for_each(|line| area.line(line));
+        area.skip();
+        draw_table(self.columns(), &self.rows(world), &self.list, has_focus, look, &mut area, 0);
+    }
+}
+
+/// The prefixes below `node`, those of its own keys that are among the largest, and the remainder.
+fn shares(usage: &Usage, node: &Node) -> Vec<Share> {
+    let prefixes = node.children.iter().map(|child| Share {
+        item: Item::Prefix(child.prefix.clone()),
+        name: printable(&child.prefix[node.prefix.len()..]),
+        keys: child.size.keys,
+        bytes: child.size.live_bytes,
+    });
+    let is_own = |key: &[u8]| {
+        key.starts_with(&node.prefix) && !node.children.iter().any(|it| key.starts_with(&it.prefix))
+    };
+    let own = usage.largest_keys.iter().filter(|it| is_own(&it.key));
+    let keys = own.map(|it| Share::of_key(&it.key, it.bytes, &node.prefix));
+    let mut shares: Vec<Share> = prefixes.chain(keys).collect();
+    shares.sort_by_key(|share| std::cmp::Reverse(share.bytes));
+    let keys = node.size.keys - shares.iter().map(|share| share.keys).sum::<u64>();
+    let bytes = node.size.live_bytes - shares.iter().map(|share| share.bytes).sum::<u64>();
+    if keys > 0 {
+        let name = "(other keys)".to_owned();
+        shares.push(Share { item: Item::Remainder, name, keys, bytes });
+    }
+    shares
+}
+
+/// One line per part of the database file.
+fn parts(breakdown: &Breakdown, world: &World) -> Vec<Line<'static>> {
+    let theme = &world.look.theme;
+    let line = |(part, size): &(Part, u64)| {
+        let is_measured = !matches!(part, Part::Unmeasured | Part::UnmeasuredWithOtherKeys);
+        let remark = if is_measured { "" } else { " (by subtraction)" };
+        Line::from(vec![
+            Span::styled(format!("{:>12}  ", bytes(*size)), theme.text),
+            Span::styled(
+                bar(*size as f64 / breakdown.total_bytes.max(1) as f64, world),
+                theme.info,
+            ),
+            Span::styled(format!("  {}{remark}", part.name()), theme.quiet),
+        ])
+    };
+    let total =
+        Line::styled(format!("{:>12}  database", bytes(breakdown.total_bytes)), theme.strong);
+    std::iter::once(total).chain(breakdown.parts.iter().map(line)).collect()
+}
+
+fn bar(part: f64, world: &World) -> String {
+    let symbols = &world.look.symbols;
+    let filled = ((part * BAR_CELLS as f64).round() as usize).min(BAR_CELLS);
+    symbols.bar_used.repeat(filled) + &symbols.bar_rest.repeat(BAR_CELLS - filled)
+}
