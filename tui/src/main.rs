@@ -258,7 +258,11 @@ impl Start {
     }
 }
 
-async fn print_once(session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
+async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
+    // Monitoring runs this every minute, which is too often to list an object store.
+    if let Some(audit) = &mut session.options.audit {
+        audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
+    }
     let snapshot = Collector::start(session.options).examine().await;
     let mut world = session.world;
     world.now = Timestamp::now();

@@ -421,7 +421,7 @@ mod tests {
     use std::time::Duration;
 
     fn at(second: i64) -> Timestamp {
-        Timestamp::from_second(1_700_000_000 + second).unwrap()
+        samples::moment() + SignedDuration::from_secs(second)
     }
 
     fn timeline_of(snapshots: Vec<ClusterSnapshot>) -> Timeline {

@@ -161,10 +161,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         "theme" => return theme(first, world),
         "write" => return Ok(write(world)),
         "help" => return help(first),
-        "compare" => {
-            let text = "comparing hashes; the result appears under findings".to_owned();
-            return Ok(vec![Request::Do(Effect::CompareData), Request::ShowMessage(text)]);
-        }
+        "compare" => return Ok(compare_data()),
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
         _ => return Err(unknown(name)),
     };
@@ -349,6 +346,11 @@ fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec
 
 fn example(world: &World) -> String {
     world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
+}
+
+fn compare_data() -> Vec<Request> {
+    let text = "comparing hashes; the result appears under findings".to_owned();
+    vec![Request::Do(Effect::CompareData), Request::ShowMessage(text)]
 }
 
 fn unknown(name: &str) -> String {

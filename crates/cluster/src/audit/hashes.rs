@@ -61,7 +61,7 @@ pub(super) async fn compare(
     })
 }
 
-fn differs(comparison: &Comparison) -> bool {
+pub(super) fn differs(comparison: &Comparison) -> bool {
     comparison.hashes.windows(2).any(|pair| pair[0].hash != pair[1].hash)
 }
 

@@ -10,12 +10,12 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
 use super::{Audit, BackupSource, Dated, anonymous, backup, certificates, hashes};
-use crate::model::{ClusterSnapshot, MemberId, MemberState};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// Each run costs the members a few log lines about rejected connections, or a scan of their database.
 const PAUSE: Duration = Duration::from_hours(1);
 
-/// The pause while a certificate needs attention, so that its renewal is noticed.
+/// The pause while a certificate needs attention or the hashes differ, so that a fix is noticed.
 const PAUSE_WHILE_URGENT: Duration = Duration::from_secs(30);
 
 /// Backups are typically hourly, and each request to an object store costs money.
@@ -128,9 +128,12 @@ impl Task {
     }
 
     /// Waits until the next run is due. Returns whether it was requested.
-    async fn wait(&self, members: &[(MemberId, bool, bool)], until: Instant) -> bool {
+    async fn wait(&self, members: &[Attendance], until: Instant) -> bool {
+        // A flapping member must not cause constant hashing.
+        let interval =
+            if self.check == Check::Data { PAUSE_WHILE_URGENT } else { MEMBERS_INTERVAL };
         while Instant::now() < until {
-            if timeout(MEMBERS_INTERVAL, self.wake.notified()).await.is_ok() {
+            if timeout(interval, self.wake.notified()).await.is_ok() {
                 return true;
             }
             if attendance(&self.snapshots.borrow()) != members {
@@ -146,7 +149,9 @@ impl Task {
         match self.check {
             Check::Data => {
                 self.compare_data(cluster, is_requested).await;
-                PAUSE
+                let audit = self.results.borrow();
+                let differs = audit.data.as_ref().is_some_and(|it| hashes::differs(&it.result));
+                if differs { PAUSE_WHILE_URGENT } else { PAUSE }
             }
             Check::Certificates => {
                 let found = certificates::inspect(config, cluster, self.timeout).await;
@@ -184,7 +189,10 @@ fn dated<T>(result: T) -> Option<Dated<T>> {
     Some(Dated { at: Timestamp::now(), result })
 }
 
-/// Each member's ID, whether it is a learner, and whether it responds.
-fn attendance(cluster: &ClusterSnapshot) -> Vec<(MemberId, bool, bool)> {
-    cluster.members.iter().map(|m| (m.id, m.is_learner, m.revision.known().is_some())).collect()
+/// A member's ID, whether it is a learner, and its state if it is silent.
+type Attendance = (MemberId, bool, Option<String>);
+
+fn attendance(cluster: &ClusterSnapshot) -> Vec<Attendance> {
+    let silence = |m: &MemberSnapshot| m.term.known().is_none().then(|| m.state.word().to_owned());
+    cluster.members.iter().map(|member| (member.id, member.is_learner, silence(member))).collect()
 }

@@ -192,6 +192,11 @@ fn stalled_members() {
     assert_eq!(with(0, apply(4)), ["critical stall"]);
     assert_eq!(with(0, pending), ["critical stall"]);
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
+    let deposed = found(|s| {
+        s.members[1].progress = Value::Known(apply(4));
+        s.members[1].leader = Value::Known(Some(IDS[1]));
+    });
+    assert_eq!(deposed, ["warning stall"], "not a partition");
     let fault = Fault::ReadsFail { reason: "no response".into() };
     assert_eq!(
         found(|s| s.members[1].state = MemberState::Impaired { fault }),

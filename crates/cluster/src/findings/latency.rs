@@ -30,8 +30,8 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         critical: thresholds.fsync_critical,
     };
     let advice = format!(
-        "Every write waits for this fsync, and a leader whose fsync outlasts the election timeout is replaced; {}. Give \
-         the member a dedicated SSD, and check for other processes writing to its disk.",
+        "Every write waits for this fsync. Give the member a dedicated SSD, and check for other processes writing to its \
+         disk. Fsyncs that approach the Raft timeouts cause elections: {}.",
         thresholds.describe_timeouts()
     );
     let rule = LatencyRule {

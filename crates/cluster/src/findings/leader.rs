@@ -1,5 +1,6 @@
 //! Rules about the leader: one exists, all members agree on it, it is stable, and it serves reads.
 
+use super::stall::is_stalled;
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::model::{
     ClusterSnapshot, Fault, LEADER_CHANGE_WINDOW, Measure, MemberSnapshot, MemberState,
@@ -55,11 +56,14 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     }
 }
 
-/// A member that fails reads while another one serves them.
+/// A member that fails reads while another one serves them, unless a stall already explains that.
 fn reads_fail(member: &MemberSnapshot) -> Option<Finding> {
     let MemberState::Impaired { fault: Fault::ReadsFail { reason } } = &member.state else {
         return None;
     };
+    if is_stalled(member) {
+        return None;
+    }
     let title = format!("linearizable reads fail on {}", member.label());
     let finding = Finding::new("serving", Severity::Warning, title)
         .about([member.id])
@@ -75,7 +79,8 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotKnown("there is no leader".into());
     };
     let name = snapshot.member(*leader).map_or_else(|| leader.to_string(), |m| m.label());
-    let findings = snapshot.members.iter().filter_map(|member| {
+    // A stalled member is not partitioned, and has its own finding.
+    let findings = snapshot.members.iter().filter(|m| !is_stalled(m)).filter_map(|member| {
         let sees = match member.leader.known()? {
             Some(other) if other == leader => return None,
             Some(other) => format!("follows {other}"),

@@ -13,12 +13,8 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(leader) = cluster.leader_member() else {
         return Verdict::NotKnown("there is no leader".into());
     };
-    // A member without a leader receives no entries, and a new learner waits for a snapshot. Other rules report those.
-    let voters = cluster.members.iter().filter(|member| {
-        matches!(member.role.known(), Some(Role::Leader | Role::Follower))
-            && member.leader.known() == Some(&Some(leader.id))
-    });
-    let mut findings: Vec<Finding> = voters.filter_map(|m| not_applying(cluster, m)).collect();
+    let stalled = cluster.members.iter().filter(|member| is_stalled(member));
+    let mut findings: Vec<Finding> = stalled.filter_map(|m| not_applying(cluster, m)).collect();
     // Followers' proposals wait for the leader, so only the leader's point to a cause.
     if findings.is_empty() && !cluster.is_quorum_lost() {
         findings.extend(not_committing(leader));
@@ -26,11 +22,17 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(findings)
 }
 
+/// Whether a voter has stopped applying entries although it believes that there is a leader.
+///
+/// A partitioned member notices within an election timeout that it has no leader. One that is blocked on its disk
+/// notices nothing. A new learner may just be waiting for its snapshot.
+pub(super) fn is_stalled(member: &MemberSnapshot) -> bool {
+    matches!(member.role.known(), Some(Role::Leader | Role::Follower))
+        && member.progress.known().is_some_and(|progress| progress.apply_stalled >= STALL_AFTER)
+}
+
 fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
     let stalled = member.progress.known()?.apply_stalled;
-    if stalled < STALL_AFTER {
-        return None;
-    }
     let name = member.label();
     let evidence = format!(
         "its applied index has stayed at {} for at least {} s, with {} committed entries waiting",
@@ -43,14 +45,12 @@ fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Fi
         let finding = Finding::new("stall", Severity::Info, title).about([member.id]);
         return Some(finding.evidence(evidence).advice("Wait for it to finish."));
     }
-    let is_leader = member.role.known() == Some(&Role::Leader);
+    let is_leader = cluster.leader.known() == Some(&Some(member.id));
     let severity = if is_leader { Severity::Critical } else { Severity::Warning };
     let title = format!("{name} has stopped applying writes: its disk may be stalled");
     let finding = stalled_disk(severity, title, member).evidence(evidence);
-    let is_keeping_up = |other: &&MemberSnapshot| {
-        other.role.known() == Some(&Role::Follower)
-            && other.progress.known().is_some_and(|it| it.apply_stalled < STALL_AFTER)
-    };
+    let is_keeping_up =
+        |other: &&MemberSnapshot| other.role.known() == Some(&Role::Follower) && !is_stalled(other);
     Some(match cluster.members.iter().find(is_keeping_up).filter(|_| is_leader) {
         Some(to) => {
             let title = format!("transfer leadership to {}", to.label());

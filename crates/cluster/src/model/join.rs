@@ -23,6 +23,7 @@ pub(super) fn member_snapshot(
     let figures = ScrapeValues(metrics.clone());
     let count = |pick| figures.figure(pick).map(|value| value as u64);
     let member_liveness = member_liveness(entry, endpoint, frame);
+    let trackers = frame.speakers.iter().map(|(_, speaker)| &speaker.progress);
     MemberSnapshot {
         id: entry.id,
         name: entry.name.clone(),
@@ -38,21 +39,14 @@ pub(super) fn member_snapshot(
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),
         program: metrics.clone().map(program),
-        storage_version: status.clone().try_map(|status| {
-            let version = status.storage_version.clone();
-            version.ok_or_else(|| not_reported("storage version", "3.6", status))
-        }),
+        storage_version: newer(&status, "storage version", "3.6", |s| s.storage_version.clone()),
         term: status.clone().map(|status| status.term),
         commit_index: status.clone().map(|status| status.commit_index),
-        applied_index: status.clone().try_map(|status| {
-            status.applied_index.ok_or_else(|| not_reported("applied index", "3.4", status))
-        }),
+        applied_index: newer(&status, "applied index", "3.4", |status| status.applied_index),
         lag: lag(&status, frame),
         revision: status.clone().map(|status| status.revision),
         db_size: status.clone().map(|status| status.db_size),
-        db_in_use: status.clone().try_map(|status| {
-            status.db_in_use.ok_or_else(|| not_reported("size in use", "3.4", status))
-        }),
+        db_in_use: newer(&status, "size in use", "3.4", |status| status.db_in_use),
         db_quota: quota(asked, &status, frame),
         live_size: asked
             .live_size
@@ -73,9 +67,7 @@ pub(super) fn member_snapshot(
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
         latency_window: asked.fsync.span(),
         metrics_url: metrics.clone().map(|it| it.url.as_ref().unwrap_or(&asked.endpoint).clone()),
-        progress: status.map(|_| {
-            asked.progress.progress(frame.speakers.iter().map(|(_, speaker)| &speaker.progress))
-        }),
+        progress: status.map(|_| asked.progress.progress(trackers)),
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),
         clock_ahead_seconds: metrics.try_map(|scrape| {
@@ -140,9 +132,7 @@ fn lag(status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
 
 /// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
 fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
-    let by_status = status
-        .clone()
-        .try_map(|status| status.db_quota.ok_or_else(|| not_reported("quota", "3.6", status)));
+    let by_status = newer(status, "quota", "3.6", |status| status.db_quota);
     by_status.or(|| {
         let by_metrics =
             endpoint.metrics.value(frame.moment).try_map(|scrape| match scrape.quota {
@@ -158,6 +148,16 @@ fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'
             (_, by_metrics) => by_metrics,
         }
     })
+}
+
+/// A field of Status that releases before `since` lack.
+fn newer<T>(
+    status: &Value<&StatusReply>,
+    what: &str,
+    since: &str,
+    field: fn(&StatusReply) -> Option<T>,
+) -> Value<T> {
+    status.clone().try_map(|status| field(status).ok_or_else(|| not_reported(what, since, status)))
 }
 
 fn not_reported(what: &str, since: &str, status: &StatusReply) -> String {

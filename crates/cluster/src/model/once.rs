@@ -11,14 +11,18 @@ use crate::findings::STALL_AFTER;
 /// It takes several rounds to learn whether the peers can reach an unresponsive member.
 pub const ONCE_INTERVAL: Duration = Duration::from_millis(700);
 
-/// Rates, percentiles and stalls need two complete rounds. The first only discovers the members.
-const ROUNDS_MIN: u64 = 3;
+/// Rates and percentiles need two scrapes that are at least this far apart.
+const WINDOW_MIN: Duration = Duration::from_secs(1);
+
+/// Time for the peers to report that they have lost contact with a member.
+const PEER_REPORT_TIME: Duration = Duration::from_secs(3);
 
 /// Time for the peers' reports on a silent member, and for a stall to reach its threshold.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(7);
 
 impl Collector {
-    /// Polls until every member's state is known or `limit` has passed, and returns the latest snapshot.
+    /// Polls until every member's state is known, and returns the latest snapshot. Members have `limit` to respond. If
+    /// one does not, its peers get a few more seconds to report on it.
     pub async fn poll_once(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
         Self::poll_once_with(config, &[], limit).await
     }
@@ -36,21 +40,26 @@ impl Collector {
                 && cluster.members.iter().all(is_classified)
                 && cluster.is_serving.known().is_some()
         };
-        Self::start(options).wait_until(limit, is_whole).await
+        let collector = Self::start(options);
+        let cluster = collector.wait_until(limit, is_whole).await;
+        let is_decided =
+            |now: &ClusterSnapshot| now.members.iter().all(|m| !m.state.is_undecided());
+        if is_decided(&cluster) {
+            return cluster;
+        }
+        collector.wait_until(PEER_REPORT_TIME, is_decided).await
     }
 
     /// Waits until the snapshot has the input of every rule, as far as that is available.
     pub async fn examine(&self) -> Arc<ClusterSnapshot> {
         let options = self.options();
-        let is_ready = |cluster: &ClusterSnapshot| {
-            let has_evidence = match cluster.members.is_empty() {
-                true => cluster.strangers.len() >= options.config.endpoints.len(),
-                false => {
-                    cluster.members.iter().all(|m| is_classified(m) && !is_suspect(m))
-                        && (options.audit.is_none() || cluster.audit.is_complete())
-                }
-            };
-            cluster.round >= ROUNDS_MIN && has_evidence
+        let is_ready = |cluster: &ClusterSnapshot| match cluster.members.is_empty() {
+            true => cluster.strangers.len() >= options.config.endpoints.len(),
+            false => {
+                cluster.members.iter().all(|m| is_classified(m) && !is_suspect(m) && is_measured(m))
+                    && cluster.leader_changes.window >= options.interval
+                    && (options.audit.is_none() || cluster.audit.is_complete())
+            }
         };
         self.wait_until(options.interval * 2 + options.timeout + DIAGNOSIS_TIME, is_ready).await
     }
@@ -73,6 +82,11 @@ impl Collector {
 fn is_classified(member: &MemberSnapshot) -> bool {
     let is_incomplete = member.state.is_reached() && member.memory.is_pending();
     !member.state.is_undecided() && !is_incomplete
+}
+
+/// Whether the member's metrics have been read twice, if they can be read at all.
+fn is_measured(member: &MemberSnapshot) -> bool {
+    member.since_start.known().is_none() || member.latency_window >= WINDOW_MIN
 }
 
 /// Whether the member may be stalled, but has not been watched for long enough to tell.
