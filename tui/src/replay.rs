@@ -146,10 +146,7 @@ pub async fn run(
     let mut app = App::new(world);
     let (width, height) = crossterm::terminal::size()?;
     update(&mut app, Message::Resized(width, height));
-    let first = match at {
-        Some(at) => player.seek(at),
-        None => player.snapshot(),
-    };
+    let first = if let Some(at) = at { player.seek(at) } else { player.snapshot() };
     let mut waiting: Vec<Message> = first.map(Message::Snapshot).into_iter().collect();
     let mut input = EventStream::new();
     let mut tick = tokio::time::interval(TICK);

@@ -40,7 +40,7 @@ pub(super) const WORDS: &[Word] = &[
     word("auth", "", "users, roles, permissions", "", Argument::Nothing),
     word("alarms", "", "active alarms", "", Argument::Nothing),
     word("events", "", "event timeline", "", Argument::Nothing),
-    word("compare", "", "compare the members' data", "", Argument::Nothing),
+    word("compare", "", "compare hashes; pauses etcd", "", Argument::Nothing),
     word("defrag", "[MEMBER...]", "defragment, one at a time", "y", Argument::Member),
     word("compact", "[REVISION]", "discard old revisions", "y", Argument::Free),
     word("disarm", "[MEMBER]", "clear alarms, freeing space", "y", Argument::Member),

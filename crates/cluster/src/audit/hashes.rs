@@ -25,7 +25,7 @@ const LATEST: i64 = 0;
 /// The result for a database that is not hashed automatically.
 pub(super) fn only_on_request() -> Comparison {
     let gap = Gap::new(
-        "hashes were not compared, because hashing delays writes",
+        "hashes were not compared, because etcd pauses while it hashes",
         "Run `quoratectl doctor`, or type :compare in the dashboard.",
     );
     Comparison { hashes: Vec::new(), gaps: vec![gap] }
@@ -51,6 +51,9 @@ pub(super) async fn compare(
             None => use_latest = !use_latest,
         }
         sleep(RETRY_PAUSE).await;
+        if Instant::now() >= deadline {
+            break;
+        }
     }
     unconfirmed.unwrap_or_else(|| Comparison {
         hashes: Vec::new(),
@@ -113,7 +116,7 @@ async fn hash(
         client.with_timeout(None).maintenance().hash_kv(revision).await
     };
     let response = timeout_at(deadline, request).await.map_err(|_| {
-        let remedy = "Run `quoratectl doctor` with a longer --hash-timeout.";
+        let remedy = "etcd may not respond until it has finished. At a quiet time, run `quoratectl doctor` with a longer --hash-timeout.";
         failed(format!("{name} did not finish hashing in time"), remedy)
     })?;
     let response = response.map_err(|error| match error.etcd() {

@@ -26,7 +26,7 @@ const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
 pub struct AuditOptions {
-    /// Larger databases are hashed only on request, because etcd delays writes while it hashes.
+    /// Larger databases are hashed only on request, because etcd blocks requests while it hashes.
     pub hash_up_to_bytes: u64,
     /// The time limit of one comparison of hashes.
     pub hash_timeout: Duration,

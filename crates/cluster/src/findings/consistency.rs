@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::coverage::{names, not_audited};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
+use crate::model::{AlarmKind, ClusterSnapshot, Contact, MemberSnapshot, Origin};
 use crate::plan::Operation;
 use crate::plan::command::Etcdctl;
 use crate::text::ago;
@@ -143,7 +143,13 @@ fn save_snapshots(cluster: &ClusterSnapshot, title: &str, members: &[&MemberSnap
     let etcdctl = Etcdctl::of(cluster);
     let save = |member: &&MemberSnapshot| {
         let file = format!("member-{}.db", member.id);
-        Some(etcdctl.at(member.endpoint.as_deref()?, &["snapshot", "save", &file]))
+        // A configured endpoint may be a load balancer, which would save some other member's data.
+        let own = member
+            .addresses
+            .iter()
+            .find(|it| it.origin != Origin::Given && it.contact == Contact::Answers);
+        let url = own.map(|address| &address.url).or(member.client_urls.first())?;
+        Some(etcdctl.at(url, &["snapshot", "save", &file]))
     };
     Remedy { commands: members.iter().filter_map(save).collect(), ..Remedy::manual(title, &[]) }
 }

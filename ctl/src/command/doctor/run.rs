@@ -6,7 +6,7 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Format;
 use crate::terminal;
-use quorate_cluster::audit::{AuditOptions, BackupSource};
+use quorate_cluster::audit::{AuditOptions, BackupSource, Comparison, Dated, Gap};
 use quorate_cluster::findings::{Report, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
 use serde::Serialize;
@@ -19,13 +19,16 @@ pub const UNKNOWN: u8 = 3;
 /// The default of `--command-timeout`. A member that takes longer counts as not responding, as in the dashboard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// etcd's default quota. Hashing more could pause the cluster for long enough that leases expire.
+const HASH_UP_TO_BYTES: u64 = 2 << 30;
+
 /// Time for the result of a comparison that ran into its timeout to be published.
 const PUBLISH_TIME: Duration = Duration::from_secs(2);
 
 /// Audits the cluster and prints each problem with its evidence and a fix
 ///
 /// Checks data consistency, certificates, quorum, space, disks, the network, settings, access and backups. It changes
-/// nothing. etcd delays writes while it hashes its data; pass --skip-hashes to avoid that.
+/// nothing. etcd blocks requests while it hashes its data; pass --skip-hashes to avoid that.
 ///
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
@@ -40,6 +43,9 @@ pub struct Args {
     /// Do not hash the members' data
     #[arg(long)]
     skip_hashes: bool,
+    /// Hash the data even if more than 2 GiB is in use
+    #[arg(long, conflicts_with = "skip_hashes")]
+    force_hashes: bool,
     /// Time limit for hashing. A member that takes longer is reported as not checked
     #[arg(long, default_value = "7s", value_name = "DURATION", value_parser = crate::cli::duration)]
     hash_timeout: Duration,
@@ -123,7 +129,10 @@ async fn observe(args: &Args, session: &Session) -> ClusterSnapshot {
         }),
     });
     let mut cluster = ClusterSnapshot::clone(&*collector.examine().await);
-    if !args.skip_hashes && !cluster.members.is_empty() {
+    if let Some(gap) = reason_not_to_hash(args, &cluster) {
+        let result = Comparison { hashes: Vec::new(), gaps: vec![gap] };
+        cluster.audit.data = Some(Dated { at: cluster.at, result });
+    } else if !cluster.members.is_empty() {
         collector.compare_data();
         let is_new =
             |now: &ClusterSnapshot| now.audit.data.as_ref().is_some_and(|it| it.at > cluster.at);
@@ -131,4 +140,17 @@ async fn observe(args: &Args, session: &Session) -> ClusterSnapshot {
         cluster.audit.data = hashed.audit.data.clone().filter(|_| is_new(&hashed));
     }
     cluster
+}
+
+fn reason_not_to_hash(args: &Args, cluster: &ClusterSnapshot) -> Option<Gap> {
+    if args.skip_hashes {
+        return Some(Gap::new("hashes were not compared", "Run again without --skip-hashes."));
+    }
+    let in_use = cluster.members.iter().filter_map(|member| member.db_in_use.last()).max()?;
+    (*in_use > HASH_UP_TO_BYTES && !args.force_hashes).then(|| {
+        Gap::new(
+            format!("hashing {} MiB could pause the cluster for a long time", in_use >> 20),
+            "At a quiet time, run again with --force-hashes --hash-timeout=5m.",
+        )
+    })
 }
