@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use quorate_client::{Client, Config, Credentials, Tls};
 use quorate_cluster::findings::{ClusterState, Report, evaluate};
 use quorate_cluster::model::{
-    ClusterSnapshot, MemberState, PeerContact, Refusal, Thresholds, UnmatchedState, Value,
+    ClusterSnapshot, MemberState, PeerContact, Refusal, Thresholds, UnmatchedState,
 };
 use testbed::{Leaf, Pki, Plan, Version, reference};
 
@@ -240,10 +240,10 @@ async fn connection_mistakes_are_diagnosed() {
             assert_eq!(report(&snapshot).findings[0].advice, expected.advice());
         }
         let collector = watch_with(with(&url, Some(tls(Some(&good), true))));
-        let snapshot =
-            wait_for(&collector, "the right flags", |snapshot| is_healthy(snapshot)).await;
-        let ends = &snapshot.members[0].certificate_ends;
-        assert!(matches!(ends, Value::Known(_)), "{ends:?}");
+        wait_for(&collector, "the right flags", |snapshot| {
+            is_healthy(snapshot) && snapshot.members[0].certificate_ends.known().is_some()
+        })
+        .await;
     }
 }
 
