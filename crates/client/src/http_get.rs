@@ -1,13 +1,14 @@
 //! `GET` over HTTP/1.1 for `/metrics`, `/health` and `/version`, with the client's TLS. Not a
 //! general HTTP client.
 
+use crate::call::Client;
 use crate::config::Config;
 use crate::dial::{Dialer, Opened};
 use crate::endpoint::Endpoint;
 use crate::error::{ClientError, Result};
 use bytes::Bytes;
 use flate2::read::GzDecoder;
-use http::header::{ACCEPT_ENCODING, CONTENT_ENCODING, DATE, HOST};
+use http::header::{ACCEPT_ENCODING, AUTHORIZATION, CONTENT_ENCODING, DATE, HOST};
 use http_body_util::{BodyExt, Empty, Limited};
 use hyper::client::conn::http1::{self, SendRequest};
 use hyper_util::rt::TokioIo;
@@ -85,18 +86,46 @@ impl HttpEndpoint {
     /// # Errors
     /// The connection failed, the response was invalid, or the request timed out.
     pub async fn get(&self, path: &str, timeout: Duration) -> Result<HttpAnswer> {
+        self.fetch(None, path, timeout).await
+    }
+
+    /// Like [`HttpEndpoint::get`], and sends the auth token of `login` if it has credentials. A
+    /// rejected token is renewed by the next RPC of `login`, not here.
+    ///
+    /// # Errors
+    /// As [`HttpEndpoint::get`], or the login failed.
+    pub async fn get_as(
+        &self,
+        login: &Client,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<HttpAnswer> {
+        self.fetch(Some(login), path, timeout).await
+    }
+
+    async fn fetch(
+        &self,
+        login: Option<&Client>,
+        path: &str,
+        timeout: Duration,
+    ) -> Result<HttpAnswer> {
         let fetch = async {
+            let token = match login {
+                Some(login) => login.session.token(login).await?,
+                None => None,
+            };
+            let token = token.as_deref();
             let mut open = self.open.lock().await;
             // The server may have closed the kept connection, which is detected only on use.
             if let Some(mut kept) = open.take()
                 && kept.sender.ready().await.is_ok()
-                && let Ok(response) = self.exchange(&mut kept, path).await
+                && let Ok(response) = self.exchange(&mut kept, path, token).await
             {
                 *open = Some(kept);
                 return Ok(response);
             }
             let mut fresh = self.connect().await?;
-            let response = self.exchange(&mut fresh, path).await;
+            let response = self.exchange(&mut fresh, path, token).await;
             let response = response.map_err(|cause| self.failed(path, cause.to_string(), false))?;
             *open = Some(fresh);
             Ok(response)
@@ -139,11 +168,15 @@ impl HttpEndpoint {
         &self,
         open: &mut Open,
         path: &str,
+        token: Option<&str>,
     ) -> std::result::Result<HttpAnswer, Box<dyn std::error::Error + Send + Sync>> {
-        let request = http::Request::get(path)
+        let mut request = http::Request::get(path)
             .header(HOST, self.endpoint.authority())
-            .header(ACCEPT_ENCODING, "gzip")
-            .body(Empty::<Bytes>::new())?;
+            .header(ACCEPT_ENCODING, "gzip");
+        if let Some(token) = token {
+            request = request.header(AUTHORIZATION, token);
+        }
+        let request = request.body(Empty::<Bytes>::new())?;
         let response = open.sender.send_request(request).await?;
         let status = response.status().as_u16();
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());

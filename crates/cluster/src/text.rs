@@ -1,4 +1,4 @@
-//! Text for people: durations, and data from a cluster escaped so that a terminal displays it instead of interpreting it.
+//! Text for people: durations, sizes, and data from a cluster escaped so that a terminal displays it instead of interpreting it.
 
 use std::time::Duration;
 
@@ -47,6 +47,23 @@ pub(crate) fn ago(then: Timestamp, now: Timestamp) -> String {
     match Duration::try_from(now.duration_since(then)) {
         Ok(span) if span.as_secs() >= 10 => format!("{} ago", short_duration(span)),
         Ok(_) | Err(_) => "just now".into(),
+    }
+}
+
+/// Bytes with a binary unit: `512 B`, `20 KiB`, `2.0 GiB`.
+pub fn bytes(number: u64) -> String {
+    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
+    let mut value = number as f64;
+    let mut unit = 0;
+    // Switch units at 999.5, which would round to 1000.
+    while value >= 999.5 && unit + 1 < UNITS.len() {
+        value /= 1024.0;
+        unit += 1;
+    }
+    if unit > 0 && value < 9.95 {
+        format!("{value:.1} {}", UNITS[unit])
+    } else {
+        format!("{value:.0} {}", UNITS[unit])
     }
 }
 

@@ -38,6 +38,7 @@ impl From<&findings::Location> for Location {
             findings::Location::Member { id } => Self::Member(*id),
             findings::Location::Chart { measure, .. } => Self::Charts(Some(*measure)),
             findings::Location::Keys { prefix } => Self::Keys(prefix.clone().into_bytes()),
+            findings::Location::Load => Self::Charts(Some(Measure::Puts)),
             findings::Location::Alarms => Self::Alarms,
             findings::Location::Accounts => Self::Auth,
             findings::Location::Event { .. } => Self::Events,

@@ -2,22 +2,7 @@
 
 use std::time::Duration;
 
-/// Bytes with a binary unit: `512 B`, `20 KiB`, `2.0 GiB`.
-pub fn bytes(number: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut value = number as f64;
-    let mut unit = 0;
-    // Switch units at 999.5, which would round to 1000.
-    while value >= 999.5 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit > 0 && value < 9.95 {
-        format!("{value:.1} {}", UNITS[unit])
-    } else {
-        format!("{value:.0} {}", UNITS[unit])
-    }
-}
+pub use quorate_cluster::text::bytes;
 
 /// A count with separators: `1,204,331`.
 pub fn count(number: u64) -> String {

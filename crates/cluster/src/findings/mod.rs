@@ -12,6 +12,7 @@ mod exposure;
 mod host;
 mod latency;
 mod leader;
+mod load;
 mod members;
 mod quorum;
 mod releases;
@@ -24,6 +25,7 @@ mod stall;
 mod thresholds;
 mod versions;
 
+pub use load::{LoadLimits, needs_longer_observation};
 pub use remedy::{Location, Remedy};
 pub use report::{
     ClusterState, Finding, NotApplicable, NotChecked, Passed, Report, Severity, evaluate,

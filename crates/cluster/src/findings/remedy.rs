@@ -47,6 +47,7 @@ pub enum Location {
     Keys {
         prefix: String,
     },
+    Load,
     Alarms,
     Accounts,
     /// A point on the event timeline.

@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::rules::{RULES, Rule};
-use super::{Location, Remedy, Thresholds, coverage};
+use super::{Location, Remedy, Thresholds, coverage, load};
 use crate::audit::Gap;
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
@@ -287,6 +287,7 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
     for rule in RULES {
         report.add(rule, (rule.check)(snapshot, thresholds), snapshot);
     }
+    load::attribute_slowness(&mut report.findings, snapshot, thresholds);
     // A stable sort keeps rule order within a severity, so the list does not jump around.
     report.findings.sort_by_key(|finding| finding.severity);
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);

@@ -2,7 +2,7 @@
 
 use super::{
     Thresholds, Verdict, backup, certificates, consistency, counters, exposure, host, latency,
-    leader, members, quorum, releases, settings, space, stall, versions,
+    leader, load, members, quorum, releases, settings, space, stall, versions,
 };
 use crate::model::{ClusterSnapshot, MemberSnapshot, Value};
 
@@ -65,6 +65,11 @@ pub(super) const RULES: &[Rule] = &[
     rule("quota", space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota)),
     rule("fragmentation", space::fragmentation, "no large database is mostly free space").needs(status),
     rule("compaction", counters::compaction, "old revisions are not piling up"),
+    rule("large-reads", load::large_reads, "no client is reading large ranges").needs(|m| fresh(&m.load)),
+    rule("write-storm", load::write_storm, "writes neither threaten the quota nor queue up"),
+    rule("lease-leak", load::lease_leak, "leases are not piling up"),
+    rule("slow-watchers", load::slow_watchers, "no watcher stays behind").needs(|m| fresh(&m.load)),
+    rule("error-rate", load::error_rate, "few or no requests fail").needs(|m| fresh(&m.load)),
     rule("fsync", latency::fsync, "WAL fsync is fast").needs(metrics),
     rule("commit", latency::commit, "backend commits are fast").needs(metrics),
     rule("read-latency", latency::linearizable_read, "linearizable reads are fast").needs(status),

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use super::LoadLimits;
+
 /// [`Thresholds::default`] follows etcd's own recommendations.
 #[derive(Debug, Clone, PartialEq)]
 pub struct Thresholds {
@@ -37,6 +39,7 @@ pub struct Thresholds {
     pub clock_seconds: u64,
     /// Fraction of the open file limit that triggers a warning.
     pub files_share: f64,
+    pub load: LoadLimits,
     /// An older backup is reported: a daily schedule, with two hours to spare.
     pub backup_age: Duration,
     /// The members' `--heartbeat-interval`, which they do not reveal. `None` assumes the default.
@@ -94,6 +97,7 @@ impl Default for Thresholds {
             certificate_critical: Duration::from_secs(86_400),
             clock_seconds: 2,
             files_share: 0.80,
+            load: LoadLimits::default(),
             backup_age: Duration::from_hours(26),
             heartbeat_interval: None,
             election_timeout: None,

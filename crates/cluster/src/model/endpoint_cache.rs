@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+use super::load::LoadWindow;
 use super::metrics::Peer;
 use super::observation::{
     Answer, MemberListReply, Observation, ProbeError, ProbeKind, StatusReply,
@@ -119,6 +120,7 @@ pub(super) struct EndpointCache {
     pub puts: RateWindow,
     pub revisions: RateWindow,
     pub progress: ProgressTracker,
+    pub load: LoadWindow,
     /// What this member's metrics show about its traffic with each peer.
     pub traffic: BTreeMap<MemberId, PeerTraffic>,
     /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
@@ -141,6 +143,7 @@ impl EndpointCache {
             puts: RateWindow::default(),
             revisions: RateWindow::default(),
             progress: ProgressTracker::default(),
+            load: LoadWindow::default(),
             traffic: BTreeMap::new(),
             live_size: None,
             defragmented: None,
@@ -148,6 +151,7 @@ impl EndpointCache {
     }
 
     pub(super) fn note(&mut self, observation: Observation) {
+        self.load.note_probe(&observation);
         let Observation { at, question, result, .. } = observation;
         match (question, result) {
             (_, Ok(Answer::Status(answer, took))) => self.note_status(at, answer, took),
@@ -189,6 +193,7 @@ impl EndpointCache {
         }
         let fsyncs = scrape.fsync.as_ref().map(Histogram::count);
         self.progress.note_scrape(at, scrape.pending_proposals, fsyncs);
+        self.load.note_scrape(at, &scrape);
         self.note_defragmentation(at, &scrape);
         let traffic =
             |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));

@@ -55,6 +55,7 @@ pub(super) fn member_snapshot(
         fsync_p99: measured(asked.fsync.quantile(0.99)),
         commit_p99: measured(asked.commit.quantile(0.99)),
         puts_per_second: metrics.clone().try_map(|_| asked.puts.per_second()),
+        load: metrics.clone().try_map(|scrape| asked.load.load(scrape)),
         memory: count(|scrape| scrape.memory),
         started: figures.time(|scrape| scrape.started),
         open_files: count(|scrape| scrape.open_files),

@@ -4,6 +4,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use super::load::LoadCounters;
 use super::{Histogram, MemberId};
 
 /// The values from one scrape. Metrics that the member does not export are `None`.
@@ -53,6 +54,8 @@ pub struct Scrape {
     pub clock_ahead: Option<i64>,
     /// Whether the page has metrics that only `quorate-server` exports.
     pub is_quorate: bool,
+    /// `None` in the recordings of earlier releases.
+    pub load: Option<Box<LoadCounters>>,
 }
 
 /// What a member's metrics report about one peer.
@@ -170,29 +173,32 @@ impl Scrape {
 
 /// Cheap prefilter. Most of a page is gRPC and Go runtime metrics, and the dashboard scrapes every member every second.
 fn relevant_lines(text: &str) -> impl Iterator<Item = &str> {
-    let mut start = 0;
-    let ends = memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]);
-    let lines = ends.filter_map(move |end| text.get(std::mem::replace(&mut start, end + 1)..end));
     let is_wanted = |line: &&str| {
         ["etcd_", "process_", "quorate_request_"].iter().any(|start| line.starts_with(start))
     };
-    lines.filter(is_wanted)
+    lines(text).filter(is_wanted)
+}
+
+pub(super) fn lines(text: &str) -> impl Iterator<Item = &str> {
+    let mut start = 0;
+    let ends = memchr::memchr_iter(b'\n', text.as_bytes()).chain([text.len()]);
+    ends.filter_map(move |end| text.get(std::mem::replace(&mut start, end + 1)..end))
 }
 
 /// The value after the name and labels. Label values may contain braces and spaces.
-fn value(rest: &str) -> Option<f64> {
+pub(super) fn value(rest: &str) -> Option<f64> {
     let start = memchr::memrchr(b'}', rest.as_bytes()).map_or(0, |end| end + 1);
     rest[start..].split_ascii_whitespace().next()?.parse().ok()
 }
 
 /// The `le` label of a bucket.
-fn bound(labels: &str) -> Option<f64> {
+pub(super) fn bound(labels: &str) -> Option<f64> {
     let text = label(labels, "le=\"")?;
     if text == "+Inf" { Some(f64::INFINITY) } else { text.parse().ok() }
 }
 
 /// The value of a label, given its name and opening quote. None of the names used here is a suffix of another.
-fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
+pub(super) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
     let start = labels.find(name)? + name.len();
     labels[start..].split('"').next()
 }

@@ -19,6 +19,7 @@ mod history;
 mod id;
 mod join;
 mod liveness;
+mod load;
 mod metrics;
 mod observation;
 mod once;
@@ -41,6 +42,9 @@ pub use crate::findings::{self, Finding, Report, Severity, Thresholds};
 pub use collector::{Collector, CollectorOptions};
 pub use history::LEADER_CHANGE_WINDOW;
 pub use id::{ClusterId, MemberId};
+pub use load::{
+    LeaseLoad, MemberLoad, MethodLoad, PeerRoundTrip, SlowRequest, SlowWatcher, Source, Top, Usage,
+};
 pub use once::ONCE_INTERVAL;
 pub use probe::diagnose_rejection;
 pub use progress::Progress;

@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_client::Config;
 
 use super::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
-use crate::findings::STALL_AFTER;
+use crate::findings::{STALL_AFTER, Thresholds, needs_longer_observation};
 
 /// It takes several rounds to learn whether the peers can reach an unresponsive member.
 pub const ONCE_INTERVAL: Duration = Duration::from_millis(700);
@@ -58,6 +58,7 @@ impl Collector {
             false => {
                 cluster.members.iter().all(|m| is_classified(m) && !is_suspect(m) && is_measured(m))
                     && cluster.leader_changes.window >= options.interval
+                    && !needs_longer_observation(cluster, &Thresholds::default())
                     && (options.audit.is_none() || cluster.audit.is_complete())
             }
         };

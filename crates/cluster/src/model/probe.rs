@@ -50,7 +50,7 @@ impl Probe {
         Self {
             endpoint: endpoint.to_owned(),
             client: client.map_err(|error| ProbeError::unusable(&error)),
-            scraper: Scraper::new(&config, endpoint, metrics_urls, timeout),
+            scraper: Scraper::new(login, endpoint, metrics_urls, timeout),
             member: watch::Sender::new(None),
             config,
             timeout,

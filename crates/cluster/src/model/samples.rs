@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
+pub use super::load::sample::load;
 use super::{
     Access, Address, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Contact, Failure, Fault, Health,
     LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerLatency,
@@ -129,6 +130,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         fsync_p99: Value::Known(Duration::from_micros(1_900 + at as u64 * 2_300)),
         commit_p99: Value::Known(Duration::from_micros(7_400)),
         puts_per_second: Value::Known(1_312.4),
+        load: Value::Known(load()),
         program: Value::Known("etcd".into()),
         memory: Value::Known(214 * MIB),
         round_trip: Value::Known(Duration::from_micros(480 + at as u64 * 900)),
@@ -190,6 +192,7 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
     stale(&mut member.fsync_p99, age);
     stale(&mut member.commit_p99, age);
     stale(&mut member.puts_per_second, age);
+    stale(&mut member.load, age);
     stale(&mut member.memory, age);
     stale(&mut member.round_trip, age);
     stale(&mut member.linearizable_read, age);
@@ -296,6 +299,7 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     member.fsync_p99 = Value::Unknown(no_metrics());
     member.commit_p99 = Value::Unknown(no_metrics());
     member.puts_per_second = Value::Unknown(no_metrics());
+    member.load = Value::Unknown(no_metrics());
     member.memory = Value::Unknown(no_metrics());
     member.started = Value::Unknown(no_metrics());
     member.open_files = Value::Unknown(no_metrics());

@@ -10,9 +10,10 @@ use futures::FutureExt;
 use futures::future::select_ok;
 use jiff::Timestamp;
 use jiff::fmt::rfc2822;
-use quorate_client::{ClientError, Config, HttpEndpoint};
+use quorate_client::{Client, ClientError, HttpEndpoint};
 
-use super::{MemberId, Scrape};
+use super::load::LoadCounters;
+use super::{MemberId, Scrape, Top};
 
 /// How many connections through a load balancer are tried before giving up on reaching the member.
 const RECONNECTS_MAX: usize = 16;
@@ -27,7 +28,7 @@ pub(super) enum ScrapeError {
 }
 
 pub(super) struct Scraper {
-    config: Config,
+    login: Client,
     endpoint: String,
     metrics_urls: Vec<String>,
     timeout: Duration,
@@ -49,13 +50,13 @@ struct Source {
 
 impl Scraper {
     pub(super) fn new(
-        config: &Config,
+        login: &Client,
         endpoint: &str,
         metrics_urls: &[String],
         timeout: Duration,
     ) -> Self {
         Self {
-            config: config.clone(),
+            login: login.clone(),
             endpoint: endpoint.to_owned(),
             metrics_urls: metrics_urls.to_vec(),
             timeout,
@@ -102,7 +103,7 @@ impl Scraper {
         attempts: usize,
     ) -> Result<Scrape, ScrapeError> {
         for _ in 0..attempts {
-            let http = HttpEndpoint::new(&self.config, url).map_err(ScrapeError::Request)?;
+            let http = HttpEndpoint::new(self.login.config(), url).map_err(ScrapeError::Request)?;
             let source = Source { url: url.to_owned(), http };
             let scrape = self.fetch(&source).await?;
             // A page without an ID can only be attributed to the endpoint that serves it.
@@ -115,11 +116,13 @@ impl Scraper {
     }
 
     async fn fetch(&self, source: &Source) -> Result<Scrape, ScrapeError> {
+        let start = Instant::now();
         let page = source.http.get("/metrics", self.timeout).await.map_err(ScrapeError::Request)?;
         if page.status != 200 {
             return Err(ScrapeError::Page(format!("GET /metrics returned HTTP {}", page.status)));
         }
-        let mut scrape = Scrape::parse(&page.text());
+        let text = page.text();
+        let (mut scrape, mut load) = (Scrape::parse(&text), LoadCounters::parse(&text));
         if source.url == self.endpoint {
             scrape.certificate_ends = page.certificate_ends;
         } else {
@@ -128,7 +131,24 @@ impl Scraper {
         let date = page.date.and_then(|date| rfc2822::parse(&date.replace("GMT", "+0000")).ok());
         let now = Timestamp::now().as_second();
         scrape.clock_ahead = date.map(|date| date.timestamp().as_second() - now);
+        if scrape.is_quorate {
+            load.top = Some(self.top(source, start).await);
+        }
+        scrape.load = Some(Box::new(load));
         Ok(scrape)
+    }
+
+    /// Reads Quorate's request statistics on the connection that has just proven which member it leads to.
+    async fn top(&self, source: &Source, start: Instant) -> Result<Top, String> {
+        if source.url != self.endpoint {
+            // A metrics port does not serve them, and must not get the token.
+            return Err(
+                "they are served only on the client port; try without --metrics-urls".into()
+            );
+        }
+        // A login can hang without quorum, and must not make the scrape time out.
+        let timeout = self.timeout.saturating_sub(start.elapsed()) / 2;
+        Top::fetch(&source.http, &self.login, timeout).await
     }
 
     fn set(&self, state: State) {

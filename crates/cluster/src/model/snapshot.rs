@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::value::NO_RESPONSE_YET;
 use super::{
-    Address, ClusterId, MemberId, MemberState, PeerReport, Progress, Refusal, Totals, Value,
+    Address, ClusterId, MemberId, MemberLoad, MemberState, PeerReport, Progress, Refusal, Totals,
+    Value,
 };
 use crate::audit::Audit;
 use crate::text::printable;
@@ -198,6 +199,8 @@ pub struct MemberSnapshot {
     #[serde(rename = "commit_p99_ms", with = "value_ms")]
     pub commit_p99: Value<Duration>,
     pub puts_per_second: Value<f64>,
+    #[serde(default = "super::load::not_recorded")]
+    pub load: Value<MemberLoad>,
     /// Resident memory in bytes.
     pub memory: Value<u64>,
     /// Round-trip time of the Status request.

@@ -31,6 +31,7 @@ mod wait;
 
 pub(crate) use alarm_recovery::reclaimable_space;
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
+pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};
 pub use defragment::defragment;
 pub use execute::{StepError, StepOutput};

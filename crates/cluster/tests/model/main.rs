@@ -5,6 +5,7 @@ mod cluster;
 mod endpoints;
 mod forwarder;
 mod liveness;
+mod load;
 mod recording;
 
 use std::sync::Arc;
@@ -90,6 +91,7 @@ async fn healthy_cluster_snapshot_is_complete() {
         is_healthy(snapshot)
             && snapshot.puts_per_second.known().is_some_and(|puts| *puts > 1.0)
             && snapshot.members.iter().all(|m| m.fsync_p99.known().is_some())
+            && snapshot.members.iter().all(|m| m.load.known().is_some())
     })
     .await;
     writing.abort();

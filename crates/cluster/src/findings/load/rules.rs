@@ -1,0 +1,316 @@
+//! The five load rules.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use super::LoadLimits;
+use super::culprit::Culprit;
+use crate::findings::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
+use crate::model::{ClusterSnapshot, LeaseLoad, Measure, MemberLoad, MemberSnapshot};
+use crate::plan::Etcdctl;
+use crate::text::{bytes, printable};
+
+pub(super) const LARGE_READS: &str = "large-reads";
+pub(super) const WRITE_STORM: &str = "write-storm";
+
+const READ_METHODS: [&str; 3] = ["Range", "RangeStream", "Txn"];
+const WRITE_METHODS: [&str; 3] = ["Put", "Txn", "DeleteRange"];
+
+/// The count of reads can be one too high, so this many prove that a large read was repeated.
+const REPEATED_READS: f64 = 3.0;
+
+/// How long a one-shot check waits for a suspicion to be confirmed.
+const OBSERVATION_MAX: Duration = Duration::from_secs(7);
+
+/// What a revision needs in the database beyond its key and value.
+const REVISION_OVERHEAD_BYTES: f64 = 64.0;
+
+const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
+
+/// The members whose load is known.
+fn loads(
+    cluster: &ClusterSnapshot,
+) -> impl Iterator<Item = (&MemberSnapshot, &MemberLoad)> + Clone {
+    cluster.members.iter().filter_map(|member| Some((member, member.load.known()?)))
+}
+
+/// Writes and leases are replicated, so one member shows them all. A follower that is catching up would overstate them.
+fn leader_load(cluster: &ClusterSnapshot) -> Result<(&MemberSnapshot, &MemberLoad), String> {
+    let leader = cluster.leader_member().ok_or("leader unknown")?;
+    let unknown = || leader.load.reason().unwrap_or("leader not responding").to_owned();
+    Ok((leader, leader.load.known().ok_or_else(unknown)?))
+}
+
+fn if_load_is_known(cluster: &ClusterSnapshot, findings: impl Iterator<Item = Finding>) -> Verdict {
+    match all_unknown(cluster.members.iter().map(|member| &member.load)) {
+        Some(reason) => Verdict::NotKnown(reason),
+        None => Verdict::Checked(findings.collect()),
+    }
+}
+
+fn verdict(finding: Result<Option<Finding>, String>) -> Verdict {
+    finding.map_or_else(Verdict::NotKnown, |found| Verdict::Checked(found.into_iter().collect()))
+}
+
+/// Whether a one-shot check should keep polling: the rates are not known yet, or a rule needs more time to be sure. On
+/// a healthy cluster this ends with the second sample.
+pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
+    let limits = &thresholds.load;
+    let is_warming_up = |m: &MemberSnapshot| m.state.is_reached() && m.load.is_warming_up();
+    let is_undecided = |load: &MemberLoad| {
+        let is_new =
+            load.slow_watchers > Some(0) && load.slow_watchers_for < limits.slow_watcher_time;
+        let is_single = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
+        load.window < OBSERVATION_MAX && (is_new || is_single)
+    };
+    cluster.members.iter().any(is_warming_up) || loads(cluster).any(|(_, load)| is_undecided(load))
+}
+
+/// The reads of one member in the window.
+struct LargeReads {
+    count: f64,
+    mean_bytes: f64,
+    bytes_per_second: f64,
+}
+
+impl LargeReads {
+    fn of(load: &MemberLoad, limits: &LoadLimits) -> Option<Self> {
+        let seconds = load.window.as_secs_f64();
+        let reads = READ_METHODS.iter().filter_map(|name| load.methods.get(*name));
+        let count = (reads.map(|method| method.per_second).sum::<f64>() * seconds).round();
+        if count == 0.0 && load.events_per_second > Some(0.0) {
+            // A watcher is catching up on large values.
+            return None;
+        }
+        // A single read cannot be told from our own.
+        let count = count.max(1.0);
+        let bytes_per_second = load.response_bytes_per_second?;
+        let mean_bytes = bytes_per_second * seconds / count;
+        let is_busy = bytes_per_second >= limits.response_bytes_per_second;
+        let limit = if is_busy { limits.busy_response_bytes } else { limits.response_bytes };
+        (mean_bytes >= limit).then_some(Self { count, mean_bytes, bytes_per_second })
+    }
+
+    fn is_repeated(&self) -> bool {
+        self.count >= REPEATED_READS
+    }
+}
+
+pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let findings = loads(cluster).filter_map(|(member, load)| {
+        let reads = LargeReads::of(load, &thresholds.load)?;
+        let severity = if reads.is_repeated() { Severity::Warning } else { Severity::Info };
+        let mut finding = Finding::new(LARGE_READS, severity, format!("large range reads on {}", member.label()))
+            .about([member.id])
+            .evidence(format!(
+                "{}/s of responses over the last {:.0} s, about {} per read",
+                bytes(reads.bytes_per_second as u64),
+                load.window.as_secs_f64(),
+                bytes(reads.mean_bytes as u64),
+            ))
+            .advice("Stop the client, or make it read in pages and watch for changes. The member builds each response in memory, which slows all other requests.");
+        if load.top.is_none() {
+            finding = finding.remedy(Remedy::manual(
+                "find the client: etcd logs slow reads with their key and address; for a systemd unit, run this on the member's host",
+                &["journalctl -u etcd --since=-5min | grep -E 'request stats|took too long'"],
+            ));
+        }
+        let culprit = Culprit::of([load].into_iter(), &READ_METHODS, |row| row.response_bytes);
+        Some(culprit.name_in(finding))
+    });
+    if_load_is_known(cluster, findings)
+}
+
+pub fn write_storm(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    verdict(find_write_storm(cluster, &thresholds.load))
+}
+
+fn find_write_storm(
+    cluster: &ClusterSnapshot,
+    limits: &LoadLimits,
+) -> Result<Option<Finding>, String> {
+    let (leader, load) = leader_load(cluster)?;
+    let rates = load.writes_per_second.zip(load.written_bytes_per_second);
+    let (writes, written) = rates.ok_or("the leader's metrics do not count writes")?;
+    let quota = leader.db_quota.last().copied().unwrap_or(QUOTA_DEFAULT_BYTES);
+    let growth = written + writes * REVISION_OVERHEAD_BYTES;
+    let fills_quota = written >= limits.written_bytes_per_second
+        && growth * limits.quota_fill_time.as_secs_f64() >= quota as f64;
+    let pending: f64 = loads(cluster).filter_map(|(_, load)| load.pending_proposals).sum();
+    let is_backlogged = writes >= limits.writes_per_second && pending >= limits.pending_proposals;
+    if !fills_quota && !is_backlogged {
+        return Ok(None);
+    }
+    let mut evidence = format!(
+        "{writes:.0} writes/s with {}/s of keys and values over the last {:.0} s",
+        bytes(written as u64),
+        load.window.as_secs_f64(),
+    );
+    if is_backlogged {
+        evidence += &format!("; {pending:.0} proposals are waiting");
+    }
+    if let Some(in_use) = leader.db_in_use.last().filter(|_| fills_quota) {
+        let minutes = (quota.saturating_sub(*in_use) as f64 / growth / 60.0).ceil().max(1.0);
+        evidence += &format!("; without compaction, the quota is full within {minutes:.0} min");
+    }
+    let finding = Finding::new(WRITE_STORM, Severity::Warning, "write storm")
+        .evidence(evidence)
+        .advice("Stop or throttle the client that writes. The dashboard's load screen shows the hottest prefixes. Every write keeps its space until it is compacted.")
+        .chart(Measure::Puts);
+    let all = loads(cluster).map(|(_, load)| load);
+    let culprit = match fills_quota {
+        true => Culprit::of(all, &WRITE_METHODS, |row| row.request_bytes),
+        false => Culprit::of(all, &WRITE_METHODS, |row| row.requests),
+    };
+    Ok(Some(culprit.name_in(finding)))
+}
+
+pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    verdict(find_lease_leak(cluster, &thresholds.load))
+}
+
+fn find_lease_leak(
+    cluster: &ClusterSnapshot,
+    limits: &LoadLimits,
+) -> Result<Option<Finding>, String> {
+    let (_, load) = leader_load(cluster)?;
+    let leases = load.leases.ok_or("the leader's metrics do not count leases")?;
+    let LeaseLoad { granted_per_second: granted, ended_per_second: ended, .. } = leases;
+    let (added, ttl) = (leases.added_since_start, leases.mean_ttl_seconds.unwrap_or_default());
+    // A lease that is in use is renewed at least once per TTL.
+    let is_mostly_renewed = leases.renewed_per_second * ttl >= added as f64 / 2.0;
+    let is_growing = ended <= granted / 2.0 && (granted - ended) * ttl >= limits.projected_leases;
+    // A key has at most one lease.
+    let without_keys = load.keys.map_or(0, |keys| added.saturating_sub(keys));
+    let has_unused = without_keys >= limits.leases;
+    let can_add_up = added >= limits.leases && ttl >= limits.lease_ttl.as_secs_f64();
+    if !can_add_up || is_mostly_renewed || !(is_growing || has_unused) {
+        return Ok(None);
+    }
+    let mut finding = Finding::new("lease-leak", Severity::Warning, "lease leak")
+        .evidence(format!(
+            "{added} more leases than when the leader started; {granted:.0}/s are granted with a mean TTL of {ttl:.0} s, {ended:.0}/s end, and few are renewed"
+        ))
+        .advice("Stop the client, or make it reuse or revoke its leases. Leaked leases use memory until they expire.");
+    if has_unused {
+        finding.evidence += &format!("; at least {without_keys} have no keys");
+        finding = finding.remedy(Remedy::manual(
+            "revoke every lease without keys; a client that still uses such a lease must grant a new one",
+            &[&revoke_unused_leases(cluster)],
+        ));
+    }
+    let all = loads(cluster).map(|(_, load)| load);
+    // Once the leak has stopped, whoever grants leases now is not its cause.
+    let culprit = is_growing.then(|| Culprit::of(all, &["LeaseGrant"], |row| row.requests));
+    Ok(Some(culprit.unwrap_or_default().name_in(finding)))
+}
+
+fn revoke_unused_leases(cluster: &ClusterSnapshot) -> String {
+    let lease = Etcdctl::of(cluster).line(&["lease"]);
+    format!(
+        "for id in $({lease} list | tail -n +2); do if {lease} timetolive --keys \"$id\" | grep -q 'attached keys(\\[\\])$'; then {lease} revoke \"$id\"; fi; done"
+    )
+}
+
+pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let limit = thresholds.load.slow_watcher_time;
+    let slow = loads(cluster).filter(|(_, load)| load.slow_watchers_for >= limit);
+    let findings = slow.map(|(member, load)| {
+        let [slow, all, pending] = [load.slow_watchers, load.watchers, load.pending_events]
+            .map(Option::unwrap_or_default);
+        let title = format!("slow watchers on {}", member.label());
+        let finding = Finding::new("slow-watchers", Severity::Warning, title)
+            .about([member.id])
+            .evidence(format!(
+                "{slow} of {all} watchers are behind, for at least {:.0} s; {pending} events are waiting to be sent",
+                load.slow_watchers_for.as_secs_f64()
+            ))
+            .advice("Restart the client that does not read its watch, or make it watch fewer keys. It acts on outdated data, and loses its watch at the next compaction.");
+        let worst = load.known_top().and_then(|top| top.slow_watchers.first());
+        let culprit = Culprit {
+            client: worst.map(|watcher| watcher.client.clone()),
+            prefix: worst.map(|watcher| watcher.prefix.clone()),
+            unreadable: load.top.as_ref().and_then(|top| top.reason()).map(str::to_owned),
+        };
+        match worst {
+            Some(_) => culprit.name_in(finding),
+            None => culprit.name_in(finding.remedy(Remedy::manual(
+                "find the client: on the member's host, look for a connection with a large Send-Q",
+                &["ss -tn state established | sort -k2,2 -n -r | head"],
+            ))),
+        }
+    });
+    if_load_is_known(cluster, findings)
+}
+
+pub fn error_rate(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let mut methods = BTreeMap::<&str, (f64, BTreeMap<&str, f64>)>::new();
+    for (name, method) in loads(cluster).flat_map(|(_, load)| &load.methods) {
+        let (requests, errors) = methods.entry(name.as_str()).or_default();
+        *requests += method.per_second;
+        for (code, rate) in &method.errors_per_second {
+            if !is_explained(code, cluster) {
+                *errors.entry(code.as_str()).or_default() += rate;
+            }
+        }
+    }
+    let limits = &thresholds.load;
+    let findings = methods.into_iter().filter_map(|(name, (requests, errors))| {
+        let failed: f64 = errors.values().sum();
+        if failed < limits.errors_per_second || failed < requests * limits.error_share {
+            return None;
+        }
+        let (code, _) = errors.iter().max_by(|a, b| a.1.total_cmp(b.1))?;
+        let [method, shown_code] = [name, *code].map(|text| printable(text.as_bytes()));
+        let title = format!("{method} requests fail with {shown_code}");
+        let failing = loads(cluster).filter(|(_, load)| {
+            load.methods
+                .get(name)
+                .is_some_and(|method| method.errors_per_second.contains_key(*code))
+        });
+        let finding = Finding::new("error-rate", Severity::Warning, title)
+            .about(failing.clone().map(|(member, _)| member.id))
+            .subject(method)
+            .evidence(format!("{failed:.0} of {requests:.0} requests per second fail"))
+            .advice(error_advice(code));
+        Some(Culprit::of(failing.map(|(_, load)| load), &[name], |row| row.errors).name_in(finding))
+    });
+    if_load_is_known(cluster, findings)
+}
+
+/// Whether another finding already reports why requests fail with this code.
+fn is_explained(code: &str, cluster: &ClusterSnapshot) -> bool {
+    let has_alarm = cluster.alarms.last().is_some_and(|alarms| !alarms.is_empty());
+    match code {
+        "ResourceExhausted" | "DataLoss" => has_alarm,
+        "Unavailable" | "DeadlineExceeded" | "Canceled" | "Unknown" => {
+            cluster.is_serving.known() == Some(&false)
+        }
+        _ => false,
+    }
+}
+
+fn error_advice(code: &str) -> &'static str {
+    match code {
+        "PermissionDenied" => {
+            "Grant the client's user a role that covers these keys, or stop the client."
+        }
+        "Unauthenticated" => "The client's token has expired. Make it log in again, or restart it.",
+        "InvalidArgument" => {
+            "Fix or stop the client; its log has the reason. Common causes are missing or wrong credentials, and requests above --max-request-bytes."
+        }
+        "OutOfRange" => {
+            "The client asks for a revision that is compacted or does not exist yet. Make it read the current revision, or restart it."
+        }
+        "NotFound" => {
+            "The client uses a lease that has expired. Make it grant a new one, or restart it."
+        }
+        "ResourceExhausted" => {
+            "The requests are too large or too many. Throttle the client, or make it send smaller requests."
+        }
+        "Unavailable" | "DeadlineExceeded" | "Canceled" => {
+            "Requests time out or are cancelled. Compare the client's timeout with the latency on the dashboard's load screen."
+        }
+        _ => "Fix or stop the client. Its log has the full error message.",
+    }
+}
