@@ -4,6 +4,7 @@
 
 use super::context::Context;
 use super::jwt::Jwt;
+use super::load::SharedUser;
 use crate::apply::{Authorizer, Reply};
 use crate::auth::{Caller, token_index};
 use crate::raft::EntryBuilder;
@@ -11,7 +12,7 @@ use futures::future::Either;
 use quorate_http::CertificateName;
 use quorate_proto::errors::EtcdError;
 use std::fmt;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
 
@@ -38,6 +39,9 @@ pub struct Credentials {
     verified: Option<Caller>,
     token: Option<String>,
     certificate: Option<Arc<str>>,
+    /// The token's user, once it has been looked up. Only the request statistics read these two.
+    user: OnceLock<Arc<str>>,
+    shared_user: Option<SharedUser>,
 }
 
 /// A request extension: the user whose name and password came with the request and were verified.
@@ -57,6 +61,16 @@ impl Credentials {
         self.token.is_some()
     }
 
+    /// The name to show in the request statistics, which may be empty. It must not be used to authorize.
+    pub(super) fn name(&self) -> &str {
+        self.user.get().or(self.certificate.as_ref()).map_or("", |name| name)
+    }
+
+    fn note_user(&self, caller: &Caller) {
+        let shared = self.shared_user.as_ref().map(|shared| &*shared.0);
+        shared.unwrap_or(&self.user).get_or_init(|| caller.name.clone());
+    }
+
     /// Reads `token` or else `authorization` from the metadata, and the connection's certificate. The certificate is ignored
     /// for requests forwarded by a gateway, because it would be the gateway's and not the client's.
     pub fn of(metadata: &MetadataMap, extensions: &Extensions) -> Credentials {
@@ -68,7 +82,9 @@ impl Credentials {
         let is_gateway = metadata.contains_key("grpcgateway-accept");
         let certificate = extensions.get::<CertificateName>().filter(|_| !is_gateway);
         let verified = extensions.get::<VerifiedCaller>().map(|verified| verified.0.clone());
-        Credentials { verified, token, certificate: certificate.map(|name| name.0.clone()) }
+        let certificate = certificate.map(|name| name.0.clone());
+        let shared_user = extensions.get().cloned();
+        Credentials { verified, token, certificate, user: OnceLock::new(), shared_user }
     }
 }
 
@@ -103,7 +119,7 @@ impl Context {
                 TokenKind::Simple => self.caller_from_token(token).await,
                 TokenKind::Jwt(jwt) => jwt.verify(token),
             };
-            return caller.ok_or_else(|| {
+            return caller.inspect(|caller| credentials.note_user(caller)).ok_or_else(|| {
                 tracing::debug!("invalid auth token");
                 EtcdError::InvalidAuthToken
             });

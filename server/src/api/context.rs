@@ -2,6 +2,7 @@
 
 use super::auth_caller::LoginOptions;
 use super::lease_ids::LeaseIds;
+use super::load::LoadTracker;
 use super::password_pool::Passwords;
 use super::status;
 use crate::apply::{Outcome, Reply, State};
@@ -76,6 +77,8 @@ pub struct Context {
     pub passwords: Passwords,
     pub http: HttpOptions,
     pub metrics: Metrics,
+    /// Request statistics by client and prefix.
+    pub load: LoadTracker,
     pub clock: SharedClock,
     /// Becomes true when the member stops, which ends all streams.
     pub stop: watch::Receiver<bool>,

@@ -1,7 +1,7 @@
-//! The HTTP endpoints on the client port: health probes, version and metrics.
+//! The HTTP endpoints on the client port: health probes, version, metrics and request statistics.
 
 use super::context::{Context, SharedContext};
-use super::{debug_vars, metrics_endpoint};
+use super::{debug_vars, load, metrics_endpoint};
 use crate::types::ETCD_VERSION;
 use bytes::Bytes;
 use http::header::{ALLOW, CONNECTION, CONTENT_TYPE, HOST};
@@ -23,7 +23,8 @@ pub async fn handle(context: &SharedContext, request: &Parts) -> Response<Bytes>
         "/version" if is_get => version(context),
         "/metrics" => metrics_endpoint::handle(context, headers),
         "/debug/vars" if is_get => debug_vars::handle(context),
-        "/health" | "/version" | "/debug/vars" => not_allowed(),
+        "/quorate/load" if is_get => load::handle(context, request).await,
+        "/health" | "/version" | "/debug/vars" | "/quorate/load" => not_allowed(),
         path => match Probe::from_path(path) {
             Some(probe) if is_get => probe.handle(context, &query).await,
             Some(_) => not_allowed(),

@@ -25,7 +25,7 @@ use quorate_proto::stored::{
 };
 use std::pin::Pin;
 use std::time::{Duration, Instant};
-use tokio_stream::Stream;
+use tokio_stream::{Stream, StreamExt as _};
 use tonic::{Request, Response, Status};
 
 /// etcd's estimate of a key's storage overhead (`etcd:server/storage/quota.go`).
@@ -50,9 +50,12 @@ impl KvApi {
     ) -> Result<Response<PutResponse>, Status> {
         let credentials = self.context.credentials(&request);
         let mut stats = RequestStats::of(&request, request.get_ref().message());
+        let put = request.get_ref().message();
+        let bytes = put.encoded_len();
+        let mut meter = self.context.load.meter(&request, &credentials, &put.key, bytes);
         let received = request.into_inner();
         let request = received.message();
-        stats.set_request(1, request.encoded_len());
+        stats.set_request(1, bytes);
         validation::check_put(request)?;
         let cost = put_cost(request);
         let _held = self.context.request_budget.reserve_write(cost)?;
@@ -62,6 +65,7 @@ impl KvApi {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
                 stats.set_response(0, &response);
+                meter.succeed(&response);
                 if response.prev_kv.is_empty() {
                     return Ok(Response::new(response));
                 }
@@ -79,11 +83,14 @@ impl KvApi {
     ) -> Result<Response<TxnResponse>, Status> {
         let credentials = self.context.credentials(&request);
         let mut stats = RequestStats::of(&request, request.get_ref().message());
+        let txn = request.get_ref().message();
+        let measure = |ops: &[RequestOp]| (ops.len(), ops.iter().map(Message::encoded_len).sum());
+        let (success, failure) = (measure(&txn.success), measure(&txn.failure));
+        let (key, bytes) = (first_key(txn).unwrap_or_default(), success.1 + failure.1);
+        let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
         let received = request.into_inner();
         let request = received.message();
         validation::check_txn(request, self.context.limits.txn_ops_max)?;
-        let measure = |ops: &[RequestOp]| (ops.len(), ops.iter().map(Message::encoded_len).sum());
-        let (success, failure) = (measure(&request.success), measure(&request.failure));
         let response = if is_read_only(request) {
             let started = Instant::now();
             let response = self.read_txn(&credentials, received.into_message()).await;
@@ -95,6 +102,7 @@ impl KvApi {
         let (count, bytes) = if response.get_ref().succeeded { success } else { failure };
         stats.set_request(count, bytes);
         stats.set_response(0, response.get_ref());
+        meter.succeed(response.get_ref());
         Ok(response)
     }
 
@@ -282,6 +290,17 @@ fn ops(request: &TxnRequest) -> impl Iterator<Item = &RequestOp> {
     request.success.iter().chain(&request.failure)
 }
 
+/// The key under which a transaction is counted in the request statistics.
+fn first_key(request: &TxnRequest) -> Option<&[u8]> {
+    let of_op = ops(request).find_map(|op| match op.request.as_ref()? {
+        Op::RequestRange(range) => Some(&*range.key),
+        Op::RequestPut(put) => Some(&*put.key),
+        Op::RequestDeleteRange(delete) => Some(&*delete.key),
+        Op::RequestTxn(txn) => first_key(txn),
+    });
+    of_op.or_else(|| request.compare.first().map(|compare| &*compare.key))
+}
+
 /// A transaction with only ranges bypasses raft. A nested transaction makes it a write.
 fn is_read_only(request: &TxnRequest) -> bool {
     ops(request).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
@@ -330,14 +349,18 @@ impl Kv for KvApi {
     ) -> Result<Response<RangeResponse>, Status> {
         let credentials = self.context.credentials(&request);
         let mut stats = RequestStats::of(&request, request.get_ref());
+        let (key, bytes) = (&request.get_ref().key, request.get_ref().encoded_len());
+        let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
         let request = request.into_inner();
-        stats.set_request(0, request.encoded_len());
+        stats.set_request(0, bytes);
         validation::check_range(&request)?;
         let started = Instant::now();
         let response = self.range_now(&credentials, request).await;
         self.record_read(RequestKind::Range, started, &stats, &response, describe_range);
-        response
-            .inspect(|response| stats.set_response(response.get_ref().count, response.get_ref()))
+        response.inspect(|response| {
+            stats.set_response(response.get_ref().count, response.get_ref());
+            meter.succeed(response.get_ref());
+        })
     }
 
     type RangeStreamStream =
@@ -348,6 +371,8 @@ impl Kv for KvApi {
         request: Request<RangeRequest>,
     ) -> Result<Response<Self::RangeStreamStream>, Status> {
         let credentials = self.context.credentials(&request);
+        let (key, bytes) = (&request.get_ref().key, request.get_ref().encoded_len());
+        let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
         let request = request.into_inner();
         self.check_read(&request).await?;
         let caller = self.authorize_read(&credentials, &request).await?;
@@ -355,6 +380,7 @@ impl Kv for KvApi {
         if super::range_stream::needs_full_sort(&request) {
             let range = self.read(request).await?;
             self.context.check_unchanged(&caller)?;
+            meter.succeed(range.get_ref());
             // `map` keeps the extensions, which hold the memory reservation.
             return Ok(range.map(|range| -> Self::RangeStreamStream {
                 let answer = RangeStreamResponse { range_response: Some(range) };
@@ -362,6 +388,8 @@ impl Kv for KvApi {
             }));
         }
         let (stream, shares) = super::range_stream::start(&self.context, request, caller);
+        let meter = meter.into_stream(&self.context);
+        let stream = stream.map(move |chunk| chunk.inspect(|chunk| meter.sent(chunk)));
         let mut response: Response<Self::RangeStreamStream> = Response::new(Box::pin(stream));
         response.extensions_mut().insert(shares);
         Ok(response)
@@ -377,8 +405,10 @@ impl Kv for KvApi {
     ) -> Result<Response<DeleteRangeResponse>, Status> {
         let credentials = self.context.credentials(&request);
         let mut stats = RequestStats::of(&request, request.get_ref());
+        let (key, bytes) = (&request.get_ref().key, request.get_ref().encoded_len());
+        let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
         let request = request.into_inner();
-        stats.set_request(0, request.encoded_len());
+        stats.set_request(0, bytes);
         validation::check_delete_range(&request)?;
         let reading = self.reading(request.prev_kv && !request.range_end.is_empty()).await?;
         let proposal =
@@ -388,6 +418,7 @@ impl Kv for KvApi {
                 let revision = response.header.as_ref().map_or(0, |header| header.revision);
                 response.header = self.context.header(revision);
                 stats.set_response(response.deleted, &response);
+                meter.succeed(&response);
                 self.with_reservation(response, reading).await
             }
             other => Err(status::unexpected_reply(&other)),

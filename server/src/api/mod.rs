@@ -20,6 +20,7 @@ mod jwt_tests;
 mod kv;
 mod lease;
 mod lease_ids;
+pub mod load;
 mod lock;
 mod maintenance;
 #[cfg(test)]

@@ -5,6 +5,7 @@
 
 use super::context::SharedContext;
 use super::http_access::Access;
+use super::load::RouterMeter;
 use super::slow_log::Rpc;
 use super::unary_fast_path::{CallTracker, CallerParts, FastCall, Handlers};
 use super::{http_endpoints, v2};
@@ -14,8 +15,8 @@ use hyper::body::Body;
 use quorate_http::gateway::{Calls, Gateway, SchemaError};
 use quorate_http::{
     CallCounters, CertificateName, ClientService, CountedCall, Deadline, IncomingBody, Leaderless,
-    METHODS, Method, PREFIX_BYTES, Paced, ReplyFuture, RequestBody, RequestBudget, RequestHead,
-    ResponseBody, ResponseFuture, Serves, Shape, Share, Shares, is_grpc, validate_rpc,
+    METHODS, Method, PREFIX_BYTES, Paced, Reply, ReplyFuture, RequestBody, RequestBudget,
+    RequestHead, ResponseBody, ResponseFuture, Serves, Shape, Share, Shares, is_grpc, validate_rpc,
 };
 use quorate_proto::errors::EtcdError;
 use std::collections::HashMap;
@@ -169,15 +170,22 @@ impl ClientService for Router {
         let Some((entry, method)) = known else {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
-        let call = CallTracker::begin(entry.counters.start(deadline), message.len() - PREFIX_BYTES);
+        let bytes = message.len() - PREFIX_BYTES;
+        let call = CallTracker::begin(entry.counters.start(deadline), bytes);
         if let Err(status) = self.inner.admit(entry, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }
         let (inner, mut caller) = (self.inner.clone(), self.caller(head));
-        let stats = inner.rpc(entry, self.remote).track(&mut caller.extensions);
+        let rpc = inner.rpc(entry, self.remote);
+        let stats = rpc.track(&mut caller.extensions);
+        let meter = RouterMeter::start(&inner.context, rpc, &mut caller.extensions, bytes);
         Box::pin(async move {
             let _stats = stats;
-            call.end(method.handle(&inner.fast_path, caller, message).await)
+            let reply = method.handle(&inner.fast_path, caller, message).await;
+            if let Some(meter) = meter {
+                meter.finish(reply.as_ref().ok().map(Reply::message_bytes));
+            }
+            call.end(reply)
         })
     }
 
@@ -243,13 +251,18 @@ impl Inner {
             return Box::pin(ready(refusal(&status)));
         }
         let leaderless = self.leaderless(&entry, request.headers());
-        let rpc = (entry.shape == Shape::Unary).then(|| self.rpc(&entry, remote));
-        let stats = rpc.and_then(|rpc| rpc.track(request.extensions_mut()));
+        let rpc = self.rpc(&entry, remote);
+        let stats = (entry.shape == Shape::Unary).then(|| rpc.track(request.extensions_mut()));
+        let meter = RouterMeter::start(&self.context, rpc, request.extensions_mut(), 0);
         let request = request.map(|body| body.metered(entry.counters.clone()));
         let answer = self.route(entry.counters.path(), encoding, request);
         Box::pin(async move {
             let response = answer.await.unwrap_or_else(|never| match never {});
             drop(stats);
+            if let Some(meter) = meter {
+                // Only a failed RPC has its status in the headers. The body has not been encoded yet.
+                meter.finish((!response.headers().contains_key("grpc-status")).then_some(0));
+            }
             counted(response, call, leaderless)
         })
     }

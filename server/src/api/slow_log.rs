@@ -10,9 +10,9 @@ use tonic::Request;
 /// etcd's count and size for requests that it does not measure.
 const UNMEASURED: (i64, i64) = (-1, -1);
 
-/// A unary RPC as the router received it.
+/// An RPC as the router received it.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Rpc {
+pub struct Rpc {
     pub path: &'static str,
     /// `None` on a Unix socket.
     pub remote: Option<SocketAddr>,

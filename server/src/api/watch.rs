@@ -5,6 +5,7 @@
 
 use super::auth_caller::Credentials;
 use super::context::SharedContext;
+use super::load::WatchMeter;
 use super::services::{Encoding, GRPC_OVERHEAD_BYTES};
 use super::status::grpc_text;
 use super::watch_auth::WatchAuth;
@@ -18,6 +19,7 @@ use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use quorate_proto::etcdserverpb::{WatchCreateRequest, WatchRequest, WatchResponse};
 use std::collections::VecDeque;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::task::{Context as TaskContext, Poll};
 use std::time::Duration;
 use tokio::sync::watch;
@@ -72,7 +74,8 @@ impl tower::Service<Request<Streaming<WatchRequest>>> for Handler {
     fn call(&mut self, request: Request<Streaming<WatchRequest>>) -> Self::Future {
         let credentials = Credentials::of(request.metadata(), request.extensions());
         let auth = WatchAuth::new(self.0.clone(), credentials);
-        let session = Session::new(self.0.clone(), request.into_inner(), auth);
+        let meter = request.extensions().get().map(|rpc| WatchMeter::new(self.0.clone(), *rpc));
+        let session = Session::new(self.0.clone(), request.into_inner(), auth, meter);
         let shares = session.shares.clone();
         let frames = futures::stream::unfold(session, |mut session| async move {
             let frame = session.next().await?;
@@ -90,8 +93,9 @@ struct Session {
     requests: Streaming<WatchRequest>,
     /// A client may close its sending side and keep receiving.
     has_requests: bool,
-    stream: AsyncWatchStream,
+    stream: Arc<AsyncWatchStream>,
     auth: WatchAuth,
+    meter: Option<WatchMeter>,
     outbox: VecDeque<WatchFrame>,
     /// Memory reservations of the large messages that are being sent.
     shares: Shares,
@@ -128,14 +132,20 @@ fn jittered(period: Duration) -> Duration {
 }
 
 impl Session {
-    fn new(context: SharedContext, requests: Streaming<WatchRequest>, auth: WatchAuth) -> Session {
+    fn new(
+        context: SharedContext,
+        requests: Streaming<WatchRequest>,
+        auth: WatchAuth,
+        meter: Option<WatchMeter>,
+    ) -> Session {
         // Subscribe before taking the store, so that a store replaced in between ends the stream.
         let generation = context.state.generation();
         Session {
             requests,
             has_requests: true,
-            stream: context.state.store().async_watch_stream(),
+            stream: Arc::new(context.state.store().async_watch_stream()),
             auth,
+            meter,
             outbox: VecDeque::new(),
             shares: Shares::of_resumable(),
             progress: interval(jittered(context.limits.progress_interval)),
@@ -212,7 +222,12 @@ impl Session {
     async fn take(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
-                if let Err(reason) = self.create(&create).await {
+                let created = self.create(&create).await;
+                if let Some(meter) = &mut self.meter {
+                    let watch_id = created.as_ref().ok().copied();
+                    meter.created(&create, watch_id, self.auth.credentials(), &self.stream);
+                }
+                if let Err(reason) = created {
                     self.reject_create(reason).await;
                 }
             }
@@ -224,22 +239,22 @@ impl Session {
         }
     }
 
-    /// Creates a watch, or returns the cancel reason.
-    async fn create(&mut self, create: &WatchCreateRequest) -> Result<(), String> {
+    /// Creates a watch and returns its ID, or returns the cancel reason.
+    async fn create(&mut self, create: &WatchCreateRequest) -> Result<i64, String> {
         let refused = |refusal: WatchCreateError| refusal.to_string();
         // A negative start revision is rejected before the permission check, and an empty range after it.
         if create.start_revision >= 0 {
             self.auth.authorize(create).await.map_err(grpc_text)?;
         }
         let create = WatchCreate::from_request(create).map_err(refused)?;
-        self.stream.create(create).await.map(|_| ()).map_err(refused)
+        self.stream.create(create).await.map_err(refused)
     }
 
     async fn reject_create(&mut self, cancel_reason: String) {
         // Send the responses to earlier requests first.
         while let Some(delivery) = self.stream.try_recv() {
             self.auth.refresh(&self.stream).await;
-            self.deliver(delivery);
+            self.deliver_timed(delivery);
         }
         let response = WatchResponse {
             header: self.context.header_now(),
@@ -262,6 +277,9 @@ impl Session {
         };
         let is_progress = matches!(delivery.body, DeliveryBody::Progress);
         let started = std::time::Instant::now();
+        if let Some(meter) = &mut self.meter {
+            meter.delivered(&delivery, started);
+        }
         self.deliver(delivery);
         let took = started.elapsed().as_secs_f64();
         match n_events {

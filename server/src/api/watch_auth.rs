@@ -39,6 +39,10 @@ impl WatchAuth {
         WatchAuth { context, credentials, owner: None, checked, changed, ended: HashMap::new() }
     }
 
+    pub fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
     /// Authorizes a create request, using the range exactly as it was sent.
     ///
     /// # Errors

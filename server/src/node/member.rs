@@ -9,6 +9,7 @@ use super::login;
 use super::observer::{ApplyTimes, MetricsObserver};
 use super::state::open_backend;
 use super::watch_threads;
+use crate::api::load::LoadTracker;
 use crate::api::{Context, Forwarded, HttpOptions, LeaseIds, Limits, LoginOptions, SharedContext};
 use crate::apply::{Applier, Outcome, State};
 use crate::auth::AuthStore;
@@ -272,6 +273,7 @@ fn context(
             host_whitelist: config.http.host_whitelist.clone(),
         },
         metrics: platform.metrics,
+        load: LoadTracker::new(Instant::now()),
         clock: platform.clock,
         stop,
         compacted,
