@@ -105,8 +105,8 @@ impl Client {
         self.session.is_open().await
     }
 
-    /// Returns a client pinned to `endpoint` with the same credentials, for per-member requests
-    /// such as status, defragment and snapshot. Reuses this client's connection if it has one.
+    /// Returns a client pinned to `endpoint` with the same credentials. Reuses this client's
+    /// connection if it has one. To be sure which member responds, use [`Client::member`].
     pub fn at(&self, endpoint: &str) -> Result<Client> {
         let subchannel = match self.pool.find(endpoint) {
             Some(subchannel) => subchannel.clone(),

@@ -12,6 +12,7 @@ use rustls::pki_types::ServerName;
 use std::io;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll};
 use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
@@ -60,6 +61,8 @@ pub(crate) struct Dialer {
     endpoint: Arc<Endpoint>,
     timeout: Duration,
     tls: Option<(Arc<Reloader>, ServerName<'static>)>,
+    /// Shared by all clones.
+    is_reconnect_forbidden: Arc<AtomicBool>,
 }
 
 impl Dialer {
@@ -75,10 +78,25 @@ impl Dialer {
         } else {
             None
         };
-        Ok(Dialer { endpoint: Arc::new(endpoint.clone()), timeout: config.dial_timeout, tls })
+        Ok(Dialer {
+            endpoint: Arc::new(endpoint.clone()),
+            timeout: config.dial_timeout,
+            tls,
+            is_reconnect_forbidden: Arc::default(),
+        })
+    }
+
+    /// Makes every later [`Dialer::dial`] fail, so that the current connection is the last one.
+    pub(crate) fn forbid_reconnecting(&self) {
+        self.is_reconnect_forbidden.store(true, Ordering::SeqCst);
     }
 
     pub(crate) async fn dial(&self) -> std::result::Result<Connection, DialError> {
+        if self.is_reconnect_forbidden.load(Ordering::SeqCst) {
+            let cause =
+                "the connection was lost, and a new one might lead to another member".into();
+            return Err(DialError { cause, obstacle: Obstacle::Other });
+        }
         Ok(self.dial_with_expiry().await?.0)
     }
 

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! Client ── kv() watch() lease() cluster() maintenance() auth() lock()    one typed sub-client per service
-//!    │  at(endpoint) → a client pinned to one member
+//!    │  at(endpoint) → a client for one endpoint;  member(id, endpoint) → one confirmed connection to a member
 //!    └─ call      retry rules, token, deadline          (one place)
 //!         └─ pool     endpoints, round robin on failure
 //!              └─ dial    TCP, unix sockets, TLS
@@ -30,6 +30,7 @@ mod lease;
 mod liveness;
 mod lock;
 mod maintenance;
+mod member;
 mod obstacle;
 mod pool;
 mod snapshot;
@@ -47,6 +48,7 @@ pub use kv::{KvClient, RangeStream, from_key_end, prefix_end};
 pub use lease::{KeepAlive, LeaseClient};
 pub use lock::{ElectionClient, LockClient, Observe};
 pub use maintenance::MaintenanceClient;
+pub use member::{MemberClient, MemberError};
 pub use obstacle::{Obstacle, Obstacle as ConnectFailure, diagnose, knock, knock as probe};
 pub use quorate_proto as proto;
 pub use quorate_proto::errors::EtcdError;

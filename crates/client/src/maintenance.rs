@@ -1,6 +1,6 @@
 //! The Maintenance service: status, alarms, defragmentation, hashes, snapshots, leadership.
 //!
-//! Most of these concern only the contacted member, so use them through [`Client::at`].
+//! Most of these concern only the contacted member, so use them through [`Client::member`].
 
 use crate::call::{Client, Method};
 use crate::error::Result;

@@ -84,6 +84,15 @@ impl Pool {
 pub(crate) fn new_subchannel(text: &str, config: &Config) -> Result<Subchannel> {
     let endpoint = Endpoint::parse(text, config)?;
     let dialer = Dialer::new(&endpoint, config, b"h2")?;
+    subchannel_with(endpoint, dialer, config)
+}
+
+pub(crate) fn subchannel_with(
+    endpoint: Endpoint,
+    dialer: Dialer,
+    config: &Config,
+) -> Result<Subchannel> {
+    let text = endpoint.text.as_str();
     let authority = endpoint.authority();
     let bad = |error: &dyn std::fmt::Display| {
         ClientError::Config(format!("invalid endpoint {text:?}: {error}"))

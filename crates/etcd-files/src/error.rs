@@ -65,6 +65,9 @@ pub enum Error {
         /// The log's directory.
         path: PathBuf,
     },
+    /// A server has the database or data directory open.
+    #[error("{}: in use: {advice}", path.display())]
+    InUse { path: PathBuf, advice: &'static str },
     /// The request cannot be satisfied. Uses etcd's message if it has one.
     #[error("{0}")]
     Refused(String),
@@ -102,6 +105,11 @@ impl Error {
         }
     }
 
+    /// Whether a server has the file or directory open.
+    pub fn is_in_use(&self) -> bool {
+        matches!(self, Error::InUse { .. })
+    }
+
     /// True when the disk or a quota is full.
     pub fn is_disk_full(&self) -> bool {
         use io::ErrorKind::{QuotaExceeded, StorageFull};
@@ -117,7 +125,7 @@ impl Error {
             Error::Io { source, .. } if source.kind() == io::ErrorKind::PermissionDenied => {
                 Some("Run as the user that owns the data directory.")
             }
-            Error::Io { .. } | Error::Refused(_) => None,
+            Error::Io { .. } | Error::InUse { .. } | Error::Refused(_) => None,
             Error::Damaged { .. } => Some(
                 "Keep a copy of the file, then remove and re-add the member, or restore a snapshot.",
             ),

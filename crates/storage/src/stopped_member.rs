@@ -100,7 +100,7 @@ impl StoppedError {
     /// True if a server still has the directory open.
     pub fn is_in_use(&self) -> bool {
         match self {
-            StoppedError::Files(error) => error.to_string().contains("in use"),
+            StoppedError::Files(error) => error.is_in_use(),
             StoppedError::State(error) => error.is_in_use(),
             StoppedError::Room(_) => false,
         }

@@ -2,6 +2,7 @@
 
 use clap::Command;
 use clap::error::{ContextKind, ContextValue, ErrorKind};
+use std::any::TypeId;
 use std::ffi::OsString;
 
 /// Why parsing produced no command to run.
@@ -44,7 +45,9 @@ impl CliError {
             return CliError::Notice(format!("Unknown help topic [`{}`]", topic.join("` `")));
         }
         let text = match error.kind() {
-            ErrorKind::DisplayHelp => return CliError::Help(error.to_string()),
+            ErrorKind::DisplayHelp => {
+                return CliError::Help(with_plain_arguments(&command, error.to_string()));
+            }
             ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand | ErrorKind::MissingSubcommand => {
                 return CliError::Help(command.render_help().to_string());
             }
@@ -78,8 +81,21 @@ impl CliError {
             }
             _ => first_line(&error.to_string()),
         };
-        CliError::Error { text, usage: command.render_usage().to_string() }
+        let usage = command.render_usage().to_string();
+        CliError::Error { text, usage: with_plain_arguments(&command, usage) }
     }
+}
+
+/// Commands accept any number of arguments, so that they can reject a wrong number with etcdctl's
+/// message. clap therefore renders `[KEY [VALUE]]...`, where the value name alone is the truth.
+fn with_plain_arguments(command: &Command, mut help: String) -> String {
+    let lenient = command
+        .get_positionals()
+        .filter(|arg| arg.get_value_parser().type_id() == TypeId::of::<OsString>());
+    for name in lenient.filter_map(|arg| arg.get_value_names()?.first()) {
+        help = help.replace(&format!("[{name}]..."), name.as_str());
+    }
+    help
 }
 
 /// Returns the deepest command that the arguments name, and whether that is the root.

@@ -45,6 +45,8 @@ const CTL: &[&str] = &[
     "move-leader 8e9e05c52164694d --guarded",
     "put /app/config 'a value'",
     "put-back deleted.json --dry-run",
+    "repair m3 --dry-run",
+    "repair m3 --guarded",
     "role add app",
     "role delete app",
     "role get app",

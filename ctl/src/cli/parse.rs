@@ -16,7 +16,7 @@ pub fn definition(program: &'static str) -> clap::Command {
 
 /// Commands that etcdctl lacks. They are removed when invoked as `etcdctl`, where they would make
 /// its abbreviations ambiguous.
-const OWN_COMMANDS: [&str; 4] = ["doctor", "hashkv", "migrate", "generate"];
+const OWN_COMMANDS: [&str; 5] = ["doctor", "hashkv", "migrate", "generate", "repair"];
 
 fn without(command: clap::Command, names: &[&str]) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();

@@ -54,6 +54,7 @@ pub enum Command {
     Doctor(c::doctor::Args),
     PutBack(c::put_back::Args),
     Du(c::du::Args),
+    Repair(c::repair::Args),
     #[command(hide = true)]
     Generate(c::generate::Args),
 }

@@ -11,7 +11,7 @@ use std::path::PathBuf;
 /// The arguments of etcdutl's `defrag`.
 #[derive(clap::Args, Debug)]
 pub struct DefragArgs {
-    /// Data directory of a stopped etcd or Quorate member (required to defragment offline)
+    /// Defragment this data directory of a stopped etcd or Quorate member
     #[arg(long)]
     pub data_dir: Option<PathBuf>,
     #[arg(hide = true)]

@@ -69,7 +69,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     outcome
 }
 
-/// Defragments followers first and the leader last, and stops if the cluster becomes unhealthy.
+/// Defragments followers first and the leader last, after an etcd leader has handed over, and stops if the cluster becomes unhealthy.
 async fn guarded(args: &Args, session: &Session) -> Outcome {
     let endpoints = session.endpoints();
     let chosen = (!args.cluster).then_some(endpoints.as_slice());

@@ -4,7 +4,7 @@ use super::snapshot_file::OfflineContext;
 use super::{
     alarm, auth, check, compaction, completion, data_dir, defrag, del, doctor, downgrade, du,
     elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options, put,
-    put_back, role, snapshot, snapshot_file, txn, user, version, watch,
+    put_back, repair, role, snapshot, snapshot_file, txn, user, version, watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
@@ -89,6 +89,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         Command::Put(args) => put::run(args, session).await,
         Command::PutBack(args) => put_back::run(args, session).await,
         Command::Du(args) => du::run(args, session).await,
+        Command::Repair(args) => repair::run(args, session).await,
         Command::Del(args) => del::run(args, session).await,
         Command::Txn(args) => txn::run(args, session).await,
         Command::Compaction(args) => compaction::run(args, session).await,

@@ -7,6 +7,7 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
 use quorate_cluster::model::{ClusterSnapshot, Collector, UnmatchedState};
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError};
+use std::sync::Arc;
 
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
 pub struct Guard {
@@ -28,13 +29,12 @@ impl Guard {
         session: &Session,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
-        let limit = session.flags.command_timeout();
-        let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
-        let cluster = Collector::poll_once_with(config, metrics_urls, limit).await;
-        if cluster.members.is_empty() {
-            return Err(no_member_list(&cluster));
-        }
-        let plan = plan(&cluster);
+        let plan = plan(&*inspect(session).await?);
+        self.confirm_plan(session, plan)
+    }
+
+    /// Like [`Guard::confirm`], for a plan that is already built.
+    pub fn confirm_plan(self, session: &Session, plan: Plan) -> Outcome<Option<ConfirmedPlan>> {
         if self.dry_run {
             show(&plan, session)?;
             return match plan.is_blocked() {
@@ -42,13 +42,23 @@ impl Guard {
                 false => Ok(None),
             };
         }
-        Ok(Some(plan.confirm().map_err(failure)?.with_metrics_urls(metrics_urls.clone())))
+        Ok(Some(
+            plan.confirm().map_err(failure)?.with_metrics_urls(session.flags.metrics_urls.clone()),
+        ))
     }
 
     /// Whether either flag was given.
     pub fn is_enabled(self) -> bool {
         self.dry_run || self.guarded
     }
+}
+
+/// Takes a snapshot of the cluster to plan with.
+pub async fn inspect(session: &Session) -> Outcome<Arc<ClusterSnapshot>> {
+    let limit = session.flags.command_timeout();
+    let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
+    let cluster = Collector::poll_once_with(config, metrics_urls, limit).await;
+    if cluster.members.is_empty() { Err(no_member_list(&cluster)) } else { Ok(cluster) }
 }
 
 /// The error for a cluster whose member list could not be fetched from any endpoint.
@@ -73,8 +83,12 @@ pub fn failure(error: PlanError) -> Failure {
     Failure::new(exit::ERROR, error.to_string())
 }
 
-fn show(plan: &Plan, session: &Session) -> Outcome {
-    let mut lines = vec![format!("Plan: {}", plan.title), String::new(), "Checks".to_owned()];
+/// The plan as text, with its impact first.
+pub fn describe(plan: &Plan) -> Vec<String> {
+    let mut lines = vec![format!("Plan: {}", plan.title), String::new(), "Impact".to_owned()];
+    lines.extend(plan.effects.iter().map(|effect| format!("  {effect}")));
+    lines.push(format!("Rollback\n  {}", plan.undo));
+    lines.push("Checks".to_owned());
     for check in &plan.checks {
         lines.push(format!("  {:<8} {}", check.verdict.word(), check.found));
     }
@@ -83,9 +97,11 @@ fn show(plan: &Plan, session: &Session) -> Outcome {
         lines.push(format!("  {}. {}", at + 1, step.what));
         lines.push(format!("     {}", step.command));
     }
-    lines.push("Effects".to_owned());
-    lines.extend(plan.effects.iter().map(|effect| format!("  {effect}")));
-    lines.push(format!("Undo\n  {}", plan.undo));
+    lines
+}
+
+fn show(plan: &Plan, session: &Session) -> Outcome {
+    let mut lines = describe(plan);
     lines.push("Nothing was changed.".to_owned());
     let whole = serde_json::to_value(plan).unwrap_or_default();
     let field = |name: &'static str| (name, whole[name].clone());

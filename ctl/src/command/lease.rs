@@ -5,6 +5,7 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Output};
 use crate::terminal::print_line;
+use quorate_client::ClientError;
 use std::ffi::OsString;
 
 /// Grants, renews, lists and revokes leases
@@ -47,7 +48,7 @@ enum Action {
         /// Lease ID in hexadecimal
         #[arg(value_name = "LEASE")]
         id: Vec<OsString>,
-        /// Renew once and exit
+        /// Renew once and exit; fails after --command-timeout
         #[arg(long)]
         once: bool,
     },
@@ -67,7 +68,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-fn bad_connection(error: quorate_client::ClientError) -> Failure {
+fn bad_connection(error: ClientError) -> Failure {
     Failure::from(error).with_code(exit::BAD_CONNECTION)
 }
 
@@ -106,7 +107,11 @@ async fn keep_alive(id: &[OsString], once: bool, session: &Session) -> Outcome {
     let id = only_id(id, "lease keep-alive command needs lease ID as argument")?;
     let lease = session.client.lease();
     if once {
-        let response = lease.keep_alive_once(id).await.map_err(bad_connection)?;
+        // The client retries until a member responds.
+        let after = session.flags.command_timeout();
+        let renewed = tokio::time::timeout(after, lease.keep_alive_once(id)).await;
+        let renewed = renewed.unwrap_or(Err(ClientError::Timeout { after, last: None }));
+        let response = renewed.map_err(bad_connection)?;
         return session.printer.print(&Output::LeaseKeepAlive(response));
     }
     let mut keeper = lease.keep_alive(id);

@@ -24,6 +24,7 @@ pub mod move_leader;
 pub mod options;
 pub mod put;
 pub mod put_back;
+pub mod repair;
 pub mod role;
 pub mod snapshot;
 pub mod snapshot_file;

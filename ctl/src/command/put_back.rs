@@ -2,10 +2,12 @@
 
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
-use crate::terminal::{log, print_line};
+use crate::print::Output;
+use crate::terminal::log;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use futures::{StreamExt, TryStreamExt, stream};
+use quorate_client::EtcdError;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use serde::Deserialize;
@@ -16,7 +18,8 @@ const CONCURRENCY: usize = 32;
 
 /// Restores deleted keys from a file, skipping keys that already exist
 ///
-/// Keys are restored without their leases.
+/// A key is attached to its lease again. If that lease has expired, the key would have been
+/// deleted with it, so it is skipped.
 #[derive(clap::Args, Debug)]
 pub struct Args {
     /// The deleted-*.json file that the dashboard saves before `:del --prefix`, or the output of
@@ -26,6 +29,9 @@ pub struct Args {
     /// Print the number of keys in FILE without writing anything
     #[arg(long)]
     dry_run: bool,
+    /// Restore all keys without leases, so that they never expire
+    #[arg(long)]
+    without_leases: bool,
 }
 
 /// A key-value pair in etcdctl's JSON encoding.
@@ -34,6 +40,16 @@ struct Pair {
     key: String,
     #[serde(default)]
     value: String,
+    #[serde(default)]
+    lease: i64,
+}
+
+/// What became of one key.
+#[derive(Clone, Copy)]
+enum Restored {
+    Written,
+    AlreadyExists,
+    LeaseExpired,
 }
 
 /// One JSON document in the file: a single pair, or a whole range response.
@@ -46,45 +62,56 @@ enum Document {
 
 /// Parses the whole file before writing, so a truncated file cannot cause a partial restore.
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let pairs = read(&args.file)?;
-    let n_pairs = pairs.len();
+    let puts = read(&args.file)?;
     if args.dry_run {
-        print_line(format!("{n_pairs} keys would be restored, except those that already exist"));
-        return Ok(());
+        let n_keys = puts.len();
+        let line = format!(
+            "{n_keys} keys would be restored, except those that already exist or whose lease has expired"
+        );
+        return session
+            .printer
+            .print(&Output::Plain { lines: vec![line], fields: vec![("keys", n_keys.into())] });
     }
-    let written = pairs.into_iter().map(|(key, value)| async move {
-        let is_new = create(session, key.clone(), value).await?;
-        Ok::<_, Failure>((key, is_new))
+    let without_leases = args.without_leases;
+    let results = puts.into_iter().map(|put| async move {
+        let (key, lease) = (put.key.clone(), if without_leases { 0 } else { put.lease });
+        Ok::<_, Failure>((key, create(session, pb::PutRequest { lease, ..put }).await?))
     });
-    let mut written = stream::iter(written).buffered(CONCURRENCY);
-    let (mut n_written, mut n_left) = (0, 0);
-    while let Some((key, is_new)) = written.try_next().await? {
-        if is_new {
-            n_written += 1;
-        } else {
-            n_left += 1;
-            log(
-                "warn",
-                "skipped key: it already exists",
-                &[("key", &String::from_utf8_lossy(&key))],
-            );
+    let mut results = stream::iter(results).buffered(CONCURRENCY);
+    let (mut n_written, mut n_existing, mut n_expired) = (0_u64, 0_u64, 0_u64);
+    while let Some((key, restored)) = results.try_next().await? {
+        let skipped = |message| log("warn", message, &[("key", &String::from_utf8_lossy(&key))]);
+        match restored {
+            Restored::Written => n_written += 1,
+            Restored::AlreadyExists => {
+                n_existing += 1;
+                skipped("skipped key: it already exists");
+            }
+            Restored::LeaseExpired => {
+                n_expired += 1;
+                skipped("skipped key: its lease has expired");
+            }
         }
     }
-    print_line(format!("{n_written} keys restored, {n_left} skipped"));
-    Ok(())
+    let n_skipped = n_existing + n_expired;
+    let mut lines = vec![format!("{n_written} keys restored, {n_skipped} skipped")];
+    if n_expired > 0 {
+        lines.push("To restore keys whose lease has expired as permanent keys, run this again with --without-leases.".into());
+    }
+    let fields = vec![
+        ("restored", n_written.into()),
+        ("skipped", n_skipped.into()),
+        ("leaseExpired", n_expired.into()),
+    ];
+    session.printer.print(&Output::Plain { lines, fields })
 }
 
-/// Writes the key unless it exists. Returns whether it was written.
-async fn create(session: &Session, key: Vec<u8>, value: Vec<u8>) -> Outcome<bool> {
-    let put = pb::PutRequest {
-        key: key.clone().into(),
-        value: value.into(),
-        ..pb::PutRequest::default()
-    };
+/// Writes the key unless it exists.
+async fn create(session: &Session, put: pb::PutRequest) -> Outcome<Restored> {
     let is_absent = pb::Compare {
         result: pb::compare::CompareResult::Equal as i32,
         target: pb::compare::CompareTarget::Version as i32,
-        key: key.into(),
+        key: put.key.clone(),
         target_union: Some(pb::compare::TargetUnion::Version(0)),
         ..pb::Compare::default()
     };
@@ -93,10 +120,15 @@ async fn create(session: &Session, key: Vec<u8>, value: Vec<u8>) -> Outcome<bool
         success: vec![pb::RequestOp { request: Some(Request::RequestPut(put)) }],
         failure: Vec::new(),
     };
-    Ok(session.client.kv().txn(request).await?.succeeded)
+    match session.client.kv().txn(request).await {
+        Ok(response) if response.succeeded => Ok(Restored::Written),
+        Ok(_) => Ok(Restored::AlreadyExists),
+        Err(error) if error.etcd() == Some(EtcdError::LeaseNotFound) => Ok(Restored::LeaseExpired),
+        Err(error) => Err(error.into()),
+    }
 }
 
-fn read(path: &std::path::Path) -> Outcome<Vec<(Vec<u8>, Vec<u8>)>> {
+fn read(path: &std::path::Path) -> Outcome<Vec<pb::PutRequest>> {
     let shown = path.display();
     let wrong = |what: String| {
         let text = format!(
@@ -118,7 +150,11 @@ fn read(path: &std::path::Path) -> Outcome<Vec<(Vec<u8>, Vec<u8>)>> {
         return Err(wrong("the file contains no keys".into()));
     }
     let decode = |text: &str| STANDARD.decode(text).map_err(|error| wrong(error.to_string()));
-    pairs.iter().map(|pair| Ok((decode(&pair.key)?, decode(&pair.value)?))).collect()
+    let put = |pair: &Pair| {
+        let (key, value) = (decode(&pair.key)?.into(), decode(&pair.value)?.into());
+        Ok(pb::PutRequest { key, value, lease: pair.lease, ..pb::PutRequest::default() })
+    };
+    pairs.iter().map(put).collect()
 }
 
 #[cfg(test)]
@@ -132,7 +168,9 @@ mod tests {
         let path = dir.path().join("deleted.json");
         let of = |text: &str| {
             std::fs::write(&path, text).unwrap();
-            read(&path).map_err(|failure| failure.text)
+            let pair = |put: pb::PutRequest| (put.key.to_vec(), put.value.to_vec());
+            let puts = read(&path).map_err(|failure| failure.text)?;
+            Ok::<Vec<_>, String>(puts.into_iter().map(pair).collect())
         };
         let expected = Ok(vec![(b"a".to_vec(), b"1".to_vec()), (b"b".to_vec(), Vec::new())]);
         let lines = "{\"key\":\"YQ==\",\"value\":\"MQ==\",\"lease\":0}\r\n{\"key\":\"Yg==\",\"value\":\"\"}\r\n";

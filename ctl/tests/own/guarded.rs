@@ -18,6 +18,11 @@ fn guarded_defragmentation() {
     assert!(plan["steps"][2]["what"].as_str().unwrap().contains("(leader)"), "{plan}");
     let shown = ctl_ok(&with(&["defrag", "--cluster", "--dry-run"]));
     assert!(shown.contains("Nothing was changed."), "{shown}");
+    let headings: Vec<&str> = shown.lines().skip(2).filter(|line| !line.starts_with(' ')).collect();
+    assert_eq!(headings[..4], ["Impact", "Rollback", "Checks", "Steps"]);
+    let refused = ctl(&with(&["repair", "m2", "--guarded"]));
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert!(!refused.status.success() && text.contains("none needs replacing"), "{text}");
     let done = ctl_ok(&with(&["defrag", "--cluster", "--guarded"]));
     assert_eq!(done.lines().filter(|line| line.starts_with("Done: defragment")).count(), 3);
 

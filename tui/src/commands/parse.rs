@@ -260,6 +260,10 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Oper
     Ok(match (name, arguments) {
         ("member-promote", _) => Operation::Promote { member: only(name, arguments, world)? },
         ("member-remove", _) => Operation::Remove { member: only(name, arguments, world)? },
+        ("member-repair", _) => {
+            let member = only(name, arguments, world)?;
+            Operation::CureCorruption { member, name: None, peer_urls: Vec::new() }
+        }
         ("member-add", [name, peer_urls @ ..]) if !peer_urls.is_empty() => {
             Operation::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
         }

@@ -49,6 +49,7 @@ pub(super) const WORDS: &[Word] = &[
     word("member-promote", "MEMBER", "promote a learner", "y", Argument::Member),
     word("member-remove", "MEMBER", "remove a member permanently", "typed", Argument::Member),
     word("member-replace", "MEMBER [NAME URL]", "replace a dead member", "typed", Argument::Member),
+    word("member-repair", "MEMBER", "replace a divergent member", "typed", Argument::Member),
     word(
         "member-update",
         "MEMBER PEER_URL...",

@@ -9,9 +9,9 @@ use std::collections::BTreeMap;
 use super::coverage::{names, not_audited};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap};
-use crate::model::{AlarmKind, ClusterSnapshot, Contact, MemberSnapshot, Origin};
-use crate::plan::Operation;
+use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
 use crate::plan::command::Etcdctl;
+use crate::plan::{Operation, Target};
 use crate::text::ago;
 
 /// Members that disagree, grouped by what they report. The largest group is first.
@@ -143,13 +143,7 @@ fn save_snapshots(cluster: &ClusterSnapshot, title: &str, members: &[&MemberSnap
     let etcdctl = Etcdctl::of(cluster);
     let save = |member: &&MemberSnapshot| {
         let file = format!("member-{}.db", member.id);
-        // A configured endpoint may be a load balancer, which would save some other member's data.
-        let own = member
-            .addresses
-            .iter()
-            .find(|it| it.origin != Origin::Given && it.contact == Contact::Answers);
-        let url = own.map(|address| &address.url).or(member.client_urls.first())?;
-        Some(etcdctl.at(url, &["snapshot", "save", &file]))
+        etcdctl.at(&[Target::of(cluster, member)], &["snapshot", "save", &file])
     };
-    Remedy { commands: members.iter().filter_map(save).collect(), ..Remedy::manual(title, &[]) }
+    Remedy { commands: members.iter().map(save).collect(), ..Remedy::manual(title, &[]) }
 }

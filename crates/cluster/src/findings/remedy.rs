@@ -4,7 +4,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::model::{ClusterSnapshot, Measure, MemberId};
-use crate::plan::{Operation, plan};
+use crate::plan::{Operation, commands};
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Remedy {
@@ -17,9 +17,9 @@ pub struct Remedy {
 }
 
 impl Remedy {
-    /// A remedy carried out by a plan. Its commands are those of the plan's steps.
+    /// A remedy carried out by a plan.
     pub(super) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Operation) -> Self {
-        let commands = plan(cluster, &act).steps.into_iter().map(|step| step.command).collect();
+        let commands = commands(cluster, &act);
         Self { title: title.to_owned(), act: Some(act), commands }
     }
 

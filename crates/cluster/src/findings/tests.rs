@@ -353,6 +353,7 @@ fn live_data_only() {
     let full = evaluate(&cluster, &Thresholds::default());
     let alarm = |report: &Report| report.findings.iter().find(|f| f.rule == "alarm").cloned();
     assert_eq!(alarm(&full).unwrap().remedies[0].act, Some(Operation::MakeRoom));
+    cluster.members[1].db_size = Value::Known(2_000 << 20);
     cluster.members[1].db_in_use = Value::Known(2_000 << 20);
     for member in &mut cluster.members {
         member.compact_revision = cluster.revision.clone();

@@ -62,7 +62,7 @@ pub use totals::{PeerLatency, Totals};
 pub use value::Value;
 
 pub(crate) use access::without_user;
-pub(crate) use address::{host_and_port, is_same};
+pub(crate) use address::{host_and_port, is_same, of as member_addresses};
 pub(crate) use health::is_loopback;
 use histogram::{Histogram, HistogramWindow};
 use metrics::Scrape;

@@ -1,7 +1,9 @@
 //! Safety checks. Plans display them, and the runner repeats them before each step.
 
 use super::{Check, Verdict};
-use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState, Quorum, Role};
+use crate::model::{
+    AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Quorum, Role,
+};
 
 /// The maximum lag of a voter, in entries, while another voter is taken out of service.
 const CLOSE_ENOUGH: u64 = 1_000;
@@ -11,6 +13,11 @@ pub(crate) const QUOTA_HEADROOM_LIMIT: f64 = 0.9;
 
 pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
     cluster.members.iter().filter(|member| !member.is_learner)
+}
+
+/// Whether the member is known to run Quorate rather than etcd.
+pub(super) fn is_quorate(member: &MemberSnapshot) -> bool {
+    member.program.last().is_some_and(|program| program == "quorate-server")
 }
 
 /// Counted from the member list, because the snapshot's own count may be missing while there is no leader.
@@ -26,15 +33,14 @@ pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     Check::new("cluster is serving reads", found, serves, Verdict::Blocks)
 }
 
-/// Every started member is healthy. `with_alarm` also accepts NOSPACE, since such a member still serves reads.
-pub(super) fn all_healthy(cluster: &ClusterSnapshot, with_alarm: bool) -> Check {
-    let is_ill = |member: &&MemberSnapshot| match &member.state {
-        MemberState::Well | MemberState::NeverStarted => false,
-        MemberState::Impaired { fault: Fault::Alarm { alarm: AlarmKind::Nospace } } => !with_alarm,
-        _ => true,
+/// Every started voter is healthy. A NOSPACE alarm is accepted, since such a member still serves reads.
+pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
+    let is_ill = |member: &&MemberSnapshot| {
+        let is_full = member.state
+            == MemberState::Impaired { fault: Fault::Alarm { alarm: AlarmKind::Nospace } };
+        !is_full && !matches!(member.state, MemberState::Well | MemberState::NeverStarted)
     };
-    let ill: Vec<String> =
-        cluster.members.iter().filter(is_ill).map(MemberSnapshot::label).collect();
+    let ill: Vec<String> = voters(cluster).filter(is_ill).map(MemberSnapshot::label).collect();
     let found = match ill.is_empty() {
         true => String::new(),
         false => format!("unhealthy members: {}", ill.join(", ")),
@@ -165,43 +171,13 @@ pub(super) fn one_change_at_a_time(cluster: &ClusterSnapshot) -> Check {
     Check::new("no other membership change is pending", found, waiting.is_empty(), Verdict::Blocks)
 }
 
-/// All databases are small enough that a disarmed alarm would not return immediately.
-pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
-    let wanted = "every database is below 90% of its quota";
-    let share = |member: &MemberSnapshot| {
-        Some(*member.db_size.known()? as f64 / (*member.db_quota.last()?).max(1) as f64)
-    };
-    let shares = cluster.members.iter().map(|member| (member, share(member)));
-    let full: Vec<String> = shares
-        .clone()
-        .filter_map(|(member, share)| share.map(|share| (member, share)))
-        .filter(|(_, share)| *share >= QUOTA_HEADROOM_LIMIT)
-        .map(|(member, share)| format!("{} {:.0}%", member.label(), share * 100.0))
-        .collect();
-    if !full.is_empty() {
-        let found =
-            format!("too close to the quota ({}): delete keys or raise the quota", full.join(", "));
-        return Check::new(wanted, found, false, Verdict::Blocks);
-    }
-    match shares.clone().find(|(_, share)| share.is_none()) {
-        Some((member, _)) => {
-            let found = format!("database size or quota of {} is unknown", member.label());
-            Check::new(wanted, found, false, Verdict::Warns)
-        }
-        None => Check::new(wanted, "", true, Verdict::Blocks),
-    }
-}
-
-/// The leader is known and is at this endpoint.
-pub(super) fn leads(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
+/// The member is the leader.
+pub(super) fn leads(cluster: &ClusterSnapshot, id: MemberId) -> Check {
     let leader = cluster.leader_member();
-    let holds = !endpoint.is_empty()
-        && leader
-            .and_then(|leader| leader.endpoint.as_deref())
-            .is_some_and(|own| super::defragment::bare(own) == super::defragment::bare(endpoint));
+    let holds = leader.is_some_and(|leader| leader.id == id);
     let found = match leader {
         Some(leader) if holds => format!("current leader is {}", leader.label()),
-        Some(leader) => format!("leader {} is not at the planned endpoint", leader.label()),
+        Some(leader) => format!("{} has become the leader since the plan was made", leader.label()),
         None => "the leader is unknown".to_owned(),
     };
     Check::new("leader is known", found, holds, Verdict::Blocks)

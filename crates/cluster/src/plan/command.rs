@@ -2,7 +2,8 @@
 
 use std::fmt::Write as _;
 
-use crate::model::{Access, ClusterSnapshot, MemberSnapshot};
+use super::Target;
+use crate::model::{Access, ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::text::is_drawn;
 
 /// Builds commands for one cluster.
@@ -15,21 +16,38 @@ pub(crate) struct Etcdctl<'a> {
 impl<'a> Etcdctl<'a> {
     /// Targets the leader, otherwise a responding voter, otherwise the configured endpoints.
     pub(crate) fn of(cluster: &'a ClusterSnapshot) -> Self {
-        let answers = |member: &&MemberSnapshot| !member.is_learner && member.state.is_reached();
+        Self::without(cluster, None)
+    }
+
+    /// Like [`Etcdctl::of`], for commands that must still work once the member `leaving` is gone.
+    pub(super) fn without(cluster: &'a ClusterSnapshot, leaving: Option<MemberId>) -> Self {
+        let answers = |member: &&MemberSnapshot| {
+            !member.is_learner && member.state.is_reached() && Some(member.id) != leaving
+        };
         let leader = cluster.leader_member().filter(answers);
         let asked = leader.or_else(|| cluster.members.iter().find(answers));
-        let endpoint = asked.and_then(|member| member.endpoint.clone());
+        let endpoint = asked.map(|member| Target::of(cluster, member).url().to_owned());
         let anywhere = endpoint.unwrap_or_else(|| cluster.access.endpoints.join(","));
         Self { access: &cluster.access, anywhere }
     }
 
     /// A command for any member. Arguments are quoted as needed.
     pub(crate) fn line(&self, words: &[&str]) -> String {
-        self.at(&self.anywhere, words)
+        self.build("etcdctl", &self.anywhere, words)
     }
 
-    /// A command for the member at `endpoint`.
-    pub(crate) fn at(&self, endpoint: &str, words: &[&str]) -> String {
+    /// A command that only `quoratectl` has. It takes the same flags and variables.
+    pub(crate) fn quoratectl(&self, words: &[&str]) -> String {
+        self.build("quoratectl", &self.anywhere, words)
+    }
+
+    /// A command for these members, each at its own URL.
+    pub(crate) fn at(&self, targets: &[Target], words: &[&str]) -> String {
+        let urls: Vec<&str> = targets.iter().map(Target::url).collect();
+        self.build("etcdctl", &urls.join(","), words)
+    }
+
+    fn build(&self, program: &str, endpoint: &str, words: &[&str]) -> String {
         let endpoints = (!endpoint.is_empty()).then(|| format!("--endpoints={endpoint}"));
         let (mut before, mut after) = (String::new(), String::new());
         for flag in endpoints.iter().chain(&self.access.flags) {
@@ -41,7 +59,7 @@ impl<'a> Etcdctl<'a> {
         for word in words {
             after.push_str(&format!(" {}", quote(word)));
         }
-        format!("{before}etcdctl{after}")
+        format!("{before}{program}{after}")
     }
 
     /// `etcdctl` rejects a flag whose environment variable is also set, so the variable is overridden instead.

@@ -1,80 +1,249 @@
-//! Checks that all members hold the same data by comparing their hashes at one revision.
+//! Checks that the voters hold the same data, by comparing their revisions and their hashes at one revision.
+//!
+//! Hashes alone are not enough. A member that was restored from an older snapshot has the same hash as the others at
+//! every revision that it has. Learners are left out, because they reject HashKV.
 
 use std::collections::BTreeMap;
 
-use futures::future::join_all;
+use futures::future::try_join_all;
+use quorate_client::{ClientError, EtcdError, MemberClient};
 
+use super::checks::voters;
 use super::execute::{StepError, StepOutput};
-use super::run::Runner;
-use super::wait::State;
-use crate::model::{MemberId, MemberSnapshot};
+use super::run::{PAUSE, Runner};
+use super::target::Target;
+use crate::model::MemberId;
 
-/// Hash and compact revision. Hashes are only comparable at the same compact revision.
-type Hash = (u32, i64);
+/// A compaction between two members' responses makes their hashes incomparable, so the comparison is repeated.
+const ATTEMPTS: usize = 4;
 
-/// Compares all members' hashes. If `except` is set, that member must differ and all others must agree.
-pub(super) async fn compare(runner: &Runner, except: Option<MemberId>) -> Result<State, StepError> {
+/// Members hold the same data if their fingerprints are equal.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Fingerprint {
+    Hash {
+        hash: u32,
+        compact_revision: i64,
+    },
+    /// The member has applied the same entries as the majority, but has arrived at a different revision.
+    Revision(i64),
+    /// The member has already compacted the revision.
+    Compacted(MemberId),
+}
+
+/// The voters grouped by their data, the largest group first.
+struct Comparison<'a> {
+    revision: i64,
+    groups: Vec<Vec<&'a Target>>,
+}
+
+/// Compares all voters. If `suspect` is set, a majority must agree and that member must differ from it. Otherwise all
+/// must agree.
+pub(super) async fn compare(
+    runner: &Runner,
+    suspect: Option<MemberId>,
+) -> Result<StepOutput, StepError> {
     let cluster = runner.poll().await;
-    // A revision that every member has applied.
-    let revision = cluster.members.iter().filter_map(|m| m.revision.known().copied()).min();
-    let Some(revision) = revision else {
+    let targets: Vec<Target> = voters(&cluster).map(|voter| Target::of(&cluster, voter)).collect();
+    if targets.is_empty() {
         return Err(StepError::Refused("no member is responding".into()));
+    }
+    let connections = targets.iter().map(|target| target.connect(runner.client()));
+    let members: Vec<_> = targets.iter().zip(try_join_all(connections).await?).collect();
+    let (mut revision, mut fingerprints) = fingerprint_all(&members).await?;
+    for _ in 1..ATTEMPTS {
+        if !spans_a_compaction(&fingerprints) {
+            break;
+        }
+        tokio::time::sleep(PAUSE).await;
+        (revision, fingerprints) = fingerprint_all(&members).await?;
+    }
+    let comparison = Comparison::new(revision, targets.iter().zip(fingerprints));
+    let verdict = match suspect {
+        Some(suspect) => comparison.only_differs(suspect, cluster.leader_member().map(|m| m.id)),
+        None => comparison.all_agree(),
     };
-    let asked = cluster.members.iter().map(|member| hash(runner, member, revision));
-    let answers = join_all(asked).await;
-    let silent: Vec<&str> =
-        answers.iter().filter(|(_, _, hash)| hash.is_none()).map(|(name, ..)| &**name).collect();
-    if !silent.is_empty() {
-        let text = format!("no hash received from {}", silent.join(", "));
-        return Err(StepError::Refused(text));
-    }
-    let mut groups: BTreeMap<Hash, Vec<(&str, MemberId)>> = BTreeMap::new();
-    for (name, id, hash) in &answers {
-        if let Some(hash) = hash {
-            groups.entry(*hash).or_default().push((name, *id));
+    verdict.map(StepOutput::Other).map_err(StepError::Refused)
+}
+
+/// The revision of the comparison, and each member's fingerprint.
+async fn fingerprint_all(
+    members: &[(&Target, MemberClient)],
+) -> Result<(i64, Vec<Fingerprint>), StepError> {
+    // Each linearizable read of the second round sees at least the revision of every read of the first. This holds
+    // under any write load, so a member that breaks the rule has diverged.
+    let (first, second) = (revisions(members).await?, revisions(members).await?);
+    let (floor, ceiling) = majority_range(&first, &second);
+    let asked = members.iter().enumerate().map(|(at, (target, member))| {
+        let is_elsewhere = second[at] < floor || first[at] > ceiling;
+        let own = Fingerprint::Revision(second[at]);
+        async move {
+            match is_elsewhere {
+                true => Ok(own),
+                false => hash(target, member, floor).await.map_err(|error| failed(target, &error)),
+            }
         }
-    }
-    let mut groups: Vec<_> = groups.into_values().collect();
-    groups.sort_by_key(Vec::len);
-    match (except, &groups[..]) {
-        (None, [_]) => {
-            let text = format!("all {} members agree at revision {revision}", answers.len());
-            Ok(State::Done(StepOutput::Other(text)))
+    });
+    Ok((floor, try_join_all(asked).await?))
+}
+
+/// The revision that a majority had reached in the first round, and the one that a majority had not passed in the second.
+fn majority_range(first: &[i64], second: &[i64]) -> (i64, i64) {
+    let (mut first, mut second) = (first.to_vec(), second.to_vec());
+    first.sort_unstable_by(|one, other| other.cmp(one));
+    second.sort_unstable();
+    (first[first.len() / 2], second[second.len() / 2])
+}
+
+async fn revisions(members: &[(&Target, MemberClient)]) -> Result<Vec<i64>, StepError> {
+    try_join_all(members.iter().map(|(target, member)| async move {
+        let response = member.kv().get("health").await.map_err(|error| failed(target, &error))?;
+        Ok(response.header.unwrap_or_default().revision)
+    }))
+    .await
+}
+
+async fn hash(
+    target: &Target,
+    member: &MemberClient,
+    revision: i64,
+) -> Result<Fingerprint, ClientError> {
+    let maintenance = member.with_timeout(None).maintenance();
+    let response = match maintenance.hash_kv(revision).await {
+        // Older releases reject the revision of the last compaction, unless it is requested as "the latest".
+        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
+            let latest = maintenance.hash_kv(0).await?;
+            if latest.header.as_ref().is_none_or(|header| header.revision != revision) {
+                return Ok(Fingerprint::Compacted(target.id()));
+            }
+            latest
         }
-        (Some(odd), [alone, others])
-            if alone.len() == 1 && alone[0].1 == odd && others.len() > 1 =>
-        {
-            let text = format!(
-                "{} differs, {} others agree at revision {revision}",
-                alone[0].0,
-                others.len()
+        response => response?,
+    };
+    Ok(Fingerprint::Hash { hash: response.hash, compact_revision: response.compact_revision })
+}
+
+fn failed(target: &Target, error: &ClientError) -> StepError {
+    StepError::Refused(format!("cannot compare the data of {}: {error}", target.label()))
+}
+
+fn spans_a_compaction(fingerprints: &[Fingerprint]) -> bool {
+    let mut seen = None;
+    fingerprints.iter().any(|fingerprint| match *fingerprint {
+        Fingerprint::Hash { compact_revision, .. } => {
+            *seen.get_or_insert(compact_revision) != compact_revision
+        }
+        Fingerprint::Revision(_) => false,
+        Fingerprint::Compacted(_) => true,
+    })
+}
+
+impl<'a> Comparison<'a> {
+    fn new(revision: i64, members: impl Iterator<Item = (&'a Target, Fingerprint)>) -> Self {
+        let mut groups: BTreeMap<Fingerprint, Vec<&Target>> = BTreeMap::new();
+        for (target, fingerprint) in members {
+            groups.entry(fingerprint).or_default().push(target);
+        }
+        let mut groups: Vec<_> = groups.into_values().collect();
+        groups.sort_by_key(|group| std::cmp::Reverse(group.len()));
+        Self { revision, groups }
+    }
+
+    fn all_agree(&self) -> Result<String, String> {
+        let revision = self.revision;
+        let (majority, others) = self.split()?;
+        if others.is_empty() {
+            return Ok(format!("all {} voters agree at revision {revision}", majority.len()));
+        }
+        Err(format!(
+            "the data of {} differs from that of {} at revision {revision}. Repair {} first",
+            names(&others),
+            names(majority),
+            others[0].label()
+        ))
+    }
+
+    fn only_differs(&self, suspect: MemberId, leader: Option<MemberId>) -> Result<String, String> {
+        let (majority, others) = self.split()?;
+        let find = |id| others.iter().find(|target| target.id() == id);
+        let Some(divergent) = find(suspect) else {
+            // etcd's periodic check blames a follower when the leader is the one that differs.
+            self.all_agree()
+                .map_err(|why| format!("this member agrees with the majority: {why}"))?;
+            return Err(
+                "all voters have the same data, so none needs replacing. Disarm any CORRUPT alarm"
+                    .into(),
             );
-            Ok(State::Done(StepOutput::Other(text)))
+        };
+        // The replacement gets its data from the leader, and a divergent leader hands over to any follower.
+        if others.len() > 1 && leader.and_then(find).is_some() {
+            return Err(format!(
+                "the data of {} differs from the majority's, and one of them is the leader. Transfer leadership to {} first",
+                names(&others),
+                majority[0].label()
+            ));
         }
-        (Some(_), [_]) => Err(StepError::Refused(
-            "all members have the same data, so none needs replacing. Disarm the alarm".into(),
-        )),
-        _ => {
-            let names = |group: &Vec<(&str, MemberId)>| {
-                group.iter().map(|(name, _)| *name).collect::<Vec<_>>().join(" and ")
-            };
-            let parts: Vec<String> = groups.iter().map(names).collect();
-            let text = format!("hashes differ at revision {revision}: {}", parts.join(" | "));
-            Err(StepError::Refused(text))
+        let (label, revision) = (divergent.label(), self.revision);
+        Ok(format!("{label} differs, while {} agree at revision {revision}", names(majority)))
+    }
+
+    /// The majority that agrees, and the other voters.
+    fn split(&self) -> Result<(&[&'a Target], Vec<&'a Target>), String> {
+        let others: Vec<&Target> = self.groups.iter().skip(1).flatten().copied().collect();
+        match self.groups.first() {
+            Some(largest) if largest.len() > others.len() => Ok((largest, others)),
+            _ => {
+                let groups: Vec<String> = self.groups.iter().map(|group| names(group)).collect();
+                Err(format!(
+                    "no majority of the voters has the same data at revision {} ({}), so the correct data cannot be \
+                     identified. Keep every data directory, and restore the cluster from a backup",
+                    self.revision,
+                    groups.join(" | ")
+                ))
+            }
         }
     }
 }
 
-/// A member's hash at a revision, or `None` if the request fails.
-async fn hash(
-    runner: &Runner,
-    member: &MemberSnapshot,
-    revision: i64,
-) -> (String, MemberId, Option<Hash>) {
-    let answer = async {
-        let client = runner.client().at(member.endpoint.as_deref()?).ok()?;
-        let answer = client.with_timeout(None).maintenance().hash_kv(revision).await.ok()?;
-        Some((answer.hash, answer.compact_revision))
-    };
-    (member.label(), member.id, answer.await)
+fn names(group: &[&Target]) -> String {
+    group.iter().map(|target| target.label()).collect::<Vec<_>>().join(" and ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::samples;
+
+    /// Compares five voters with these hashes, of which `n1` is the suspect.
+    fn verdict(hashes: [u32; 5], leader: u64) -> Result<String, String> {
+        let mut cluster = samples::healthy();
+        cluster.members = (1..=5)
+            .map(|n| crate::model::MemberSnapshot {
+                id: MemberId(n),
+                name: format!("n{n}"),
+                ..samples::member(0)
+            })
+            .collect();
+        let targets: Vec<_> = cluster.members.iter().map(|m| Target::of(&cluster, m)).collect();
+        let hashes = hashes.map(|hash| Fingerprint::Hash { hash, compact_revision: 0 });
+        Comparison::new(9, targets.iter().zip(hashes))
+            .only_differs(MemberId(1), Some(MemberId(leader)))
+    }
+
+    #[test]
+    fn only_a_member_outside_an_agreeing_majority_is_replaced() {
+        assert!(verdict([1, 0, 0, 0, 0], 1).is_ok());
+        assert!(verdict([1, 2, 0, 0, 0], 3).is_ok());
+        assert!(verdict([1, 2, 0, 0, 0], 2).unwrap_err().contains("Transfer leadership to n3"));
+        assert!(verdict([1, 2, 2, 0, 0], 4).unwrap_err().contains("no majority"));
+        assert!(verdict([0, 0, 0, 0, 1], 2).unwrap_err().contains("Repair n5"));
+        assert!(verdict([0; 5], 2).unwrap_err().contains("none needs replacing"));
+    }
+
+    /// Writes between the reads move every member within the range. A restored member stays outside it.
+    #[test]
+    fn the_majority_defines_the_range_of_revisions() {
+        assert_eq!(majority_range(&[10, 12, 11], &[13, 12, 15]), (11, 13));
+        assert_eq!(majority_range(&[10, 10, 2], &[10, 10, 2]), (10, 10));
+        assert_eq!(majority_range(&[10, 10, 99], &[10, 10, 99]), (10, 10));
+    }
 }

@@ -1,19 +1,21 @@
-//! Defragmentation: one member at a time, followers first, the leader last, no learners.
+//! Defragmentation: one member at a time, followers first, no learners. An etcd leader hands over before its turn.
 
-use super::checks::{all_close, all_healthy, none_defragmenting, quorum, serving};
+use super::checks::{
+    all_close, all_healthy, is_quorate, none_defragmenting, quorum, serving, voters,
+};
 use super::command::Etcdctl;
-use super::{Action, Check, Confirmation, Plan, Step, Verdict};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role};
+use super::members::step_down;
+use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role, is_same};
 
 /// Defragmenting is not worthwhile if less than this fraction of the file is free.
 const FREE_FRACTION_MIN: f64 = 0.1;
 
 /// The plan for the members whose endpoints are in `endpoints`, or for all where it is `None`.
 pub fn defragment(cluster: &ClusterSnapshot, endpoints: Option<&[String]>) -> Plan {
-    let is_chosen = |member: &&MemberSnapshot| match (endpoints, &member.endpoint) {
-        (None, _) => true,
-        (Some(chosen), Some(own)) => chosen.iter().any(|url| bare(url) == bare(own)),
-        (Some(_), None) => false,
+    let is_chosen = |member: &&MemberSnapshot| {
+        let is_at = |url: &String| member.addresses.iter().any(|own| is_same(&own.url, url));
+        endpoints.is_none_or(|endpoints| endpoints.iter().any(is_at))
     };
     of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect())
 }
@@ -28,9 +30,9 @@ fn of_chosen(cluster: &ClusterSnapshot, chosen: Vec<&MemberSnapshot>) -> Plan {
     let n_learners = chosen.iter().filter(|member| member.is_learner).count();
     let members = rolling_order(chosen);
     let steps = steps(cluster, &members);
-    let title = match steps.as_slice() {
-        [step] => step.what.clone(),
-        _ => format!("defragment {} members, one at a time", steps.len()),
+    let title = match (members.len(), steps.last()) {
+        (1, Some(step)) => step.what.clone(),
+        (n_members, _) => format!("defragment {n_members} members, one at a time"),
     };
     Plan {
         title,
@@ -52,26 +54,31 @@ pub(super) fn rolling_order(chosen: Vec<&MemberSnapshot>) -> Vec<&MemberSnapshot
     members
 }
 
-/// Without scheme and slash, as `127.0.0.1:2379`.
-pub(super) fn bare(url: &str) -> &str {
-    url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/')
-}
-
-/// A step for each member that has an endpoint.
+/// The steps that defragment these members in order.
 pub(super) fn steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Step> {
-    let etcdctl = Etcdctl::of(cluster);
-    members.iter().filter_map(|member| step(&etcdctl, member)).collect()
+    let mut steps = Vec::new();
+    for member in members {
+        let may_lead = may_lead(cluster, member);
+        let handover = step_down(cluster, member).filter(|_| !may_lead);
+        let role = match (&handover, member.role.last()) {
+            (Some(_), _) => "former leader",
+            (None, role) => role.map_or("unknown role", |role| role.word()),
+        };
+        let mut what = format!("defragment {} ({role})", member.label());
+        if let Some(free) = free_share(member) {
+            what.push_str(&format!(", {:.0}% free space", free * 100.0));
+        }
+        let target = Target::of(cluster, member);
+        let command = Etcdctl::of(cluster).at(std::slice::from_ref(&target), &["defrag"]);
+        steps.extend(handover);
+        steps.push(Step { what, command, action: Action::Defragment { target, may_lead } });
+    }
+    steps
 }
 
-fn step(etcdctl: &Etcdctl<'_>, member: &MemberSnapshot) -> Option<Step> {
-    let endpoint = member.endpoint.clone()?;
-    let role = member.role.last().map_or("unknown role", |role| role.word());
-    let mut what = format!("defragment {} ({role})", member.label());
-    if let Some(free) = free_share(member) {
-        what.push_str(&format!(", {:.0}% free space", free * 100.0));
-    }
-    let command = etcdctl.at(&endpoint, &["defrag"]);
-    Some(Step { what, command, action: Action::Defragment { endpoint } })
+/// While an etcd leader is defragmented, lease renewals stall on all members. A Quorate leader keeps serving.
+fn may_lead(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
+    is_quorate(member) || voters(cluster).count() == 1
 }
 
 fn free_share(member: &MemberSnapshot) -> Option<f64> {
@@ -82,7 +89,7 @@ fn free_share(member: &MemberSnapshot) -> Option<f64> {
 fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: usize) -> Vec<Check> {
     let mut checks = vec![
         serving(cluster),
-        all_healthy(cluster, true),
+        all_healthy(cluster),
         all_close(cluster),
         none_defragmenting(cluster),
         Check::new(
@@ -93,10 +100,7 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
         ),
     ];
     if n_learners > 0 {
-        let found = match n_learners {
-            1 => "the learner is skipped: it gets its data from the leader".to_owned(),
-            _ => format!("{n_learners} learners are skipped: they get their data from the leader"),
-        };
+        let found = "learners are skipped, because they reject the request: stop a learner and use defrag --data-dir";
         checks.push(Check::new("no learner is selected", found, false, Verdict::Warns));
     }
     let is_worth_it =
@@ -114,10 +118,7 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
         Some(spare) => format!("{spare} more can fail during each step"),
         None => "writes stall during each step".to_owned(),
     };
-    let go_on = |member: &&MemberSnapshot| {
-        member.program.last().is_some_and(|program| program == "quorate-server")
-    };
-    let mut effects = match members.iter().all(go_on) {
+    let mut effects = match members.iter().all(|member| is_quorate(member)) {
         true => vec!["Quorate members keep serving while they are defragmented.".to_owned()],
         false => vec![
             "An etcd member blocks all requests while it is defragmented; a Quorate member keeps serving."
@@ -130,11 +131,12 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
             ),
         ],
     };
-    if members.iter().any(|member| member.role.last() == Some(&Role::Leader)) {
-        effects.push(
-            "The leader goes last. If that takes longer than the election timeout, another member becomes leader."
-                .to_owned(),
-        );
+    let leader = members.iter().find(|member| member.role.last() == Some(&Role::Leader));
+    if let Some(leader) = leader.filter(|leader| !may_lead(cluster, leader)) {
+        effects.push(format!(
+            "{} hands leadership over before its turn, so that lease renewals do not stall on all members.",
+            leader.label()
+        ));
     }
     effects
 }
@@ -145,14 +147,20 @@ mod tests {
     use crate::model::{Value, samples};
     use std::time::Duration;
 
-    /// Followers in the order of their names, then the leader, whatever order they are listed in.
+    /// Followers come in the order of their names. Only an etcd leader hands over, to a member that is already done.
     #[test]
     fn the_leader_comes_last() {
-        let plan = defragment(&samples::healthy(), None);
-        assert!(!plan.is_blocked());
-        let names: Vec<&str> =
-            plan.steps.iter().filter_map(|step| step.what.split(' ').nth(1)).collect();
-        assert_eq!(names, ["n2", "n3", "n1"]);
+        let mut cluster = samples::healthy();
+        let steps = |cluster: &ClusterSnapshot| -> Vec<String> {
+            let plan = defragment(cluster, None);
+            assert!(!plan.is_blocked());
+            let short = |step: &Step| step.what.split(" (").next().unwrap().to_owned();
+            plan.steps.iter().map(short).collect()
+        };
+        let handover = "transfer leadership to n2";
+        assert_eq!(steps(&cluster), ["defragment n2", "defragment n3", handover, "defragment n1"]);
+        cluster.members[0].program = Value::Known("quorate-server".into());
+        assert_eq!(steps(&cluster), ["defragment n2", "defragment n3", "defragment n1"]);
     }
 
     /// With a member down, the plan is blocked and cannot be confirmed.

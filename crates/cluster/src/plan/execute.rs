@@ -1,13 +1,12 @@
 //! Executes one step of a plan and summarises the result.
 
-use std::time::Duration;
-
-use quorate_client::{Client, ClientError, prefix_end};
+use quorate_client::{Client, ClientError, MemberClient, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
+use super::checks::voters;
 use super::operation::{AccountChange, Permission, Reach};
-use super::{Action, files};
-use crate::model::AlarmKind;
+use super::{Action, Runner, Target, consistency, files};
+use crate::model::{AlarmKind, MemberId};
 
 /// The result of a successful step.
 #[derive(Debug)]
@@ -80,24 +79,19 @@ impl From<ClientError> for StepError {
     }
 }
 
-/// Executes the steps that need no cluster snapshot. The runner handles those that wait or compare.
+/// Executes any step except those that wait, which [`super::wait`] handles.
 pub(super) async fn make(
     action: &Action,
-    client: &Client,
+    runner: &Runner,
     report_progress: &mut (dyn FnMut(String) + Send),
 ) -> Result<StepOutput, StepError> {
+    let client = runner.client();
     let cluster = client.cluster();
     let other = |text: &str| Ok(StepOutput::Other(text.to_owned()));
     match action {
-        Action::Defragment { endpoint } => {
-            // No timeout: the member responds when it has finished.
-            let member = client.at(endpoint)?.with_timeout(None);
-            let before = size(client, endpoint).await;
-            member.maintenance().defragment().await?;
-            Ok(StepOutput::Defragmented(before, size(client, endpoint).await))
-        }
-        Action::MoveLeader { endpoint, to } => {
-            let leader = client.at(endpoint)?;
+        Action::Defragment { target, may_lead } => defragment(client, target, *may_lead).await,
+        Action::MoveLeader { leader, to } => {
+            let leader = leader.connect(client).await?;
             Ok(StepOutput::LeaderMoved(leader.maintenance().move_leader(to.0).await?))
         }
         Action::AddMember { peer_urls, is_learner: false } => {
@@ -107,10 +101,11 @@ pub(super) async fn make(
             Ok(StepOutput::Added(cluster.member_add_learner(peer_urls.clone()).await?))
         }
         Action::RemoveMember { id } => {
-            let others = away_from(client, id.0).await;
-            Ok(StepOutput::Removed(others.cluster().member_remove(id.0).await?))
+            // A member that removes itself stops before it can respond.
+            let other = leader_or_voter(runner, Some(*id)).await?;
+            Ok(StepOutput::Removed(other.cluster().member_remove(id.0).await?))
         }
-        Action::PromoteMember { id } => Ok(StepOutput::Promoted(promote(client, id.0).await?)),
+        Action::PromoteMember { id } => Ok(StepOutput::Promoted(promote(runner, id.0).await?)),
         Action::UpdatePeerUrls { id, peer_urls } => {
             cluster.member_update(id.0, peer_urls.clone()).await?;
             other("peer URLs updated")
@@ -121,15 +116,16 @@ pub(super) async fn make(
             other("compacted")
         }
         Action::Disarm { member, alarm } => disarm(client, member.0, alarm).await,
+        Action::DisarmCorrupt => disarm_corrupt(client).await,
+        Action::CompareContents { except } => consistency::compare(runner, *except).await,
         Action::ProveWrite => {
             let lease = client.lease().grant(PROOF_TTL_S, 0).await?.id;
             client.lease().revoke(lease).await?;
             other("writes succeed")
         }
-        Action::SaveSnapshot { endpoint, file } => {
-            files::save_snapshot(client, endpoint, file, report_progress)
-                .await
-                .map(StepOutput::Other)
+        Action::SaveSnapshot { source, file } => {
+            let source = source.connect(client).await?;
+            files::save_snapshot(&source, file, report_progress).await.map(StepOutput::Other)
         }
         Action::SaveKeys { key, file } => {
             files::save_keys(client, key, file).await.map(StepOutput::Other)
@@ -143,8 +139,7 @@ pub(super) async fn make(
         Action::PromoteAdded { .. }
         | Action::WaitForStart { .. }
         | Action::WaitForLog { .. }
-        | Action::ExpectRoom
-        | Action::CompareContents { .. } => {
+        | Action::ExpectRoom => {
             Err(StepError::Refused("this step needs a cluster snapshot".into()))
         }
     }
@@ -161,10 +156,33 @@ async fn revoke(client: &Client, lease: i64, n_keys: u64) -> Result<StepOutput, 
     Ok(StepOutput::Other("lease revoked".to_owned()))
 }
 
-/// A member's database size, if it responds quickly.
-async fn size(client: &Client, endpoint: &str) -> Option<i64> {
-    let member = client.at(endpoint).ok()?.with_timeout(Some(STATUS_LIMIT));
-    Some(member.maintenance().status().await.ok()?.db_size)
+async fn defragment(
+    client: &Client,
+    target: &Target,
+    may_lead: bool,
+) -> Result<StepOutput, StepError> {
+    let member = target.connect(client).await?;
+    let before = member.maintenance().status().await?;
+    if before.leader == target.id().0 && !may_lead {
+        return Err(StepError::Refused(format!(
+            "{} has become the leader since the plan was made, so it was not defragmented. Run the plan again",
+            target.label()
+        )));
+    }
+    // No timeout: the member responds when it has finished.
+    member.with_timeout(None).maintenance().defragment().await?;
+    let after = member.maintenance().status().await.ok();
+    Ok(StepOutput::Defragmented(Some(before.db_size), after.map(|status| status.db_size)))
+}
+
+async fn disarm_corrupt(client: &Client) -> Result<StepOutput, StepError> {
+    let mut alarms = client.maintenance().alarm_list().await?.alarms;
+    alarms.retain(|alarm| alarm.alarm == pb::AlarmType::Corrupt as i32);
+    let text = if alarms.is_empty() { "no CORRUPT alarm is active" } else { "alarm disarmed" };
+    for alarm in alarms {
+        client.maintenance().alarm_disarm(alarm).await?;
+    }
+    Ok(StepOutput::Other(text.into()))
 }
 
 async fn disarm(
@@ -186,46 +204,31 @@ async fn disarm(
 /// TTL of the test lease: long enough to revoke it, short enough to expire soon if that fails.
 const PROOF_TTL_S: i64 = 10;
 
-/// A client for some other member, because a member that removes itself stops before it can respond.
-async fn away_from(client: &Client, id: u64) -> Client {
-    for endpoint in client.endpoints() {
-        let Ok(at) = client.at(&endpoint) else { continue };
-        let status = at.with_timeout(Some(STATUS_LIMIT)).maintenance().status().await;
-        if status.is_ok_and(|status| {
-            let own = status.header.map_or(0, |header| header.member_id);
-            own != id && !status.is_learner && status.leader != 0
-        }) {
-            return at;
-        }
-    }
-    client.clone()
-}
-
 /// Promotes a learner. The request must go to the leader, because an etcd follower drops the credentials when it
 /// forwards it.
 pub(super) async fn promote(
-    client: &Client,
+    runner: &Runner,
     id: u64,
-) -> Result<pb::MemberPromoteResponse, ClientError> {
-    at_leader(client).await.cluster().member_promote(id).await
+) -> Result<pb::MemberPromoteResponse, StepError> {
+    Ok(leader_or_voter(runner, None).await?.cluster().member_promote(id).await?)
 }
 
-/// A client for the leader, or the original client if no endpoint is the leader.
-async fn at_leader(client: &Client) -> Client {
-    for endpoint in client.endpoints() {
-        let Ok(at) = client.at(&endpoint) else { continue };
-        let status = at.with_timeout(Some(STATUS_LIMIT)).maintenance().status().await;
-        if status.is_ok_and(|status| {
-            status.leader != 0 && status.header.is_some_and(|it| it.member_id == status.leader)
-        }) {
-            return at;
-        }
+/// Connects to the leader, or to another voter if the leader is excluded or cannot be reached from here.
+async fn leader_or_voter(
+    runner: &Runner,
+    except: Option<MemberId>,
+) -> Result<MemberClient, StepError> {
+    let cluster = runner.poll().await;
+    let leader = cluster.leader_member().map(|leader| leader.id);
+    let usable =
+        voters(&cluster).filter(|voter| voter.state.is_reached() && Some(voter.id) != except);
+    match usable.min_by_key(|voter| Some(voter.id) != leader) {
+        Some(voter) => Target::of(&cluster, voter).connect(runner.client()).await,
+        None => Err(StepError::Refused(
+            "no other voter can be reached from here. Add one to the endpoints".into(),
+        )),
     }
-    client.clone()
 }
-
-/// Long enough for a healthy member.
-const STATUS_LIMIT: Duration = Duration::from_secs(1);
 
 async fn put(
     client: &Client,

@@ -5,7 +5,7 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, prefix_end};
+use quorate_client::{Client, MemberClient, prefix_end};
 use quorate_files::OwnerOnly;
 use quorate_proto::etcdserverpb as pb;
 use serde_json::json;
@@ -22,12 +22,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Saves a member's database with its checksum, as `etcdctl snapshot save` does.
 pub(super) async fn save_snapshot(
-    client: &Client,
-    endpoint: &str,
+    source: &MemberClient,
     path: &Path,
     report_progress: &mut (dyn FnMut(String) + Send),
 ) -> Result<String, StepError> {
-    let mut stream = client.at(endpoint)?.maintenance().snapshot().await?;
+    let mut stream = source.maintenance().snapshot().await?;
     let mut file = Part::create(path).await?;
     let mut reported_at = Instant::now();
     while let Some(chunk) = stream.next().await? {

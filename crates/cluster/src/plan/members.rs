@@ -2,10 +2,10 @@
 
 use super::checks::{
     all_healthy, can_lead, confirmed_down, known, leads, majority_without, new_peer_urls,
-    no_voter_down, one_change_at_a_time, quorum, serving, without,
+    no_voter_down, one_change_at_a_time, quorum, serving, voters, without,
 };
 use super::command::Etcdctl;
-use super::{Action, Check, Confirmation, Plan, Step, Verdict};
+use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role};
 
 /// The fraction of the leader's log that a learner needs for promotion (`etcd:server/etcdserver/server.go`,
@@ -45,7 +45,7 @@ pub fn add(
             Verdict::Warns,
         ));
     }
-    let step = add_step(cluster, name, peer_urls, is_learner);
+    let step = add_step(&Etcdctl::of(cluster), name, peer_urls, is_learner);
     single_step_plan(
         cluster,
         step,
@@ -56,7 +56,7 @@ pub fn add(
 }
 
 pub(super) fn add_step(
-    cluster: &ClusterSnapshot,
+    etcdctl: &Etcdctl<'_>,
     name: &str,
     peer_urls: Vec<String>,
     is_learner: bool,
@@ -68,7 +68,7 @@ pub(super) fn add_step(
     let words = if is_learner { &words[..] } else { &words[..4] };
     Step {
         what: format!("add a {word} at {urls}"),
-        command: Etcdctl::of(cluster).line(words),
+        command: etcdctl.line(words),
         action: Action::AddMember { peer_urls, is_learner },
     }
 }
@@ -105,7 +105,7 @@ pub(super) fn remove_step(cluster: &ClusterSnapshot, id: MemberId) -> Step {
     let label = cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label);
     Step {
         what: format!("remove member {label} ({id})"),
-        command: Etcdctl::of(cluster).line(&["member", "remove", &id.to_string()]),
+        command: Etcdctl::without(cluster, Some(id)).line(&["member", "remove", &id.to_string()]),
         action: Action::RemoveMember { id },
     }
 }
@@ -199,13 +199,12 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
 pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
     let leader = cluster.leader_member();
     let target = cluster.member(to);
-    let endpoint = leader.and_then(|leader| leader.endpoint.clone()).unwrap_or_default();
+    let from = leader.map_or_else(Target::nobody, |leader| Target::of(cluster, leader));
     let is_other = leader.is_none_or(|leader| leader.id != to);
-    let label = target.map_or_else(|| to.to_string(), MemberSnapshot::label);
     let checks = vec![
         serving(cluster),
-        all_healthy(cluster, true),
-        leads(cluster, &endpoint),
+        all_healthy(cluster),
+        leads(cluster, from.id()),
         known(target, to),
         can_lead(target),
         Check::new(
@@ -215,13 +214,28 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
             Verdict::Warns,
         ),
     ];
-    let step = Step {
-        what: format!("transfer leadership to {label} ({to})"),
-        command: Etcdctl::of(cluster).at(&endpoint, &["move-leader", &to.to_string()]),
-        action: Action::MoveLeader { endpoint, to },
-    };
+    let step = transfer_step(cluster, from, to);
     let effect = "Writes pause for a few milliseconds during the transfer.";
     single_step_plan(cluster, step, checks, &[effect], "Transfer leadership back.")
+}
+
+fn transfer_step(cluster: &ClusterSnapshot, leader: Target, to: MemberId) -> Step {
+    let label = cluster.member(to).map_or_else(|| to.to_string(), MemberSnapshot::label);
+    let words = ["move-leader", &to.to_string()];
+    Step {
+        what: format!("transfer leadership to {label} ({to})"),
+        command: Etcdctl::of(cluster).at(std::slice::from_ref(&leader), &words),
+        action: Action::MoveLeader { leader, to },
+    }
+}
+
+/// The step that moves leadership away from `member`. `None` if it does not lead, or no other voter can.
+pub(super) fn step_down(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Step> {
+    cluster.leader_member().filter(|leader| leader.id == member.id)?;
+    // The first in name order, so that the choice does not change while the operator reads the plan.
+    let successor = voters(cluster)
+        .find(|other| other.id != member.id && can_lead(Some(other)).verdict == Verdict::Holds)?;
+    Some(transfer_step(cluster, Target::of(cluster, member), successor.id))
 }
 
 /// A single-step plan, titled after its step.
@@ -346,9 +360,9 @@ mod tests {
         let cluster = samples::healthy();
         let plan = move_leader(&cluster, cluster.members[1].id);
         assert!(!plan.is_blocked());
-        let endpoint = cluster.members[0].endpoint.clone().unwrap_or_default();
+        let leader = Target::of(&cluster, &cluster.members[0]);
         let to = cluster.members[1].id;
-        assert_eq!(plan.steps[0].action, Action::MoveLeader { endpoint, to });
+        assert_eq!(plan.steps[0].action, Action::MoveLeader { leader, to });
         assert!(move_leader(&cluster, MemberId(7)).is_blocked());
     }
 }

@@ -2,13 +2,12 @@
 //!
 //! ```text
 //! ClusterSnapshot + Operation ──plan──► Plan ──(confirm: no check blocks)──► ConfirmedPlan ──Runner──► cluster
-//!                                                                                      └► Progress, ActRecord
+//!                                                                                      └► Progress, AuditRecord
 //! ```
 //! The tools display a [`Plan`]. Only a [`ConfirmedPlan`] can change a cluster, and confirming is the only way to get
 //! one. The runner repeats the checks on a fresh snapshot before each step, and rejects all changes when it is
 //! read-only. This module has no terminal code and leaves every decision to the operator.
 
-mod alarm_recovery;
 mod auth;
 mod checks;
 pub(crate) mod command;
@@ -19,17 +18,20 @@ mod files;
 mod keys;
 mod lost_response;
 mod members;
+mod nospace;
 mod operation;
 mod preconditions;
 mod progress;
+mod repair;
 mod replace;
 mod run;
 mod snapshot_file;
 mod space;
+mod start_command;
 mod step;
+mod target;
 mod wait;
 
-pub(crate) use alarm_recovery::reclaimable_space;
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
 pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};
@@ -38,7 +40,9 @@ pub use execute::{StepError, StepOutput};
 pub use members::{
     add as member_add, move_leader, promote as member_promote, remove as member_remove,
 };
-pub use operation::{AccountChange, Operation, Permission, Reach, plan};
+pub(crate) use nospace::reclaimable_space;
+pub use operation::{AccountChange, Operation, Permission, Reach, commands, plan};
 pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
 pub use run::{ConfirmedPlan, PlanError, Runner};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};
+pub use target::Target;

@@ -5,7 +5,10 @@ use std::path::PathBuf;
 
 use serde::{Serialize, Serializer};
 
-use super::{Plan, alarm_recovery, auth, defragment, keys, members, replace, snapshot_file, space};
+use super::command::Etcdctl;
+use super::{
+    Plan, auth, defragment, keys, members, nospace, repair, replace, snapshot_file, space,
+};
 use crate::model::{ClusterSnapshot, MemberId};
 
 /// An action that an operator can request, with its arguments.
@@ -28,9 +31,9 @@ pub enum Operation {
         /// `None` means all members.
         member: Option<MemberId>,
     },
-    /// Recovers from CORRUPT: compare hashes, replace the member that differs, compare again, then disarm.
+    /// Repairs a divergent member: compare hashes, replace it, compare again, then disarm any CORRUPT alarm.
     CureCorruption {
-        /// The corrupt member.
+        /// The member whose data differs from the majority's.
         member: MemberId,
         /// The new member's name. `None` reuses the old name.
         name: Option<String>,
@@ -177,15 +180,27 @@ pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
     serializer.serialize_str(&String::from_utf8_lossy(bytes))
 }
 
+/// The shell commands that carry out an action.
+pub fn commands(cluster: &ClusterSnapshot, act: &Operation) -> Vec<String> {
+    match act {
+        // `etcdctl` cannot tell whether a member differs from the majority, which is what justifies its removal.
+        Operation::CureCorruption { member, name: None, peer_urls } if peer_urls.is_empty() => {
+            let words = ["repair", &member.to_string(), "--guarded"];
+            vec![Etcdctl::of(cluster).quoratectl(&words)]
+        }
+        _ => plan(cluster, act).steps.into_iter().map(|step| step.command).collect(),
+    }
+}
+
 /// Plans an action against a snapshot. Sends no requests and changes nothing.
 pub fn plan(cluster: &ClusterSnapshot, act: &Operation) -> Plan {
     match act {
         Operation::Defragment { members } => defragment::of_members(cluster, members),
         Operation::Compact { revision } => space::compact(cluster, *revision),
-        Operation::MakeRoom => alarm_recovery::recover_from_nospace(cluster),
+        Operation::MakeRoom => nospace::recover(cluster),
         Operation::Disarm { member } => space::disarm(cluster, *member),
         Operation::CureCorruption { member, name, peer_urls } => {
-            alarm_recovery::recover_from_corruption(cluster, *member, name.as_deref(), peer_urls)
+            repair::repair(cluster, *member, name.as_deref(), peer_urls)
         }
         Operation::MoveLeader { to } => members::move_leader(cluster, *to),
         Operation::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),

@@ -2,23 +2,22 @@
 
 use std::time::Duration;
 
-use super::checks;
-use super::{Action, Check, Verdict};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot, MemberState};
+use super::{Action, Check, Verdict, checks, nospace};
+use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The checks for one step. Empty for a step that verifies its own condition.
 pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Check> {
     match action {
-        Action::Defragment { endpoint } => vec![
+        Action::Defragment { target, .. } => vec![
             checks::serving(cluster),
-            checks::all_healthy(cluster, true),
+            checks::all_healthy(cluster),
             checks::all_close(cluster),
             checks::none_defragmenting(cluster),
-            endpoint_responds(cluster, endpoint),
+            responds(cluster, target.id()),
         ],
-        Action::MoveLeader { endpoint, to } => vec![
+        Action::MoveLeader { leader, to } => vec![
             checks::serving(cluster),
-            checks::leads(cluster, endpoint),
+            checks::leads(cluster, leader.id()),
             checks::can_lead(cluster.member(*to)),
         ],
         Action::AddMember { peer_urls, .. } => vec![
@@ -48,9 +47,9 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
         }
         Action::Disarm { alarm: AlarmKind::Nospace, .. } => {
-            vec![checks::serving(cluster), checks::below_quota(cluster)]
+            vec![checks::serving(cluster), nospace::below_quota(cluster)]
         }
-        Action::Disarm { .. } => vec![checks::serving(cluster)],
+        Action::Disarm { .. } | Action::DisarmCorrupt => vec![checks::serving(cluster)],
         Action::Compact { .. } | Action::ProveWrite => vec![checks::serving(cluster)],
         Action::WaitForStart { .. }
         | Action::WaitForLog { .. }
@@ -72,6 +71,8 @@ pub(super) fn retry_timeout(action: &Action) -> Duration {
         // etcd rejects membership changes until all members have been connected for five seconds.
         Action::PromoteAdded { .. }
         | Action::Disarm { .. }
+        | Action::DisarmCorrupt
+        | Action::MoveLeader { .. }
         | Action::AddMember { .. }
         | Action::RemoveMember { .. } => Duration::from_secs(15),
         _ => Duration::from_secs(3),
@@ -93,9 +94,8 @@ pub(super) fn has_started(member: &MemberSnapshot) -> bool {
     member.state != MemberState::NeverStarted && !member.client_urls.is_empty()
 }
 
-fn endpoint_responds(cluster: &ClusterSnapshot, endpoint: &str) -> Check {
-    let member = cluster.members.iter().find(|m| m.endpoint.as_deref() == Some(endpoint));
-    let holds = member.is_some_and(|member| member.state.is_reached());
+fn responds(cluster: &ClusterSnapshot, id: MemberId) -> Check {
+    let holds = cluster.member(id).is_some_and(|member| member.state.is_reached());
     let found = if holds { "" } else { "the member is not responding" };
     Check::new("member is responding", found, holds, Verdict::Blocks)
 }

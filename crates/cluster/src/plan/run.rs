@@ -7,11 +7,12 @@ use jiff::Timestamp;
 use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
+use super::checks::voters;
 use super::execute::{StepError, StepOutput, make};
 use super::preconditions::{conditions, retry_timeout};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, Verdict, lost_response, wait};
-use crate::model::{ClusterSnapshot, Collector};
+use crate::model::{ClusterSnapshot, Collector, MemberId};
 
 /// The first step skips the repeated checks if the plan's snapshot is younger than this.
 const FRESH: Duration = Duration::from_secs(2);
@@ -195,11 +196,15 @@ impl Runner {
             let reason = "this plan changes the cluster, but the session is read-only".to_owned();
             result = Err(PlanError::Blocked { reason });
         }
+        let mut runner = self.clone();
         for (at, step) in plan.steps.iter().enumerate() {
             if result.is_err() {
                 break;
             }
-            let mut run = StepRun { runner: self, plan, at, step, stop: stop.clone(), listener };
+            if let Action::RemoveMember { id } = step.action {
+                runner.stop_relying_on(id).await;
+            }
+            let mut run = StepRun { runner: &runner, plan, at, step, stop: stop.clone(), listener };
             result = run.execute_and_record(&mut record).await;
         }
         record.ended = Timestamp::now();
@@ -212,6 +217,23 @@ impl Runner {
             }
         }
         (record, result)
+    }
+
+    /// Switches to the other voters, because the operator's only endpoint may be the member that is about to leave.
+    async fn stop_relying_on(&mut self, leaving: MemberId) {
+        let cluster = self.poll().await;
+        let others =
+            voters(&cluster).filter(|voter| voter.id != leaving && voter.state.is_reached());
+        let endpoints: Vec<String> = others.filter_map(|voter| voter.endpoint.clone()).collect();
+        let polled = &mut self.poll_config.endpoints;
+        polled.retain(|url| !endpoints.contains(url));
+        polled.splice(..0, endpoints.iter().cloned());
+        // This fails if no other voter responds, which the removal then reports.
+        if let Ok(client) =
+            Client::connect(Config { endpoints, ..self.client.config().clone() }).await
+        {
+            self.client = client;
+        }
     }
 
     /// Takes a fresh cluster snapshot.
@@ -335,7 +357,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         let deadline = Instant::now() + retry_timeout(&self.step.action);
         loop {
             let mut doing = |text| report_progress(Progress::Doing { step: at, text });
-            let made = make(&self.step.action, &self.runner.client, &mut doing).await;
+            let made = make(&self.step.action, self.runner, &mut doing).await;
             match made {
                 Err(StepError::Call(error))
                     if is_transient(&error) && Instant::now() < deadline =>

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use super::command::Etcdctl;
 use super::members::single_step_plan;
-use super::{Action, Check, Plan, Step, Verdict};
+use super::{Action, Check, Plan, Step, Target, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Role};
 
 /// Saves a snapshot of `member`, or of a healthy follower if none is given.
@@ -17,9 +17,9 @@ pub(super) fn save_snapshot(
         Some(id) => cluster.member(id),
         None => best_source(cluster),
     };
-    let endpoint = source.and_then(|member| member.endpoint.clone()).unwrap_or_default();
+    let target = source.map_or_else(Target::nobody, |member| Target::of(cluster, member));
     let answers = source.is_some_and(|member| member.state.is_reached());
-    let label = source.map_or_else(|| "(no member)".to_owned(), MemberSnapshot::label);
+    let label = target.label();
     let lag = source.and_then(|member| member.lag.known().copied());
     let is_close = lag.is_some_and(|lag| lag < 1_000);
     let how_close = match lag {
@@ -43,8 +43,9 @@ pub(super) fn save_snapshot(
     let size = size.map_or_else(String::new, |size| format!(", {} MiB", size >> 20));
     let step = Step {
         what: format!("save a snapshot of {label} to {path}{size}"),
-        command: Etcdctl::of(cluster).at(&endpoint, &["snapshot", "save", &path]),
-        action: Action::SaveSnapshot { endpoint, file: file.to_owned() },
+        command: Etcdctl::of(cluster)
+            .at(std::slice::from_ref(&target), &["snapshot", "save", &path]),
+        action: Action::SaveSnapshot { source: target, file: file.to_owned() },
     };
     let effect = "The cluster is not changed. The file appears only once it is complete and its checksum is verified.";
     single_step_plan(cluster, step, checks, &[effect], "Delete the file.")

@@ -1,9 +1,10 @@
 //! Plans for compaction and for disarming alarms.
 
-use super::checks::{below_quota, serving};
+use super::checks::{serving, voters};
 use super::command::Etcdctl;
 use super::members::single_step_plan;
-use super::{Action, Check, Confirmation, Plan, Step, Verdict};
+use super::nospace::{below_quota, full_learner_check};
+use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
 /// Compacts up to `revision`, or up to the current revision if it is `None`.
@@ -55,10 +56,11 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
     ];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Nospace) {
         checks.push(below_quota(cluster));
+        checks.extend(full_learner_check(cluster));
     }
     let mut steps = Vec::new();
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
-        steps.push(compare_step(cluster, None));
+        steps.push(compare_step(cluster, None, None));
     }
     steps.extend(disarm_steps(cluster, &alarms));
     Plan {
@@ -98,22 +100,39 @@ pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<S
     alarms.iter().map(step).collect()
 }
 
-/// The step that compares all members' hashes.
-pub(super) fn compare_step(cluster: &ClusterSnapshot, except: Option<MemberId>) -> Step {
+/// The step that compares the voters' data. If `except` is set, that member must differ. `gone` is a member that an
+/// earlier step removes.
+pub(super) fn compare_step(
+    cluster: &ClusterSnapshot,
+    except: Option<MemberId>,
+    gone: Option<MemberId>,
+) -> Step {
     let what = match except {
-        Some(odd) => {
-            format!(
-                "compare hashes at one revision: verify that only {} differs",
-                label(cluster, odd)
-            )
-        }
-        None => "compare hashes at one revision: verify that all members agree".to_owned(),
+        Some(odd) => format!(
+            "compare hashes: verify that {} differs from a majority that agrees",
+            label(cluster, odd)
+        ),
+        None => "compare hashes: verify that all voters agree".to_owned(),
     };
-    let revision = cluster.revision.last().copied().unwrap_or_default().to_string();
-    let words = ["endpoint", "hashkv", "--cluster", "--rev", &revision];
-    Step {
-        what,
-        command: Etcdctl::of(cluster).line(&words),
-        action: Action::CompareContents { except },
-    }
+    let agreeing: Vec<_> = voters(cluster).filter(|voter| Some(voter.id) != except).collect();
+    let trusted = agreeing.iter().filter(|voter| Some(voter.id) != gone);
+    let revision =
+        trusted.filter_map(|voter| voter.revision.last()).max().copied().unwrap_or_default();
+    let words = ["endpoint", "hashkv", "--rev", &revision.to_string()];
+    let etcdctl = Etcdctl::without(cluster, gone);
+    let hashes = match gone {
+        // The replacement's URL is only known once it has started.
+        Some(_) => etcdctl.line(&[&words[..], &["--cluster"]].concat()),
+        None => {
+            let targets: Vec<Target> =
+                agreeing.iter().map(|voter| Target::of(cluster, voter)).collect();
+            etcdctl.at(&targets, &words)
+        }
+    };
+    // The command fails unless the hashes are equal, so that the commands pasted after it do not run.
+    let n_agreeing = agreeing.len();
+    let awk_script =
+        format!("{{ print; n[$2]++; hash = $2 }} END {{ exit n[hash] != {n_agreeing} }}");
+    let command = format!("{hashes} | awk -F', ' '{awk_script}'");
+    Step { what, command, action: Action::CompareContents { except } }
 }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::operation::{AccountChange, Reach};
-use super::{ConfirmedPlan, PlanError};
+use super::{ConfirmedPlan, PlanError, Target};
 use crate::model::{AlarmKind, ClusterId, MemberId};
 
 /// A description of a change that has not run yet. The JSON field names are stable.
@@ -129,11 +129,17 @@ pub struct Step {
 #[serde(tag = "action", rename_all = "snake_case")]
 pub enum Action {
     /// Maintenance.Defragment at one member.
-    Defragment { endpoint: String },
+    Defragment {
+        #[serde(flatten)]
+        target: Target,
+        /// Whether the step may run while the member is the leader.
+        #[serde(skip)]
+        may_lead: bool,
+    },
     /// Maintenance.MoveLeader at the leader.
     MoveLeader {
-        /// The leader's endpoint.
-        endpoint: String,
+        #[serde(flatten)]
+        leader: Target,
         to: MemberId,
     },
     /// Cluster.MemberAdd.
@@ -159,20 +165,23 @@ pub enum Action {
     WaitForLog { peer_urls: Vec<String> },
     /// KV.Compact, waiting until the space is physically freed.
     Compact { revision: i64 },
-    /// Waits until every file is below 90% of its quota.
+    /// Waits until every voter's database is below 90% of its quota.
     ExpectRoom,
     /// Maintenance.Alarm with DEACTIVATE.
     Disarm { member: MemberId, alarm: AlarmKind },
+    /// Disarms the CORRUPT alarms that are active when the step runs.
+    DisarmCorrupt,
     /// Grants and revokes a lease, which exercises the write path without touching a key.
     ProveWrite,
-    /// Maintenance.HashKV at every member, all at one revision.
+    /// Maintenance.HashKV at every voter, all at one revision.
     CompareContents {
-        /// The member that must differ. If `None`, all must agree.
+        /// The member that must differ from the majority. If `None`, all must agree.
         except: Option<MemberId>,
     },
     /// Maintenance.Snapshot into a local file.
     SaveSnapshot {
-        endpoint: String,
+        #[serde(flatten)]
+        source: Target,
         /// Appears only once it is complete and verified.
         file: PathBuf,
     },

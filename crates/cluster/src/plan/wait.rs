@@ -1,17 +1,17 @@
-//! Steps that poll the cluster until a condition holds: a member has started or caught up, there is enough space, or
-//! the hashes agree.
+//! Steps that poll the cluster until a condition holds: a member has started or caught up, or there is enough space.
 
 use std::time::{Duration, Instant};
 
 use tokio::sync::watch;
 
-use super::checks::below_quota;
+use super::checks::voters;
 use super::execute::{StepError, StepOutput, promote as promote_learner};
 use super::members::{READY_SHARE, ready_share};
+use super::nospace::{below_quota, full_learner_check};
 use super::preconditions::{added, has_started};
 use super::progress::Progress;
 use super::run::{PAUSE, Runner};
-use super::{Action, Check, Verdict, consistency};
+use super::{Action, Check, Verdict};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 
 /// The reported size lags a defragmentation by a few seconds.
@@ -28,7 +28,6 @@ pub(super) fn is_for(action: &Action) -> bool {
             | Action::WaitForLog { .. }
             | Action::PromoteAdded { .. }
             | Action::ExpectRoom
-            | Action::CompareContents { .. }
     )
 }
 
@@ -46,7 +45,6 @@ pub(super) async fn run(
             return Err(StepError::Refused("stopped by the operator".into()));
         }
         let state = match action {
-            Action::CompareContents { except } => consistency::compare(runner, *except).await?,
             Action::PromoteAdded { peer_urls } => promote(runner, peer_urls, start).await?,
             _ => check_state(&*runner.poll().await, action, start.elapsed())?,
         };
@@ -60,7 +58,7 @@ pub(super) async fn run(
 }
 
 /// The progress of a wait.
-pub(super) enum State {
+enum State {
     Done(StepOutput),
     Doing(String),
     ForPerson(String),
@@ -97,14 +95,14 @@ fn check_state(
         }
         _ => {
             let Check { found, verdict, .. } = below_quota(cluster);
+            let learner = full_learner_check(cluster).map(|check| format!("; {}", check.found));
+            let summary = format!("{found}{}", learner.unwrap_or_default());
             // An unknown quota is fine, since some versions do not report it. An unknown size means that a member has
             // failed.
             let tells = |member: &MemberSnapshot| member.db_size.known().is_some();
             match verdict {
-                Verdict::Holds => Ok(State::Done(StepOutput::Other(found))),
-                Verdict::Warns if cluster.members.iter().all(tells) => {
-                    Ok(State::Done(StepOutput::Other(found)))
-                }
+                Verdict::Holds => done(&summary),
+                Verdict::Warns if voters(cluster).all(tells) => done(&summary),
                 _ if waited < SIZE_SETTLE_TIMEOUT => Ok(State::Doing(found)),
                 _ => Err(StepError::Refused(found)),
             }
@@ -128,14 +126,14 @@ async fn promote(
     if !member.is_learner {
         return Ok(State::Done(StepOutput::Other("promoted".into())));
     }
-    match promote_learner(client, member.id).await {
+    match promote_learner(runner, member.id).await {
         Ok(answer) => Ok(State::Done(StepOutput::Promoted(answer))),
-        Err(error)
+        Err(StepError::Call(error))
             if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster))
                 && start.elapsed() < PROMOTION_TIMEOUT =>
         {
             Ok(State::Doing(error.message()))
         }
-        Err(error) => Err(error.into()),
+        Err(error) => Err(error),
     }
 }

@@ -28,6 +28,8 @@ pub struct Setup {
 /// A running cluster with members `n1`, `n2`, ….
 pub struct Cluster {
     members: Vec<Member>,
+    /// Also given to members that join later.
+    flags: Vec<String>,
     // Declared after the members, so the directory is deleted once nothing writes to it.
     dir: tempfile::TempDir,
 }
@@ -84,7 +86,7 @@ impl Cluster {
             Member { port: *port, process }
         };
         let members = ports.iter().enumerate().map(member).collect();
-        Self { members, dir }
+        Self { members, flags: setup.flags.clone(), dir }
     }
 
     /// Starts a member that was already added to a running cluster, with an empty data directory.
@@ -102,8 +104,8 @@ impl Cluster {
             ("initial-cluster", initial.to_owned()),
             ("initial-cluster-state", "existing".to_owned()),
         ];
-        let flags: Vec<String> =
-            flags.iter().map(|(flag, value)| format!("--{flag}={value}")).collect();
+        let flags = flags.iter().map(|(flag, value)| format!("--{flag}={value}"));
+        let flags: Vec<String> = flags.chain(self.flags.iter().cloned()).collect();
         let process = Process::new(name, self.dir.path(), server, &flags);
         self.members.push(Member { port, process });
         let at = self.members.len() - 1;

@@ -13,7 +13,7 @@ use super::*;
 const INTACT_VALUE: &[u8] = b"a-sound-value-that-is-nowhere-else";
 
 /// Changes only the marked value in a stopped member's data, in etcd's or Quorate's format.
-fn damage(member: &Path) {
+fn damage(member: &Path, letter: u8) {
     let file = member.join("member/snap/db");
     if file.exists() {
         let mut bytes = std::fs::read(&file).expect("the database");
@@ -21,7 +21,7 @@ fn damage(member: &Path) {
             .filter(|at| bytes[*at..].starts_with(INTACT_VALUE))
             .collect();
         assert!(!found.is_empty(), "the value is in the file");
-        found.iter().for_each(|at| bytes[*at] = b'A');
+        found.iter().for_each(|at| bytes[*at] = letter);
         std::fs::write(&file, bytes).expect("the database");
         return;
     }
@@ -37,7 +37,7 @@ fn damage(member: &Path) {
     for (row, value) in rows {
         let mut pair = KeyValue::decode(&value[..]).expect("a row");
         if pair.value[..] == *INTACT_VALUE {
-            pair.value = "damaged".into();
+            pair.value = vec![letter].into();
             batch.put(Keyspace::Key, row, pair.encode_to_vec());
         }
     }
@@ -63,7 +63,7 @@ async fn corrupt_member_is_replaced() {
         let snapshot = settled(&client).await;
         let odd = snapshot.members.iter().find(|member| member.name == "n3").expect("n3").id;
         cluster.stop(2);
-        damage(&cluster.dir().join("n3"));
+        damage(&cluster.dir().join("n3"), b'A');
         cluster.restart(2);
         let mut snapshot = poll(&client).await;
         for _ in 0..100 {
@@ -89,5 +89,57 @@ async fn corrupt_member_is_replaced() {
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
         assert!(snapshot.member(odd).is_none());
         put(&client, "after", vec![1]).await.expect("writes succeed again");
+    }
+}
+
+/// With three different versions of the data, no member is removed. Once two agree, the third is replaced, although it
+/// is the leader and the operator's only endpoint.
+#[tokio::test(flavor = "multi_thread")]
+async fn repair_needs_a_majority_and_handles_the_leader() {
+    let flags = [[].as_slice(), &["--feature-gates=InitialCorruptCheck=false"]];
+    for (server, flags) in both().iter().zip(flags) {
+        let mut cluster = start(server, 3, flags);
+        let all = client(&cluster).await;
+        put(&all, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
+        let odd = settled(&all).await.members[0].id;
+        (0..3).for_each(|at| cluster.stop(at));
+        let [n1, n2, saved] = ["n1", "n2", "saved"].map(|name| cluster.dir().join(name));
+        shell(&format!("cp -a {} {}", n2.display(), saved.display()));
+        let restart = |cluster: &mut Cluster| {
+            (0..3).for_each(|at| cluster.start_member(at));
+            (0..3).for_each(|at| cluster.wait_until_serving(at));
+        };
+        damage(&n1, b'A');
+        damage(&n2, b'B');
+        restart(&mut cluster);
+        settled(&all).await;
+        let peer_urls = vec![format!("http://127.0.0.1:{}", crate::cluster::free_port())];
+        let repair = Operation::CureCorruption { member: odd, name: Some("n4".into()), peer_urls };
+        let (record, result) = run(&all, &repair).await;
+        let error = result.expect_err("no majority");
+        assert!(
+            error.to_string().contains("no majority") && error.changed_nothing(),
+            "{record:#?}"
+        );
+
+        // Only the state goes back. The member replays its log on top of it.
+        (0..3).for_each(|at| cluster.stop(at));
+        shell(&format!(
+            "rm -r {0}/member/snap && cp -a {1}/member/snap {0}/member",
+            n2.display(),
+            saved.display()
+        ));
+        restart(&mut cluster);
+        if settled(&all).await.leader.known() != Some(&Some(odd)) {
+            done(&all, &Operation::MoveLeader { to: odd }).await;
+        }
+        let only = Client::connect(Config::new([cluster.endpoint(0)])).await.expect("an endpoint");
+        let record = run_with_start(&mut cluster, &only, server, &repair).await;
+        assert!(record.steps[1].what.starts_with("transfer leadership"), "{record:#?}");
+        let replacement = all.at(&cluster.endpoint(3)).expect("an endpoint");
+        assert_eq!(
+            replacement.kv().get("marked").await.expect("a read").kvs[0].value,
+            INTACT_VALUE
+        );
     }
 }

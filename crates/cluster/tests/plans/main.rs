@@ -2,6 +2,7 @@
 //! between steps. Also checks that the printed commands have the same effect in a shell.
 
 mod auth;
+mod balancer;
 #[path = "../model/cluster.rs"]
 mod cluster;
 mod corrupt;

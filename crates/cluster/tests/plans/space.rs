@@ -9,7 +9,7 @@ use testbed::thorough;
 
 use super::*;
 
-/// All members are defragmented, the leader last, and no write fails meanwhile.
+/// All members are defragmented, the leader last, and no write fails meanwhile. An etcd leader hands over first.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_defragmentation_under_load() {
     for server in both() {
@@ -38,8 +38,11 @@ async fn rolling_defragmentation_under_load() {
         writing.await.expect("no write has failed");
         // One write may already have been in flight.
         assert!(n_meanwhile > 1, "{n_meanwhile} writes");
-        assert_eq!(record.steps.len(), 3);
-        assert!(record.steps[2].what.contains(&format!("{leader} (leader)")), "{record:#?}");
+        let is_etcd = server != quorate();
+        assert_eq!(record.steps.len(), 3 + usize::from(is_etcd));
+        assert!(record.steps.last().expect("steps").what.contains(&leader), "{record:#?}");
+        let now = settled(&client).await.leader_member().expect("a leader").name.clone();
+        assert_eq!(now != leader, is_etcd);
     }
 }
 
@@ -112,6 +115,41 @@ async fn nospace_alarm_is_recovered() {
         put(&client, "after", vec![7; 1000]).await.expect("writes succeed again");
         assert_eq!(poll(&client).await.alarms.known(), Some(&Vec::new()));
     }
+}
+
+/// A learner cannot be defragmented. Writes resume anyway, the learner is reported, and nobody is told to delete keys.
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_with_a_full_learner() {
+    for server in thorough(both().to_vec(), all().to_vec()) {
+        let mut cluster = start(&server, 1, &["--quota-backend-bytes=16777216"]);
+        let client = client(&cluster).await;
+        let voter = settled(&client).await.members[0].peer_urls[0].clone();
+        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        client.cluster().member_add_learner(vec![peer.clone()]).await.expect("a learner");
+        cluster.join(&server, "n2", &peer, &format!("n1={voter},n2={peer}"));
+        while put(&client, "same", vec![7; 400_000]).await.is_ok() {}
+        let record = format!("{:#?}", done(&client, &Operation::MakeRoom).await);
+        assert!(record.contains("learner n2 is close to its quota"), "{record}");
+        assert!(!record.to_lowercase().contains("delete keys"), "{record}");
+        for _ in 0..10 {
+            put(&client, "same", vec![7; 400_000]).await.expect("writes succeed again");
+        }
+        let snapshot = poll(&client).await;
+        assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
+        assert_eq!(snapshot.members.len(), if server == quorate() { 2 } else { 1 });
+    }
+}
+
+/// After a compaction, etcd 3.5 still reports the freed pages as in use. That must not read as live data.
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_after_a_manual_compaction() {
+    let cluster =
+        start(&reference(Version::V3_5_1, "etcd"), 1, &["--quota-backend-bytes=16777216"]);
+    let client = client(&cluster).await;
+    while put(&client, "same", vec![7; 100_000]).await.is_ok() {}
+    done(&client, &Operation::Compact { revision: None }).await;
+    done(&client, &Operation::MakeRoom).await;
+    put(&client, "after", vec![7]).await.expect("writes succeed again");
 }
 
 /// The same recovery works when its commands are pasted into a shell in order.

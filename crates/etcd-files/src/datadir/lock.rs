@@ -36,8 +36,9 @@ impl FileLock {
                 return Ok(lock);
             }
             if deadline.is_some_and(|deadline| Instant::now() >= deadline) {
-                let what = "in use: stop the server that has this database open, or wait longer with --timeout";
-                return Err(Error::Refused(format!("{}: {what}", path.display())));
+                let advice =
+                    "stop the server that has this database open, or wait longer with --timeout";
+                return Err(Error::InUse { path: path.to_owned(), advice });
             }
             std::thread::sleep(POLL_INTERVAL);
         }

@@ -47,8 +47,8 @@ impl Survivor {
     /// whole database). A log that has lost its end still opens; see [`Survivor::lost`].
     pub fn open(data_dir: &DataDir) -> Result<Survivor> {
         if !data_dir.is_idle()? {
-            let what = "in use: stop the server that has this data directory open";
-            return Err(Error::unsupported(data_dir.root(), what));
+            let advice = "stop the server that has this data directory open";
+            return Err(Error::InUse { path: data_dir.root().to_owned(), advice });
         }
         Survivor::open_locked(data_dir)
     }

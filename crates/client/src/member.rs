@@ -1,0 +1,97 @@
+//! A connection that is known to lead to one particular member.
+//!
+//! An endpoint does not identify a member: a load balancer or a DNS name with several addresses
+//! picks a new one for each connection. [`MemberClient`] therefore asks who responds, and never
+//! replaces the connection on which it asked.
+
+use crate::call::Client;
+use crate::cluster::ClusterClient;
+use crate::config::{Config, Patience};
+use crate::dial::Dialer;
+use crate::endpoint::Endpoint;
+use crate::error::ClientError;
+use crate::kv::KvClient;
+use crate::maintenance::MaintenanceClient;
+use crate::pool::{Pool, subchannel_with};
+use std::sync::Arc;
+use std::time::Duration;
+
+/// A gRPC proxy picks a member for each request, so one matching response could be luck.
+const CONFIRMATIONS: usize = 6;
+
+/// Sends requests to one member and to no other. If its connection breaks, every later request
+/// fails with [`ClientError::Connect`]. Created by [`Client::member`].
+#[derive(Clone)]
+pub struct MemberClient(Client);
+
+/// Why an endpoint cannot be used for a particular member.
+#[derive(Clone, Debug, thiserror::Error)]
+#[non_exhaustive]
+pub enum MemberError {
+    /// The endpoint did not report who it is.
+    #[error(transparent)]
+    Unconfirmed(#[from] ClientError),
+    /// Another member responded.
+    #[error("{endpoint} leads to member {found:x} instead of {expected:x}")]
+    OtherMember {
+        /// The endpoint that was contacted.
+        endpoint: String,
+        /// The ID of the requested member.
+        expected: u64,
+        /// The ID of the member that responded.
+        found: u64,
+    },
+}
+
+impl Client {
+    /// Opens a dedicated connection to `endpoint`, and confirms that member `id` responds on it.
+    ///
+    /// # Errors
+    /// The endpoint does not respond, or leads to another member.
+    pub async fn member(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
+        let parsed = Endpoint::parse(endpoint, &self.config)?;
+        let dialer = Dialer::new(&parsed, &self.config, b"h2")?;
+        let subchannel = subchannel_with(parsed, dialer.clone(), &self.config)?;
+        let client = Client {
+            pool: Arc::new(Pool::single(subchannel)),
+            // Waiting cannot bring the connection back.
+            config: Arc::new(Config {
+                patience: Patience::OneRound,
+                ..Config::clone(&self.config)
+            }),
+            ..self.clone()
+        };
+        for _ in 0..CONFIRMATIONS {
+            let status = client.maintenance().status().await?;
+            dialer.forbid_reconnecting();
+            let found = status.header.unwrap_or_default().member_id;
+            if found != id {
+                let endpoint = endpoint.to_owned();
+                return Err(MemberError::OtherMember { endpoint, expected: id, found });
+            }
+        }
+        Ok(MemberClient(client))
+    }
+}
+
+impl MemberClient {
+    /// Returns a clone with a different timeout for unary RPCs. `None` disables it.
+    pub fn with_timeout(&self, timeout: Option<Duration>) -> MemberClient {
+        MemberClient(self.0.with_timeout(timeout))
+    }
+
+    /// The member's Maintenance service.
+    pub fn maintenance(&self) -> MaintenanceClient {
+        self.0.maintenance()
+    }
+
+    /// The member's KV service.
+    pub fn kv(&self) -> KvClient {
+        self.0.kv()
+    }
+
+    /// The member's Cluster service.
+    pub fn cluster(&self) -> ClusterClient {
+        self.0.cluster()
+    }
+}

@@ -1,0 +1,210 @@
+//! Recovery from the NOSPACE alarm, and the checks of database sizes against the quota.
+
+use super::checks::{
+    QUOTA_HEADROOM_LIMIT, all_healthy, is_quorate, none_defragmenting, serving, voters,
+};
+use super::command::Etcdctl;
+use super::members::remove_step;
+use super::space::{compact_step, disarm_steps, set};
+use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict, defragment};
+use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
+
+/// The quota of a member without `--quota-backend-bytes`.
+const DEFAULT_QUOTA: u64 = 2 << 30;
+
+/// The free bytes in an etcd database right after a defragmentation stay below this.
+const FREE_AFTER_DEFRAGMENTATION: u64 = 64 << 10;
+
+/// Recovers from NOSPACE: compact, defragment all voters, verify the sizes, disarm, then verify a write.
+pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
+    let members = defragment::rolling_order(cluster.members.iter().collect());
+    let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Nospace);
+    let has_alarm = !alarms.is_empty();
+    let found =
+        if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
+    let mut checks = vec![
+        serving(cluster),
+        all_healthy(cluster),
+        none_defragmenting(cluster),
+        Check::new("NOSPACE alarm is active", found, has_alarm, Verdict::Warns),
+        reclaimable_space(cluster),
+    ];
+    checks.extend(full_learner_check(cluster));
+    // etcd raises the alarm when any member applies a write that exceeds its quota. Quorate checks only the member that
+    // receives the request, and a learner receives none.
+    let blocking: Vec<_> =
+        full_learners(cluster).filter(|learner| has_alarm && !is_quorate(learner)).collect();
+    let mut steps = Vec::new();
+    if history(cluster) != Some(0) {
+        steps.push(compact_step(cluster, cluster.revision.last().copied().unwrap_or_default()));
+    }
+    let etcdctl = Etcdctl::of(cluster);
+    steps.extend(defragment::steps(cluster, &members));
+    // Sizes can only be checked now. etcd frees compacted pages on a later write, and accepts none before the disarm.
+    steps.push(Step {
+        what: "verify that every voter's database is below 90% of its quota".into(),
+        command: size_check_command(cluster, &etcdctl),
+        action: Action::ExpectRoom,
+    });
+    steps.extend(blocking.iter().map(|learner| remove_step(cluster, learner.id)));
+    steps.extend(disarm_steps(cluster, &alarms));
+    steps.push(write_step(&etcdctl));
+    let removal = |learner: &&MemberSnapshot| {
+        format!(
+            "Learner {} is removed, because its full database would raise the alarm again on the next write. It has no \
+             vote and no data of its own.",
+            learner.label()
+        )
+    };
+    let mut effects: Vec<String> = blocking.iter().map(removal).collect();
+    effects.extend(defragment::effects(cluster, &members));
+    effects.push("Every key keeps its current value. Older revisions are discarded.".into());
+    let (undo, confirmation) = match blocking.is_empty() {
+        true => ("None needed.", Confirmation::Simple),
+        false => ("Add the learner again with an empty data directory.", Confirmation::Typed),
+    };
+    Plan {
+        title: "reclaim space and re-enable writes".into(),
+        checks,
+        steps,
+        effects,
+        undo: format!("{undo} Compacted history can only be restored from a backup."),
+        confirmation,
+        cluster: cluster.cluster_id.last().copied(),
+        looked_at: cluster.at,
+    }
+}
+
+fn write_step(etcdctl: &Etcdctl<'_>) -> Step {
+    let (grant, revoke) =
+        (etcdctl.line(&["lease", "grant", "10"]), etcdctl.line(&["lease", "revoke"]));
+    Step {
+        what: "verify that writes succeed: grant and revoke a lease (no key is changed)".into(),
+        command: format!("{revoke} \"$({grant} | awk '/granted/ {{print $2}}')\""),
+        action: Action::ProveWrite,
+    }
+}
+
+/// A command that fails if any voter's database is too close to its quota, so the commands pasted after it do not run. The
+/// limit is hard-coded in the command, because only etcd 3.6 and newer report the quota with the size.
+fn size_check_command(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
+    let quotas = voters(cluster).filter_map(|member| member.db_quota.last().copied());
+    let limit = quotas.min().unwrap_or(DEFAULT_QUOTA) as f64 * QUOTA_HEADROOM_LIMIT;
+    let targets: Vec<Target> = voters(cluster).map(|voter| Target::of(cluster, voter)).collect();
+    let status = etcdctl.at(&targets, &["endpoint", "status", "-w", "json"]);
+    let awk_script = format!(
+        "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} END {{ exit !n || full }}"
+    );
+    format!("{status} | awk -v RS=, -F: '{awk_script}'")
+}
+
+/// How many revisions a compaction would discard, if the members report it.
+fn history(cluster: &ClusterSnapshot) -> Option<i64> {
+    let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known().copied());
+    // A store that was never compacted reports -1.
+    Some(cluster.revision.known()? - compacted.max()?.max(0))
+}
+
+/// Checks whether compaction and defragmentation can help. They cannot if all data is live.
+pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
+    let wanted = "space can be reclaimed";
+    let share = |member: &MemberSnapshot| {
+        Some((member.label(), quota_share(member, member.db_in_use.last())?))
+    };
+    let fullest = voters(cluster).filter_map(share).max_by(|a, b| a.1.total_cmp(&b.1));
+    let Some((who, share)) = fullest else {
+        return Check::new(wanted, "database sizes and quotas are unknown", false, Verdict::Warns);
+    };
+    let percent = share * 100.0;
+    if share < QUOTA_HEADROOM_LIMIT {
+        let found =
+            format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
+        return Check::new(wanted, found, true, Verdict::Blocks);
+    }
+    match history(cluster) {
+        Some(0) if !may_overstate_use(cluster) => {
+            let found = format!(
+                "no space to reclaim: live data uses {percent:.0}% of the quota on {who}. Delete keys or raise the quota"
+            );
+            Check::new(wanted, found, false, Verdict::Blocks)
+        }
+        _ => {
+            let found = format!(
+                "{percent:.0}% of the quota on {who} is reported in use; this may not free enough"
+            );
+            Check::new(wanted, found, false, Verdict::Warns)
+        }
+    }
+}
+
+/// etcd counts compacted pages as in use until the next write, which NOSPACE prevents. Only a defragmentation, which
+/// leaves almost no free pages, settles how much data is live.
+fn may_overstate_use(cluster: &ClusterSnapshot) -> bool {
+    let is_defragmented =
+        |voter: &MemberSnapshot| match (voter.db_size.last(), voter.db_in_use.last()) {
+            (Some(size), Some(in_use)) => {
+                size.saturating_sub(*in_use) <= FREE_AFTER_DEFRAGMENTATION
+            }
+            _ => true,
+        };
+    let has_alarm = !set(cluster, |alarm| alarm.kind == AlarmKind::Nospace).is_empty();
+    let mut full = voters(cluster).filter(|voter| is_full(voter, voter.db_in_use.last()));
+    has_alarm && !full.any(|voter| is_quorate(voter) || is_defragmented(voter))
+}
+
+/// The fraction of the member's quota that `bytes` amount to.
+fn quota_share(member: &MemberSnapshot, bytes: Option<&u64>) -> Option<f64> {
+    Some(*bytes? as f64 / (*member.db_quota.last()?).max(1) as f64)
+}
+
+fn is_full(member: &MemberSnapshot, bytes: Option<&u64>) -> bool {
+    quota_share(member, bytes).is_some_and(|share| share >= QUOTA_HEADROOM_LIMIT)
+}
+
+/// The voters' databases are small enough that a disarmed alarm would not return immediately.
+pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
+    let wanted = "every voter's database is below 90% of its quota";
+    let share = |voter: &MemberSnapshot| quota_share(voter, voter.db_size.known());
+    let full: Vec<_> =
+        voters(cluster).filter(|voter| is_full(voter, voter.db_size.known())).collect();
+    if full.is_empty() {
+        return match voters(cluster).find(|voter| share(voter).is_none()) {
+            Some(voter) => {
+                let found = format!("database size or quota of {} is unknown", voter.label());
+                Check::new(wanted, found, false, Verdict::Warns)
+            }
+            None => Check::new(wanted, "", true, Verdict::Blocks),
+        };
+    }
+    let describe = |voter: &&MemberSnapshot| {
+        format!("{} {:.0}%", voter.label(), share(voter).unwrap_or_default() * 100.0)
+    };
+    let sizes: Vec<String> = full.iter().map(describe).collect();
+    let advice = if !full.iter().any(|voter| is_full(voter, voter.db_in_use.known())) {
+        "defragment to release the free space"
+    } else if history(cluster).is_some_and(|revisions| revisions > 0) {
+        "compact and defragment first"
+    } else {
+        "if compaction and defragmentation have freed too little, delete keys or raise the quota"
+    };
+    let found = format!("too close to the quota ({}): {advice}", sizes.join(", "));
+    Check::new(wanted, found, false, Verdict::Blocks)
+}
+
+fn full_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    cluster
+        .members
+        .iter()
+        .filter(|member| member.is_learner && is_full(member, member.db_size.known()))
+}
+
+/// Reports learners that are close to their quota. Learners reject defragmentation requests.
+pub(super) fn full_learner_check(cluster: &ClusterSnapshot) -> Option<Check> {
+    let names: Vec<String> = full_learners(cluster).map(MemberSnapshot::label).collect();
+    let found = format!(
+        "learner {} is close to its quota and cannot be defragmented while it runs: replace it, or stop it after a \
+         compaction and run quoratectl defrag --data-dir on its host",
+        names.join(", ")
+    );
+    (!names.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
+}

@@ -1,0 +1,138 @@
+//! The member that a step acts on, and the way to reach that member and no other.
+
+use std::time::Duration;
+
+use quorate_client::{Client, MemberClient};
+use serde::Serialize;
+
+use super::execute::StepError;
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same, member_addresses};
+
+/// How long one address may take to identify itself.
+const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One member as the destination of a request. A step can only reach it through [`Target::connect`], so a load balancer
+/// cannot redirect the step to another member.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
+pub struct Target {
+    member: MemberId,
+    /// The URL that is tried first, and printed in commands. Empty if the member has never started.
+    endpoint: String,
+    /// Tried if `endpoint` fails, for example because the member is only reachable through a tunnel.
+    #[serde(skip)]
+    fallbacks: Vec<String>,
+    #[serde(skip)]
+    label: String,
+}
+
+impl Target {
+    pub(crate) fn of(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Target {
+        let own = own_addresses(cluster, member);
+        let is_direct = |polled: &&String| {
+            own.iter().any(|url| is_same(url, polled)) || each_has_an_endpoint(cluster)
+        };
+        let polled = member.endpoint.iter();
+        let mut urls: Vec<String> = Vec::new();
+        for url in polled.clone().filter(is_direct).chain(&own).chain(polled) {
+            if !urls.iter().any(|earlier| is_same(earlier, url)) {
+                urls.push(url.clone());
+            }
+        }
+        let mut urls = urls.into_iter();
+        let endpoint = urls.next().unwrap_or_default();
+        Target { member: member.id, endpoint, fallbacks: urls.collect(), label: member.label() }
+    }
+
+    /// The target of a blocked plan that found no suitable member. It cannot be reached.
+    pub(super) fn nobody() -> Target {
+        let label = "(no member)".to_owned();
+        Target { member: MemberId(0), endpoint: String::new(), fallbacks: Vec::new(), label }
+    }
+
+    pub fn id(&self) -> MemberId {
+        self.member
+    }
+
+    pub(super) fn label(&self) -> &str {
+        &self.label
+    }
+
+    /// The URL for printed commands.
+    pub(super) fn url(&self) -> &str {
+        &self.endpoint
+    }
+
+    /// Connects to the first address at which this member confirms its ID.
+    pub(crate) async fn connect(&self, client: &Client) -> Result<MemberClient, StepError> {
+        let mut failures = Vec::new();
+        let impatient = client.with_timeout(Some(CONFIRM_TIMEOUT));
+        for url in [&self.endpoint].into_iter().chain(&self.fallbacks) {
+            match impatient.member(self.member.0, url).await {
+                Ok(member) => return Ok(member.with_timeout(client.config().request_timeout)),
+                Err(error) => failures.push(error.to_string()),
+            }
+        }
+        Err(StepError::Refused(format!(
+            "cannot confirm a connection to {} ({}), so the request was not sent. Run this from a host that can \
+             reach the member's advertised client URL",
+            self.label,
+            failures.join("; ")
+        )))
+    }
+}
+
+/// The member's addresses, advertised ones first. An address that another member also claims identifies neither.
+fn own_addresses(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Vec<String> {
+    let addresses = |member: &MemberSnapshot| {
+        member_addresses(&member.client_urls, &member.peer_urls).into_iter().map(|(url, _)| url)
+    };
+    let others = cluster.members.iter().filter(|other| other.id != member.id);
+    let claimed: Vec<String> = others.flat_map(addresses).collect();
+    addresses(member).filter(|url| !claimed.iter().any(|other| is_same(url, other))).collect()
+}
+
+/// Whether the operator has listed one endpoint per member, as with tunnels or mapped ports.
+fn each_has_an_endpoint(cluster: &ClusterSnapshot) -> bool {
+    let is_given = |url: &String| cluster.access.endpoints.contains(url);
+    cluster.members.iter().all(|member| member.endpoint.as_ref().is_some_and(is_given))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::samples;
+
+    fn first_target(cluster: &ClusterSnapshot) -> Target {
+        Target::of(cluster, &cluster.members[0])
+    }
+
+    #[test]
+    fn the_advertised_url_is_preferred_to_a_balancer() {
+        let mut cluster = samples::healthy();
+        cluster.access.endpoints = vec!["balancer:2379".into()];
+        cluster.members[0].endpoint = Some("balancer:2379".into());
+        let target = first_target(&cluster);
+        assert_eq!(target.url(), "http://127.0.0.1:23790");
+        assert_eq!(target.fallbacks.last().unwrap(), "balancer:2379");
+    }
+
+    #[test]
+    fn a_url_that_all_members_advertise_is_avoided() {
+        let mut cluster = samples::healthy();
+        for member in &mut cluster.members {
+            member.client_urls = vec!["http://balancer:2379".into()];
+        }
+        cluster.members[0].endpoint = Some("http://balancer:2379".into());
+        assert_eq!(first_target(&cluster).url(), "http://10.0.0.1:2379");
+    }
+
+    #[test]
+    fn one_tunnel_per_member_is_used() {
+        let mut cluster = samples::healthy();
+        cluster.access.endpoints = (1..=3).map(|n| format!("127.0.0.1:900{n}")).collect();
+        for (member, tunnel) in cluster.members.iter_mut().zip(&cluster.access.endpoints) {
+            member.endpoint = Some(tunnel.clone());
+        }
+        assert_eq!(first_target(&cluster).url(), "127.0.0.1:9001");
+    }
+}

@@ -1,0 +1,87 @@
+//! `repair`: replaces a member whose data differs from the majority's. The plan is in
+//! `quorate_cluster::plan`.
+
+use super::guard::{self, Guard};
+use crate::connect::Session;
+use crate::failure::{Failure, Outcome};
+use crate::print::Output;
+use crate::terminal::{print_error, print_line};
+use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
+use quorate_cluster::plan::{self, Operation, Progress, Runner, Step};
+use tokio::sync::{mpsc, watch};
+
+/// Capacity of the queue of progress reports.
+const PROGRESS_MAX: usize = 64;
+
+/// Replaces a member whose data differs from the majority's, and clears the CORRUPT alarm
+///
+/// Compares the voters' hashes, and stops unless the member differs from a majority that agrees.
+/// Then removes the member, adds it again as a learner, and waits until you have started it with
+/// an empty data directory. Finally promotes it, compares the hashes again and disarms the alarm.
+/// Needs --dry-run or --guarded.
+#[derive(clap::Args, Debug)]
+pub struct Args {
+    /// Name or hexadecimal ID of the member
+    #[arg(value_name = "MEMBER")]
+    member: String,
+    #[command(flatten)]
+    guard: Guard,
+}
+
+pub async fn run(args: Args, session: &Session) -> Outcome {
+    if !args.guard.is_enabled() {
+        return Err(Failure::bad_args(
+            "repair removes a member from the cluster: pass --dry-run to see the plan, or \
+             --guarded to run it",
+        ));
+    }
+    let cluster = guard::inspect(session).await?;
+    let member = find(&cluster, args.member.trim())?;
+    let operation = Operation::CureCorruption { member, name: None, peer_urls: Vec::new() };
+    let plan = plan::plan(&cluster, &operation);
+    let Some(confirmed) = args.guard.confirm_plan(session, plan.clone())? else { return Ok(()) };
+    // With JSON on stdout, the operator still has to see the start command.
+    let is_structured = session.printer.is_structured();
+    let say = |line: String| if is_structured { print_error(line) } else { print_line(line) };
+    // The remaining commands finish the repair if this process is interrupted.
+    guard::describe(&plan).into_iter().chain([String::new()]).for_each(say);
+    let (progress_tx, progress) = mpsc::channel(PROGRESS_MAX);
+    let (_never_stopped, stop) = watch::channel(false);
+    let runner = Runner::new(&session.client).with_metrics_urls(session.flags.metrics_urls.clone());
+    let ((record, result), ()) =
+        tokio::join!(runner.run(confirmed, progress_tx, stop), report(progress, &plan.steps, say));
+    result.map_err(guard::failure)?;
+    let done: Vec<String> = record.steps.into_iter().map(|step| step.what).collect();
+    let lines = vec!["The repair is complete.".to_owned()];
+    session.printer.print(&Output::Plain { lines, fields: vec![("done", done.into())] })
+}
+
+fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
+    let id = u64::from_str_radix(wanted, 16).ok().and_then(|id| cluster.member(MemberId(id)));
+    let named: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
+    match (id, &named[..]) {
+        (Some(member), _) | (None, &[member]) => Ok(member.id),
+        _ => {
+            let describe = |member: &MemberSnapshot| format!("{} ({})", member.label(), member.id);
+            let members: Vec<String> = cluster.members.iter().map(describe).collect();
+            let text = format!(
+                "{wanted:?} does not identify a member. The members are {}",
+                members.join(", ")
+            );
+            Err(Failure::bad_args(text))
+        }
+    }
+}
+
+/// Prints each finished step, and the command for a step that the operator has to run.
+async fn report(mut progress: mpsc::Receiver<Progress>, steps: &[Step], say: impl Fn(String)) {
+    while let Some(progress) = progress.recv().await {
+        match progress {
+            Progress::Begun { step } if steps[step].action.is_manual() => {
+                say(format!("Waiting for the {}:\n  {}", steps[step].what, steps[step].command));
+            }
+            Progress::Done { step, text, .. } => say(format!("Done: {}: {text}", steps[step].what)),
+            _ => {}
+        }
+    }
+}
