@@ -59,6 +59,9 @@ pub enum AgentError {
         /// What happened, with the last lines the server logged.
         what: String,
     },
+    /// An operation on a member's host failed, or the host cannot be reached.
+    #[error("{what}")]
+    Host { what: String, hint: String },
     /// A file operation failed.
     #[error("{action} {path}: {source}", path = path.display())]
     Io {
@@ -91,6 +94,10 @@ impl AgentError {
         Self::Refused { what: what.into(), hint: hint.into() }
     }
 
+    pub fn host(what: impl Into<String>, hint: impl Into<String>) -> Self {
+        Self::Host { what: what.into(), hint: hint.into() }
+    }
+
     pub fn configuration(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::Configuration { what: what.into(), hint: hint.into() }
     }
@@ -105,7 +112,7 @@ impl AgentError {
             Self::Cluster { .. } => 5,
             Self::Store { .. } => 6,
             Self::Refused { .. } => 7,
-            Self::Server { .. } => 8,
+            Self::Server { .. } | Self::Host { .. } => 8,
             Self::TooOld { .. } => 9,
             Self::Cancelled => 130,
         }
@@ -116,6 +123,7 @@ impl AgentError {
         match self {
             Self::Configuration { hint, .. }
             | Self::Integrity { hint, .. }
+            | Self::Host { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
             Self::NotFound { .. } => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
@@ -200,6 +208,7 @@ impl AgentError {
             | Self::NotFound { .. }
             | Self::TooOld { .. }
             | Self::Refused { .. }
+            | Self::Host { .. }
             | Self::Io { .. }
             | Self::Cancelled => false,
         }

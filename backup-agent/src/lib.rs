@@ -4,7 +4,7 @@
 //!
 //! ```text
 //! cli         flags and output, one file per command
-//! recover     guided recovery: inventory → plan → journaled steps
+//! recover     guided recovery: inventory → plan → journaled steps, on this host or over ssh
 //! daemon      the long-running agent: scheduler, delta recorder, lease, metrics
 //! notify      webhooks, hooks and the heartbeat
 //! restore     writes a data directory; a drill boots it on loopback and compares

@@ -17,7 +17,7 @@ use super::import::ImportCommand;
 use super::list::ListCommand;
 use super::pin::{PinCommand, UnpinCommand};
 use super::prune::PruneCommand;
-use super::recover::RecoverCommand;
+use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
 use super::settings::{print_settings, store_arguments, with_settings};
@@ -37,7 +37,7 @@ Exit codes:
   5    the cluster is unreachable or returned an error
   6    the store is unreachable or returned an error
   7    a precondition failed; nothing was changed
-  8    a server started for a drill or a recovery failed
+  8    a server or a host failed during a drill or a recovery
   9    the newest backup is too old
   130  stopped by a signal or by the operator
 Any other code is a failure.
@@ -146,13 +146,27 @@ enum Command {
     Drill(DrillCommand),
     /// Recover a cluster that has permanently lost quorum
     ///
-    /// Shows the available data, the expected data loss and a plan with the equivalent etcdctl commands. After you confirm, it runs
-    /// and verifies each step. Progress is journaled in --work-dir: run the same command again to resume, or add --undo to roll back.
-    /// A surviving member's data directory is never modified.
+    /// Without flags, it finds this host's member, compares its data with the backups, and shows a plan. After you confirm, it stops
+    /// the member, keeps the old data, edits the settings and starts a new cluster. --ssh includes other hosts. Run it again to resume,
+    /// or add --undo to roll back.
+    ///
+    /// With --data-dir, --from-data-dir or another manual flag, it changes no installation: it writes a new data directory, and you or
+    /// --start-hook start the members.
     #[command(
-        after_help = "Example:\n  quorate-backup-agent recover --from-data-dir /var/lib/etcd --data-dir /var/lib/etcd-new --dry-run"
+        after_help = "Examples:\n  sudo quorate-backup-agent recover\n  sudo quorate-backup-agent recover --ssh cp2,cp3\n  quorate-backup-agent recover --from-data-dir /var/lib/etcd --data-dir /var/lib/etcd-new --dry-run"
     )]
     Recover(RecoverCommand),
+    /// Add this host to a running cluster, or replace a failed member with it
+    ///
+    /// Stops this host's member, keeps its old data, edits its settings, adds it as a learner and promotes it. A member that responds
+    /// is never removed. Run it again to resume.
+    #[command(
+        after_help = "Example:\n  sudo quorate-backup-agent rejoin --endpoints https://10.0.0.1:2379"
+    )]
+    Rejoin(RejoinCommand),
+    /// Run one operation for `recover --ssh`
+    #[command(hide = true)]
+    HostOperation(HostOperationCommand),
     /// Print a shell completion script
     #[command(after_help = "Example:\n  quorate-backup-agent completion bash")]
     Completion(CompletionCommand),
@@ -215,7 +229,9 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Run(command) => Box::pin(command.run()).await,
         Command::Restore(command) => command.run(output).await,
         Command::Drill(command) => command.run(output).await,
-        Command::Recover(command) => command.run(output).await,
+        Command::Recover(command) => Box::pin(command.run(output)).await,
+        Command::Rejoin(command) => Box::pin(command.run(output)).await,
+        Command::HostOperation(command) => command.run().await,
         Command::Completion(command) => command.run(),
         Command::Generate(command) => command.run(),
     }

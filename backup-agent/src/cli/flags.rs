@@ -206,6 +206,12 @@ impl StoreFlags {
 }
 
 impl OptionalStoreFlags {
+    /// Uses the store that the operator has typed.
+    pub fn set(&mut self, urls: &str) -> Result<()> {
+        self.store = vec![urls.parse()?];
+        Ok(())
+    }
+
     pub fn keys(&self) -> Result<Keys> {
         self.s3.keys()
     }

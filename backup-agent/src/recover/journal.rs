@@ -10,11 +10,16 @@ use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
 use super::request::{MemberTarget, RecoverRequest};
-use super::steps::build;
+use super::steps::{STOPPING, build};
 use crate::error::{AgentError, Result};
 use crate::system::durable::sync_parent;
 
-const FORMAT_VERSION: u32 = 1;
+/// Version 2 is written only for an in-place recovery, which a release that knows only version 1 must not resume.
+const FORMAT_VERSION: u32 = 2;
+/// The pseudo-step that records the rollback of an in-place recovery.
+pub(super) const ROLLBACK: &str = "rollback";
+/// The pseudo-step that ends an in-place recovery. Its steps alone cannot tell, because they depend on the store of each run.
+pub(super) const FINISH: &str = "finish";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -155,7 +160,8 @@ impl Journal {
     /// When the journal is read, the last header wins.
     fn append_header(&mut self) -> Result<()> {
         let (at, request) = (self.started_at, Box::new(self.request.clone()));
-        self.append(&Line::Header { format_version: FORMAT_VERSION, at, request })
+        let format_version = if request.in_place.is_some() { FORMAT_VERSION } else { 1 };
+        self.append(&Line::Header { format_version, at, request })
     }
 
     /// Opens an existing journal. A last line truncated by a crash is ignored.
@@ -211,11 +217,31 @@ impl Journal {
         self.record(step).map(|record| record.progress)
     }
 
+    /// Whether the source's data is in the work directory.
+    pub fn has_source(&self) -> bool {
+        self.has_snapshot() || self.progress("rescue") == Some(Progress::Checked)
+    }
+
+    /// Whether an in-place recovery has begun to stop anything, and has not been rolled back.
+    pub fn holds_hosts(&self) -> bool {
+        STOPPING.iter().any(|id| self.progress(id).is_some()) && !self.is_undone()
+    }
+
+    pub fn is_undoing(&self) -> bool {
+        self.progress(ROLLBACK) == Some(Progress::Begun)
+    }
+
     pub fn is_undone(&self) -> bool {
+        if self.request.in_place.is_some() {
+            return self.progress(ROLLBACK) == Some(Progress::Undone);
+        }
         !self.steps.is_empty() && self.steps.iter().all(|step| step.progress == Progress::Undone)
     }
 
     pub fn is_finished(&self, has_store: bool) -> bool {
+        if self.request.in_place.is_some() {
+            return self.progress(FINISH).is_some() && self.progress(ROLLBACK).is_none();
+        }
         let steps = build(&self.request, has_store);
         let mut ids = steps.iter().map(|step| step.describe(&self.request).id);
         ids.all(|id| self.progress(&id) == Some(Progress::Checked))
@@ -308,6 +334,7 @@ mod tests {
             is_fenced: false,
             log_end: None,
             is_later_lost: false,
+            in_place: None,
         }
     }
 

@@ -5,7 +5,8 @@ use serde::Serialize;
 
 use super::inventory::{BackupFacts, Inventory, SurvivorFacts};
 use super::request::{RecoverRequest, SourceRequest, Tail};
-use super::steps::build;
+use super::steps::{build, reset_procedure};
+use crate::error::Result;
 use crate::format::manifest::{Manifest, Verdict};
 
 /// One step, as shown to the operator.
@@ -28,19 +29,29 @@ pub struct Plan {
     pub found: Vec<String>,
     /// What would be lost, and what clients will notice.
     pub losses: Vec<String>,
+    /// The changes to manifests, units and config files, as diffs.
+    pub edits: Vec<String>,
     pub steps: Vec<PlannedStep>,
     /// What the operator does afterwards.
     pub afterwards: Vec<String>,
 }
 
-pub fn make_plan(request: &RecoverRequest, inventory: &Inventory, has_store: bool) -> Plan {
-    let steps = build(request, has_store);
-    Plan {
-        found: found(inventory),
+/// # Errors
+/// A member's settings cannot be edited.
+pub fn make_plan(request: &RecoverRequest, inventory: &Inventory, has_store: bool) -> Result<Plan> {
+    let (steps, in_place) = (build(request, has_store), request.in_place.as_deref());
+    let hosts = in_place.into_iter().flat_map(|it| it.findings.clone());
+    Ok(Plan {
+        found: found(inventory).into_iter().chain(hosts).collect(),
+        edits: in_place.map(|it| it.edits(request)).transpose()?.unwrap_or_default(),
         losses: losses(request, inventory),
         steps: steps.iter().map(|step| step.describe(request)).collect(),
-        afterwards: afterwards(request, inventory),
-    }
+        afterwards: match in_place {
+            Some(in_place) if in_place.product().is_some() => reset_procedure(in_place),
+            Some(in_place) => in_place.afterwards(),
+            None => afterwards(request, inventory),
+        },
+    })
 }
 
 fn found(inventory: &Inventory) -> Vec<String> {
@@ -56,7 +67,7 @@ fn found(inventory: &Inventory) -> Vec<String> {
                 ..
             } = &**survivor;
             let name = inventory.source_member().map_or("", |member| member.name.as_str());
-            lines.push(format!("survivor {name} (member {member_id}), not running"));
+            lines.push(format!("survivor {name} (member {member_id})"));
             if let (Some(revision), Some(n_pending)) = (database_revision, n_pending) {
                 lines.push(format!(
                     "database up to revision {revision}, {n_pending} log entries not yet applied"

@@ -92,7 +92,10 @@ impl StepReport {
 fn source(request: &RecoverRequest) -> String {
     match &request.source {
         SourceRequest::DataDir { path, .. } | SourceRequest::File { path, .. } => {
-            path.display().to_string()
+            match request.in_place.as_ref().and_then(|it| it.source_member.as_ref()) {
+                Some(name) => format!("{} of {name}", path.display()),
+                None => path.display().to_string(),
+            }
         }
         SourceRequest::Backup { id, until_revision: None, .. } => format!("backup {id}"),
         SourceRequest::Backup { id, until_revision: Some(_), .. } => {

@@ -2,12 +2,15 @@
 
 use std::path::PathBuf;
 
-use quorate_etcd_files::datadir::InitialUrls;
+use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use serde::{Deserialize, Serialize};
 
+use super::in_place::InPlace;
 use super::inventory::ServerKind;
-use crate::error::AgentError;
+use super::urls::is_loopback;
+use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
+use crate::snapshot::file_error;
 
 /// Where the data comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -65,6 +68,23 @@ impl MemberTarget {
         self.peer_urls.len() == urls.len() && urls.iter().all(|url| self.peer_urls.contains(url))
     }
 
+    pub fn shares_peer_url(&self, urls: &[String]) -> bool {
+        urls.iter().any(|url| self.peer_urls.contains(url))
+    }
+
+    /// True if other hosts cannot reach it, as with a package's default settings.
+    pub fn is_local_only(&self) -> bool {
+        self.peer_urls.iter().all(|url| is_loopback(url))
+    }
+
+    /// The error for a member that [is local only](Self::is_local_only).
+    pub fn unreachable(&self) -> AgentError {
+        AgentError::refused(
+            format!("other hosts cannot reach {} at {}", self.name, self.peer_urls.join(",")),
+            "Set its listen and advertise URLs, for peers and for clients, to the host's address.",
+        )
+    }
+
     pub fn is_same_member(&self, other: &Self) -> bool {
         self.name == other.name && self.has_peer_urls(&other.peer_urls)
     }
@@ -116,6 +136,9 @@ pub struct RecoverRequest {
     /// Discard what the survivor has written since then.
     #[serde(default)]
     pub is_later_lost: bool,
+    /// Present if the recovery stops, configures and starts the members itself.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub in_place: Option<Box<InPlace>>,
 }
 
 impl RecoverRequest {
@@ -132,6 +155,11 @@ impl RecoverRequest {
     /// The initial cluster of the restore, which has only the first member.
     pub fn first_cluster(&self) -> InitialUrls {
         InitialUrls::from([(self.first().name.clone(), self.first().peer_urls.clone())])
+    }
+
+    /// The ID of the cluster that this recovery creates.
+    pub fn cluster_id(&self) -> Result<u64> {
+        Ok(InitialCluster::new(&self.first_cluster(), &self.token).map_err(file_error)?.cluster_id)
     }
 
     /// `name=url,…` of the first `n` members.

@@ -116,7 +116,7 @@ impl Source {
             cluster_id: facts.cluster_id.clone(),
             member: member.map_or_else(|| facts.member_id.clone(), |member| member.name.clone()),
             revision,
-            revision_max: revision.saturating_add_unsigned(facts.n_writes),
+            revision_max: facts.revision_max(),
             as_of: facts.written_at,
             trust: if facts.lost.is_some() { Trust::Cut } else { Trust::Read },
             log_end: Some((facts.last_term, facts.last_index)),

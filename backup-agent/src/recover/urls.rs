@@ -1,6 +1,9 @@
-//! Derives a member's listen URLs and client URL from the URLs that it advertises.
+//! Derives a member's listen URLs and client URL from the URLs that it advertises, and probes them.
 
 use std::net::IpAddr;
+use std::time::Duration;
+
+use tokio::net::TcpStream;
 
 /// Scheme, host and port. `None` for a Unix socket.
 fn split(url: &str) -> Option<(&str, &str, &str)> {
@@ -11,6 +14,22 @@ fn split(url: &str) -> Option<(&str, &str, &str)> {
 
 fn ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
+}
+
+pub fn host(url: &str) -> Option<&str> {
+    split(url).map(|(_, host, _)| host)
+}
+
+pub fn is_loopback(url: &str) -> bool {
+    host(url).is_some_and(|host| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback()))
+}
+
+/// True if the URL's port accepts connections.
+pub async fn accepts_connections(url: &str, timeout: Duration) -> bool {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let address = rest.split('/').next().unwrap_or(rest);
+    !scheme.starts_with("unix")
+        && matches!(tokio::time::timeout(timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
 /// etcd binds only to IP addresses and `localhost`. A host name may resolve differently on its own host, so it becomes `0.0.0.0`.
@@ -44,9 +63,8 @@ pub fn moved_client_url(client_url: &str, old: &[String], new: &[String]) -> Opt
     if old.contains(&host) && !new.contains(&host) {
         return Some(format!("{scheme}://{new_host}:{port}"));
     }
-    let is_local = host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback());
     let has_stayed = new.iter().any(|new| *new == host || old.contains(new));
-    (is_local || has_stayed).then(|| client_url.to_owned())
+    (is_loopback(client_url) || has_stayed).then(|| client_url.to_owned())
 }
 
 #[cfg(test)]

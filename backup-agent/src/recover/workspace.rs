@@ -7,6 +7,8 @@ use std::time::Duration;
 use quorate_client::{Client, Config, Credentials, Tls};
 use tokio::sync::OnceCell;
 
+use super::host::{Host, Hosts, Operation};
+use super::in_place::HostPlan;
 use super::inventory::Inventory;
 use super::left_running::LeftRunning;
 use super::request::{MemberTarget, RecoverRequest};
@@ -31,6 +33,21 @@ pub struct Access {
     pub credentials: Option<Credentials>,
 }
 
+impl Access {
+    pub fn config<S: Into<String>>(&self, urls: impl IntoIterator<Item = S>) -> Config {
+        Config { tls: self.tls.clone(), credentials: self.credentials.clone(), ..Config::new(urls) }
+    }
+
+    /// Creates a client, which connects on first use.
+    pub async fn connect<S: Into<String>>(
+        &self,
+        urls: impl IntoIterator<Item = S>,
+    ) -> Result<Client> {
+        let connected = Client::connect(self.config(urls)).await;
+        connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
+    }
+}
+
 /// Everything a step may use.
 pub struct Workspace {
     pub request: RecoverRequest,
@@ -41,6 +58,7 @@ pub struct Workspace {
     /// Keys of encrypted backups.
     pub keys: Keys,
     pub access: Access,
+    pub hosts: Hosts,
     /// Prints a progress message.
     pub print_line: fn(&str),
     /// Members that start hooks have started on this host.
@@ -60,15 +78,27 @@ pub struct StepCache {
 }
 
 impl Workspace {
-    /// The timeline that the recovered data belongs to. Call after the snapshot has been written.
-    pub async fn source_timeline(&self, catalogue: &Catalogue) -> Result<String> {
+    /// The timeline that the recovered data belongs to. `None` if it matches none of several. Call after the snapshot has been written.
+    pub async fn source_timeline(&self, catalogue: &Catalogue) -> Result<Option<String>> {
         let cluster_id = self.inventory.cluster_id();
-        if matches!(self.inventory, Inventory::Backup(_)) {
-            return Ok(cluster_id.to_owned());
+        if matches!(self.inventory, Inventory::Backup(_))
+            || catalogue.timelines_of(cluster_id).is_empty()
+        {
+            return Ok(Some(cluster_id.to_owned()));
         }
         let content = self.content().await?;
         let history = SnapshotHistory::open(&self.snapshot(), content)?;
-        Ok(timeline_of_survivor(catalogue, cluster_id, &history)?.unwrap_or(cluster_id).to_owned())
+        let found = timeline_of_survivor(catalogue, cluster_id, &history)?;
+        Ok(found.filter(|it| it.is_matched).map(|it| it.timeline.to_owned()))
+    }
+
+    pub fn host(&self, host: &HostPlan) -> Host {
+        self.hosts.get(host.ssh.as_ref())
+    }
+
+    /// Runs an operation on a host, and returns what it did.
+    pub async fn change(&self, host: &HostPlan, operation: Operation) -> Result<String> {
+        self.host(host).change(operation).await
     }
 
     pub fn snapshot(&self) -> PathBuf {
@@ -105,10 +135,6 @@ impl Workspace {
                 "Pass --client-urls name=url for every member.",
             ));
         };
-        let mut config = Config::new([url.as_str()]);
-        config.tls = self.access.tls.clone();
-        config.credentials = self.access.credentials.clone();
-        let connected = Client::connect(config).await;
-        connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
+        self.access.connect([url]).await
     }
 }

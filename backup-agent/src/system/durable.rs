@@ -61,8 +61,9 @@ pub fn sync_parent(path: &Path) -> Result<()> {
     quorate_files::sync_directory(parent).map_err(AgentError::io("sync the directory of", path))
 }
 
-/// Bytes free for this user on the file system that holds `path`.
+/// Bytes free for this user on the file system that holds `path`, or would hold it.
 pub fn free_bytes(path: &Path) -> Result<u64> {
+    let path = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
     let stat =
         rustix::fs::statvfs(path).map_err(|errno| AgentError::io("stat", path)(errno.into()))?;
     Ok(stat.f_bavail.saturating_mul(stat.f_frsize))

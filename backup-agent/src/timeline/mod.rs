@@ -15,6 +15,8 @@ mod recording;
 mod superseded;
 
 pub use evidence::{Continuity, Evidence, KvHash, Overlap};
-pub use placement::{Capture, Placement, has_lost_most_keys, place, timeline_of_survivor};
+pub use placement::{
+    Capture, Placement, SurvivorTimeline, has_lost_most_keys, place, timeline_of_survivor,
+};
 pub use recording::{ClusterPosition, NeedsBackup, Recording, WatchStart};
 pub use superseded::{is_superseded, mark_superseded};

@@ -162,22 +162,29 @@ fn protect_from_key_loss(
     }
 }
 
-/// The timeline that a survivor's data belongs to: the one that it shares most with and does not contradict, else the current one.
+/// The timeline that a survivor's data may belong to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SurvivorTimeline<'a> {
+    pub timeline: &'a str,
+    /// The survivor shares a revision with it, or the cluster has no other. Otherwise it is merely not ruled out.
+    pub is_matched: bool,
+}
+
+/// The timeline that a survivor shares most with and does not contradict. `None` if there is no such timeline.
 pub fn timeline_of_survivor<'a>(
     catalogue: &'a Catalogue,
     cluster_id: &str,
     history: &dyn History,
-) -> Result<Option<&'a str>> {
+) -> Result<Option<SurvivorTimeline<'a>>> {
     let (timelines, mut best) = (catalogue.timelines_of(cluster_id), None);
-    if let [only] = timelines[..] {
-        return Ok(Some(only));
+    if let [timeline] = timelines[..] {
+        return Ok(Some(SurvivorTimeline { timeline, is_matched: true }));
     }
     for timeline in timelines {
         let overlap = Evidence::of(catalogue, timeline).overlap(history)?;
-        let rank = (!overlap.is_contradicted, overlap.shared.filter(|_| !overlap.is_contradicted));
-        if best.is_none_or(|(best, _)| rank >= best) {
-            best = Some((rank, timeline));
+        if !overlap.is_contradicted && best.is_none_or(|(shared, _)| overlap.shared >= shared) {
+            best = Some((overlap.shared, timeline));
         }
     }
-    Ok(best.map(|(_, timeline)| timeline))
+    Ok(best.map(|(shared, timeline)| SurvivorTimeline { timeline, is_matched: shared.is_some() }))
 }

@@ -11,7 +11,7 @@ const RUNBOOK: &str = include_str!("../../../docs/operations.md");
 const TROUBLESHOOTING: &str = include_str!("../../../docs/troubleshooting.md");
 const BACKUPS: &str = include_str!("../../../docs/backup.md");
 const RESTORE: &str = include_str!("../../../docs/restore.md");
-const RECOVERY: &str = include_str!("../../../docs/recovery.md");
+const RECOVERY: &str = include_str!("../../../docs/recovery-manual.md");
 
 /// Timeout for one page. A page that hangs fails with its output so far.
 const TIMEOUT_SECONDS: &str = "200";
@@ -158,7 +158,7 @@ fn the_backup_manual_works() {
          kill $(cat /tmp/agent.pid)\nput_keys\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
          in_terminal '{recover}'\n\
          answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another one' ''\n\
-         answer 'Which one?' ''\nanswer 'New data directory for' /var/lib/quorate/new\n\
+         answer 'Which one?' ''\n\
          confirm\n\
          for n in 1 2 3; do start_as_shown m$n; done\n\
          wait $terminal || {{ cat /tmp/shown; exit 1; }}\ntr -d '\\r' < /tmp/shown\n",

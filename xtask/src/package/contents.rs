@@ -109,6 +109,7 @@ const AGENT: &[Item] = &[
     file("docs/backup.md", "/usr/share/doc/quorate-backup-agent/backup.md"),
     file("docs/restore.md", "/usr/share/doc/quorate-backup-agent/restore.md"),
     file("docs/recovery.md", "/usr/share/doc/quorate-backup-agent/recovery.md"),
+    file("docs/recovery-manual.md", "/usr/share/doc/quorate-backup-agent/recovery-manual.md"),
     file("docs/backup-reference.md", "/usr/share/doc/quorate-backup-agent/backup-reference.md"),
     file("docs/adr/0010-timelines.md", "/usr/share/doc/quorate-backup-agent/adr/0010-timelines.md"),
     file(

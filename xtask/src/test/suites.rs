@@ -24,7 +24,7 @@ const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
 /// The slowest takes three or four minutes.
 const TIME_MAX: Duration = Duration::from_secs(15 * 60);
 /// Suites and modules that detect lost or wrong data. They are never retried, because even a rare failure is a real bug.
-const NEVER_RETRIED: [&str; 19] = [
+const NEVER_RETRIED: [&str; 20] = [
     "faults",
     "released",
     "takeover",
@@ -40,6 +40,7 @@ const NEVER_RETRIED: [&str; 19] = [
     "timelines",
     "import",
     "recover",
+    "recovery",
     "recover_edge_cases",
     "recover_sources",
     "restore",

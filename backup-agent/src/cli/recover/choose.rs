@@ -72,7 +72,7 @@ impl RecoverCommand {
         let is_passed_over = self.from_data_dir.len() == 1 && compared.sources[0].log_end.is_none();
         if named.is_none() && !is_asked && is_passed_over {
             text.push_str(
-                "Selected: 1. To use the data directory even though it has less data, omit --store.\n",
+                "Selected: 1. To use the data directory even though it has less data, add --no-store.\n",
             );
         }
         match output {
@@ -164,7 +164,7 @@ impl RecoverCommand {
             ));
         }
         if let Some(store) = store {
-            match self.stored_sources(store, &sources).await {
+            match self.stored_sources(store, &sources, true).await {
                 Ok(stored) => sources.extend(stored),
                 Err(error @ AgentError::Refused { .. }) => return Err(error),
                 // A store error must not block recovery from a survivor.
@@ -215,7 +215,7 @@ impl RecoverCommand {
     }
 
     /// The source that the flags name, if they name one.
-    fn named<'a>(&self, compared: &'a Comparison) -> Result<Option<&'a Source>> {
+    pub(super) fn named<'a>(&self, compared: &'a Comparison) -> Result<Option<&'a Source>> {
         let is_stored = |source: &&Source| source.log_end.is_none();
         match &self.from_backup {
             // The sources are already ranked, so `latest` is the first one that is not a survivor.
@@ -268,7 +268,7 @@ impl RecoverCommand {
 }
 
 /// A file is not compared with the store's backups, because nothing proves that they belong to the same cluster.
-async fn file_source(path: &Path) -> Result<ChosenSource> {
+pub(super) async fn file_source(path: &Path) -> Result<ChosenSource> {
     let spool = Spool::open(&std::env::temp_dir())?;
     let snapshot = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?;
     let origin = Origin::File { path: absolute(path)?, manifest: Box::new(snapshot.manifest) };
@@ -297,7 +297,7 @@ fn ask_which(compared: &Comparison) -> Result<&Source> {
 }
 
 /// The sources as a table, the recommendation, and what cannot be read.
-fn comparison_text(compared: &Comparison) -> String {
+pub(super) fn comparison_text(compared: &Comparison) -> String {
     let now = Timestamp::now();
     let row = |(index, source): (usize, &Source)| {
         let revision = match source.revision_max - source.revision {

@@ -6,12 +6,15 @@ use std::sync::{Arc, Mutex};
 use clap::Args;
 use serde::Serialize;
 
+use super::dialog::{confirm_plan, print_plan, print_section, require_terminal};
 use super::request::absolute;
+use super::survey::access_for;
 use crate::catalogue::BackupSelector;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags, Output};
 use crate::cli::print;
-use crate::cli::prompt::{confirm, is_interactive};
+use crate::cli::prompt::confirm;
 use crate::error::{AgentError, Result};
+use crate::recover::host::{Destination, Hosts};
 use crate::recover::{
     Access, Comparison, Inventory, Journal, Plan, RecoverRequest, RecoveryReport, StepCache, Tail,
     Workspace, check_dropped, execute, make_plan, undo,
@@ -20,8 +23,30 @@ use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
 use crate::system::progress::print_line;
 
+/// The work directory of a manual recovery.
+pub(super) const WORK_DIR: &str = "quorate-recovery";
+/// The flags that select a manual recovery.
+const MANUAL: [&str; 6] =
+    ["from_data_dir", "data_dir", "start_hook", "name", "initial_cluster", "client_urls"];
+
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
+    /// Other hosts to survey, stop and rejoin, comma-separated. ssh must log in without a prompt, as root or with passwordless sudo
+    #[arg(long, value_delimiter = ',', value_name = "[USER@]HOST", conflicts_with_all = MANUAL, help_heading = "In place")]
+    pub(super) ssh: Vec<Destination>,
+    /// Config file for ssh, for ports, keys and jump hosts [default: that of ssh]
+    #[arg(long, value_name = "FILE", help_heading = "In place")]
+    pub(super) ssh_config: Option<PathBuf>,
+    /// Recover this host's installation. Needed only with --from-backup or --from-file, which otherwise select a manual recovery
+    #[arg(long, conflicts_with_all = MANUAL, help_heading = "In place")]
+    pub(super) in_place: bool,
+    /// The member to recover, if this host has several
+    #[arg(long, value_name = "NAME", conflicts_with_all = MANUAL, help_heading = "In place")]
+    pub(super) member: Option<String>,
+    /// When resuming or undoing, continue without these hosts of --ssh
+    #[arg(long, value_delimiter = ',', value_name = "HOST", conflicts_with_all = MANUAL, help_heading = "In place")]
+    pub(super) leave_out: Vec<Destination>,
+
     /// Recover from the data directory of a stopped member. If repeated or combined with --store, the undamaged source with the newest data is preferred
     #[arg(long, conflicts_with = "from_backup", value_name = "DIR", help_heading = "Source")]
     pub(super) from_data_dir: Vec<PathBuf>,
@@ -42,17 +67,17 @@ pub struct RecoverCommand {
     pub(super) cluster_id: Option<String>,
 
     /// Member to restore first [default: the survivor, or the first in --initial-cluster]
-    #[arg(long, help_heading = "Target")]
+    #[arg(long, help_heading = "Manual recovery")]
     pub(super) name: Option<String>,
     /// Members of the new cluster: name=peer-url,… When resuming, members that have not joined can be changed or omitted [default:
     /// the old members]
-    #[arg(long, help_heading = "Target")]
+    #[arg(long, help_heading = "Manual recovery")]
     pub(super) initial_cluster: Option<String>,
     /// Client URL of each member: name=client-url,… [default: the old URLs]
-    #[arg(long, help_heading = "Target")]
+    #[arg(long, help_heading = "Manual recovery")]
     pub(super) client_urls: Option<String>,
     /// Data directory to create for the first member; must be empty or not exist
-    #[arg(long, help_heading = "Target")]
+    #[arg(long, help_heading = "Manual recovery")]
     pub(super) data_dir: Option<PathBuf>,
     /// Seed of the new cluster and member IDs [default: generated]
     #[arg(long, help_heading = "Target")]
@@ -62,19 +87,20 @@ pub struct RecoverCommand {
     #[arg(long, help_heading = "Target")]
     pub(super) bump_revision: Option<u64>,
 
-    /// Directory for the journal and intermediate files
-    #[arg(long, env = "QUORATE_BACKUP_RECOVER_DIR", default_value = "quorate-recovery")]
+    /// Directory for the journal and intermediate files [default: /var/lib/quorate-recovery/work, or ./quorate-recovery for a manual
+    /// recovery]
+    #[arg(long, env = "QUORATE_BACKUP_RECOVER_DIR", default_value = WORK_DIR, hide_default_value = true)]
     pub(super) work_dir: PathBuf,
     /// Backend quota in bytes [default: the old quota, or more if the data needs it]
     #[arg(long, value_name = "BYTES", help_heading = "Target")]
     pub(super) quota_backend_bytes: Option<u64>,
     /// Server binary in the printed start commands [default: etcd if the survivor ran etcd, otherwise quorate-server]
-    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
+    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", help_heading = "Manual recovery")]
     pub(super) server_binary: Option<PathBuf>,
     /// Shell command that starts a member. It receives QUORATE_RECOVER_NAME, _DATA_DIR (first member only), _PEER_URLS, _CLIENT_URLS,
     /// _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER, _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without a hook, the
     /// start commands are printed for you to run
-    #[arg(long)]
+    #[arg(long, help_heading = "Manual recovery")]
     pub(super) start_hook: Option<String>,
     /// Seconds to wait for each member to start and to catch up
     #[arg(long, default_value_t = 1800)]
@@ -94,6 +120,9 @@ pub struct RecoverCommand {
     /// Roll back the recovery in --work-dir
     #[arg(long)]
     pub(super) undo: bool,
+    /// Ignore the configured store: do not compare with its backups, and take none
+    #[arg(long, conflicts_with = "from_backup", help_heading = "Store")]
+    pub(super) no_store: bool,
     #[command(flatten)]
     pub(super) store: OptionalStoreFlags,
     #[command(flatten)]
@@ -113,14 +142,18 @@ struct Printed<'a> {
 
 impl RecoverCommand {
     pub async fn run(mut self, output: Output) -> Result<()> {
+        match self.works_in_place() {
+            true => Box::pin(self.run_in_place(output)).await,
+            false => Box::pin(self.run_manually(output)).await,
+        }
+    }
+
+    async fn run_manually(mut self, output: Output) -> Result<()> {
         self.from_data_dir.iter_mut().for_each(strip_member_suffix);
-        let store = self.store.open().await?;
+        let store = self.open_store().await?;
         let resumed = self.resumed(store.is_some()).await?;
         if self.undo && resumed.is_none() {
-            return Err(AgentError::refused(
-                format!("there is no recovery in {}", self.work_dir.display()),
-                "Set --work-dir to the directory that holds its journal.",
-            ));
+            return Err(self.no_recovery());
         }
         let (chosen, sources) = self.choose(store.as_deref(), resumed.as_ref(), output).await?;
         let inventory = self.take_inventory(store.as_deref(), &chosen).await?;
@@ -129,19 +162,33 @@ impl RecoverCommand {
             Some(resumed) if self.undo => resumed,
             resumed => self.request(&chosen, &inventory, resumed.as_ref())?,
         };
-        let plan = make_plan(&request, &inventory, store.is_some());
+        let workspace = self.workspace((request, inventory), store, Hosts::default())?;
+        self.finish(workspace, sources, None, output).await
+    }
+
+    /// Shows the plan, asks for confirmation, runs the plan and reports. `earlier` is a journal that makes way for this recovery.
+    pub(super) async fn finish(
+        &self,
+        workspace: Workspace,
+        sources: Option<Comparison>,
+        earlier: Option<Journal>,
+        output: Output,
+    ) -> Result<()> {
+        let plan = make_plan(&workspace.request, &workspace.inventory, workspace.store.is_some())?;
         if output == Output::Table && !self.undo {
             print_plan(&plan);
         }
+        let mut printed =
+            Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
         if self.dry_run {
             if output == Output::Json {
-                let (sources, done, report) = (sources.as_ref(), None, None);
-                print::json(&Printed { sources, plan: &plan, done, report });
+                print::json(&printed);
             }
             return Ok(());
         }
-        self.confirm(inventory.cluster_id())?;
-        let workspace = self.workspace(request, inventory, store)?;
+        self.confirm(&workspace)?;
+        earlier.iter().try_for_each(|journal| self.archive(journal))?;
+        create_private_dir(&workspace.directory)?;
         if !self.undo {
             check_dropped(&workspace).await?;
         }
@@ -149,34 +196,53 @@ impl RecoverCommand {
         if self.undo {
             return undo(&workspace, &mut journal).await;
         }
-        let done = Some(execute(&workspace, &mut journal).await?);
+        let done = execute(&workspace, &mut journal).await;
+        if done.is_err() && journal.holds_hosts() {
+            eprintln!(
+                "The recovery is not finished. Run `quorate-backup-agent recover` to resume it, or add --undo to roll it back."
+            );
+        }
+        printed.done = Some(done?);
         let report = RecoveryReport::make(&workspace, &journal)?;
         let path = report.write(&workspace)?;
         match output {
-            Output::Json => {
-                let (sources, report) = (sources.as_ref(), Some(&report));
-                print::json(&Printed { sources, plan: &plan, done, report });
-            }
+            Output::Json => print::json(&Printed { report: Some(&report), ..printed }),
             Output::Table => {
                 print!("{report}");
-                println!("Afterwards");
-                plan.afterwards.iter().for_each(|line| println!("  {line}"));
+                print_section("Afterwards", &plan.afterwards);
                 println!("This report is in {}, beside the journal.", path.display());
             }
         }
         Ok(())
     }
 
-    fn confirm(&self, cluster_id: &str) -> Result<()> {
+    pub(super) async fn open_store(&self) -> Result<Option<Arc<dyn SnapshotStore>>> {
+        if self.no_store { Ok(None) } else { self.store.open().await }
+    }
+
+    pub(super) fn no_recovery(&self) -> AgentError {
+        AgentError::refused(
+            format!("there is no recovery in {}", self.work_dir.display()),
+            "Set --work-dir to the directory that holds its journal.",
+        )
+    }
+
+    fn confirm(&self, workspace: &Workspace) -> Result<()> {
+        let cluster_id = workspace.inventory.cluster_id();
+        if let Some(in_place) = &workspace.request.in_place {
+            let names: Vec<_> = in_place.members().map(|(_, member)| member.name()).collect();
+            let source = in_place
+                .source_member
+                .as_ref()
+                .map_or("a backup".to_owned(), |it| format!("the data of {it}"));
+            let question =
+                format!("This stops {} and recovers the cluster from {source}.", names.join(", "));
+            return confirm_plan(self.yes, &question, cluster_id);
+        }
         if self.yes {
             return Ok(());
         }
-        if !is_interactive() {
-            return Err(AgentError::refused(
-                "cannot ask for confirmation: no terminal",
-                "Review the plan with --dry-run, then add --yes.",
-            ));
-        }
+        require_terminal()?;
         let question = if self.undo {
             "This rolls back the recovery."
         } else {
@@ -185,21 +251,24 @@ impl RecoverCommand {
         confirm(question, cluster_id)
     }
 
-    fn workspace(
+    pub(super) fn workspace(
         &self,
-        request: RecoverRequest,
-        inventory: Inventory,
+        (request, inventory): (RecoverRequest, Inventory),
         store: Option<Arc<dyn SnapshotStore>>,
+        hosts: Hosts,
     ) -> Result<Workspace> {
-        let directory = absolute(&self.work_dir)?;
-        create_private_dir(&directory)?;
-        let credentials = self.access.credentials()?;
+        let access = match &request.in_place {
+            Some(in_place) => access_for(&self.access, in_place.member(0).1)?,
+            None if self.dry_run => Access::default(),
+            None => Access { tls: self.access.tls(), credentials: self.access.credentials()? },
+        };
         Ok(Workspace {
             request,
             inventory,
-            directory,
+            directory: absolute(&self.work_dir)?,
             store,
-            access: Access { tls: self.access.tls(), credentials },
+            access,
+            hosts,
             print_line,
             left_running: Mutex::default(),
             cache: StepCache::default(),
@@ -214,20 +283,4 @@ pub(super) fn strip_member_suffix(path: &mut PathBuf) {
     if is_inner && path.pop() && path.as_os_str().is_empty() {
         path.push(".");
     }
-}
-
-fn print_plan(plan: &Plan) {
-    println!("Found");
-    plan.found.iter().for_each(|line| println!("  {line}"));
-    println!("Lost");
-    plan.losses.iter().for_each(|line| println!("  {line}"));
-    println!("Steps");
-    for (number, step) in (1..).zip(&plan.steps) {
-        println!("  {number}. {}", step.title);
-        step.equivalent.iter().for_each(|line| println!("       = {line}"));
-        println!("     check: {}", step.check);
-        println!("     undo:  {}", step.undo);
-    }
-    println!("Afterwards");
-    plan.afterwards.iter().for_each(|line| println!("  {line}"));
 }

@@ -53,7 +53,7 @@ pub(super) fn reject_replaced(
                 ),
                 format!(
                     "Use the data directory of a member of the new cluster, or its newest backup, from {at}: --from-backup latest \
-                     --cluster-id {successor_id}. To return to the old state anyway, omit --store."
+                     --cluster-id {successor_id}. To return to the old state anyway, add --no-store."
                 ),
             ));
         }

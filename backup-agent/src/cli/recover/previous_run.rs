@@ -15,6 +15,12 @@ impl RecoverCommand {
     pub(super) async fn resumed(&self, has_store: bool) -> Result<Option<RecoverRequest>> {
         let Ok(journal) = Journal::load(&self.work_dir.join(JOURNAL)) else { return Ok(None) };
         let request = journal.request().clone();
+        if request.in_place.is_some() {
+            return Err(AgentError::refused(
+                format!("{} belongs to an in-place recovery", self.work_dir.display()),
+                "Omit the manual flags to continue it, or use another --work-dir.",
+            ));
+        }
         let how = if self.undo {
             return Ok(Some(request));
         } else if journal.is_undone() {
@@ -31,12 +37,17 @@ impl RecoverCommand {
         let (name, began) = (self.work_dir.display(), journal.started_at());
         eprintln!("The recovery of {began:.0} in {name} {how}: starting a new one.");
         if !self.dry_run {
-            let archive_path = self.archive_path(&began.strftime("%Y%m%dT%H%M%SZ").to_string());
-            std::fs::rename(&self.work_dir, &archive_path)
-                .map_err(AgentError::io("rename", &self.work_dir))?;
-            eprintln!("Its files were moved to {}.", archive_path.display());
+            self.archive(&journal)?;
         }
         Ok(None)
+    }
+
+    /// Makes room for a new recovery.
+    pub(super) fn archive(&self, journal: &Journal) -> Result<()> {
+        let path = self.archive_path(&journal.started_at().strftime("%Y%m%dT%H%M%SZ").to_string());
+        std::fs::rename(&self.work_dir, &path).map_err(AgentError::io("rename", &self.work_dir))?;
+        eprintln!("The files of the earlier recovery were moved to {}.", path.display());
+        Ok(())
     }
 
     /// Whether the flags name another source, or name any while the earlier one has not been read successfully.

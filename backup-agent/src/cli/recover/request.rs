@@ -24,8 +24,19 @@ impl RecoverCommand {
         inventory: &Inventory,
         resumed: Option<&RecoverRequest>,
     ) -> Result<RecoverRequest> {
-        let source = self.source(chosen, inventory)?;
         let members = self.members(inventory, resumed)?;
+        let data_dir = self.new_data_dir(&members[0].name, resumed)?;
+        self.request_for(chosen, inventory, (members, data_dir), resumed)
+    }
+
+    pub(super) fn request_for(
+        &self,
+        chosen: &ChosenSource,
+        inventory: &Inventory,
+        (members, data_dir): (Vec<MemberTarget>, PathBuf),
+        resumed: Option<&RecoverRequest>,
+    ) -> Result<RecoverRequest> {
+        let source = self.source(chosen, inventory)?;
         let usual = || match source {
             // A sole member has every acknowledged write. A learner may not.
             SourceRequest::DataDir { .. } if inventory.members().len() == 1 => 0,
@@ -33,7 +44,6 @@ impl RecoverCommand {
         };
         let earlier = resumed.map(|resumed| resumed.bump_revision.unwrap_or(0));
         let bump = self.bump_revision.or(earlier).unwrap_or_else(usual);
-        let data_dir = self.new_data_dir(&members[0].name, resumed)?;
         Ok(RecoverRequest {
             source,
             dropped: resumed.map(|resumed| dropped(resumed, &members)).unwrap_or_default(),
@@ -53,6 +63,7 @@ impl RecoverCommand {
             is_fenced: self.others_are_off,
             log_end: resumed.map_or_else(|| inventory.log_end(), |resumed| resumed.log_end),
             is_later_lost: self.without_later_writes,
+            in_place: None,
         })
     }
 
@@ -94,11 +105,14 @@ impl RecoverCommand {
         let data_dir = match (&self.data_dir, resumed) {
             (Some(path), _) => absolute(path)?,
             (None, Some(resumed)) => resumed.data_dir.clone(),
-            (None, None) if is_interactive() && !self.yes => {
+            (None, None) if is_interactive() && !self.yes => loop {
                 let question =
                     format!("New data directory for {first} (must be empty or not exist)");
-                absolute(Path::new(&ask(&question, None)?))?
-            }
+                match self.check_data_dir(absolute(Path::new(&ask(&question, None)?))?, None) {
+                    Ok(path) => return Ok(path),
+                    Err(error) => eprintln!("{error}."),
+                }
+            },
             (None, None) => {
                 return Err(AgentError::configuration(
                     "no target data directory was specified",
@@ -106,6 +120,14 @@ impl RecoverCommand {
                 ));
             }
         };
+        self.check_data_dir(data_dir, resumed)
+    }
+
+    fn check_data_dir(
+        &self,
+        data_dir: PathBuf,
+        resumed: Option<&RecoverRequest>,
+    ) -> Result<PathBuf> {
         if resumed.is_none_or(|resumed| resumed.data_dir != data_dir) && is_occupied(&data_dir) {
             return Err(AgentError::refused(
                 format!("{} is not empty, or is not a directory", data_dir.display()),

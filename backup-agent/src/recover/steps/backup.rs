@@ -42,7 +42,9 @@ impl Step for KeepRescued {
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
         let Some(store) = &workspace.store else { return Ok(String::new()) };
-        let Some(kept) = workspace.cache.kept.get() else { return Ok(String::new()) };
+        let Some(kept) = workspace.cache.kept.get() else {
+            return Ok("not stored, because it matches none of the cluster's timelines".into());
+        };
         let catalogue = Catalogue::read(store.as_ref()).await?;
         // It must be this backup: another one at the same revision may hold different data.
         let backup = find_backup(&catalogue, None, &BackupSelector::Id(kept.clone()))?;
@@ -96,7 +98,8 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     let content = workspace.content().await?;
     let member = workspace.inventory.source_member();
     let catalogue = Catalogue::read(store.as_ref()).await?;
-    let kept_as = workspace.source_timeline(&catalogue).await?;
+    // In another timeline, deltas could later be applied to it, which would give a state that never existed.
+    let Some(kept_as) = workspace.source_timeline(&catalogue).await? else { return Ok(()) };
     if let Some(newest) = catalogue.newest_of(&kept_as) {
         compare_with(newest, &workspace.snapshot(), content)?;
     }
@@ -129,7 +132,7 @@ async fn keep(workspace: &Workspace) -> Result<()> {
 fn not_needed(error: AgentError) -> AgentError {
     match error {
         AgentError::Store { store, what, retryable } => {
-            let remedy = "the store is optional: omit --store and QUORATE_BACKUP_STORE to continue without it";
+            let remedy = "the store is optional: add --no-store to continue without it";
             AgentError::Store { store, what: format!("{what} ({remedy})"), retryable }
         }
         other => other,
@@ -154,7 +157,7 @@ fn compare_with(backup: &Manifest, rescued: &Path, content: &SnapshotContent) ->
             stored.revision, backup.id, hash.hash, stored.hash_kv
         ),
         hint: "Either the survivor's disk has changed its data, or the cluster was restored or recreated after that backup. To use the \
-               backup, run again with --from-backup latest. To use the survivor, run again without --store."
+               backup, run again with --from-backup latest; an in-place recovery needs --undo first. To use the survivor, add --no-store."
             .into(),
     })
 }

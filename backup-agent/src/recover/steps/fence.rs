@@ -4,13 +4,17 @@ use std::time::Duration;
 
 use async_trait::async_trait;
 use futures::future::join_all;
-use tokio::net::TcpStream;
+use quorate_etcd_files::snapfile::SnapshotFile;
 
-use super::Step;
+use super::{Step, stop};
 use crate::error::{AgentError, Result};
+use crate::recover::journal::{Journal, Progress};
 use crate::recover::plan::PlannedStep;
+use crate::recover::preflight::{Administrators, check_lost};
 use crate::recover::request::RecoverRequest;
+use crate::recover::urls::accepts_connections;
 use crate::recover::workspace::Workspace;
+use crate::snapshot::file_error;
 
 /// Timeout of one connection attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
@@ -20,6 +24,15 @@ pub struct Fence;
 #[async_trait]
 impl Step for Fence {
     fn describe(&self, request: &RecoverRequest) -> PlannedStep {
+        if request.in_place.is_some() {
+            return PlannedStep {
+                id: "fence".into(),
+                title: "check again that the cluster has no quorum".into(),
+                check: "no member serves a linearizable read, and none runs on a host that was not reached".into(),
+                equivalent: vec!["etcdctl endpoint health --cluster   # must fail everywhere".into()],
+                undo: "nothing is changed".into(),
+            };
+        }
         let title = if request.is_fenced {
             "assume that every old member is stopped (--others-are-off)"
         } else {
@@ -38,14 +51,26 @@ impl Step for Fence {
         Ok(())
     }
 
+    fn is_repeated(&self, journal: &Journal) -> bool {
+        journal.request().in_place.is_some()
+            && journal.progress(stop::ID) != Some(Progress::Checked)
+    }
+
     async fn check(&self, workspace: &Workspace) -> Result<String> {
+        if let Some(in_place) = &workspace.request.in_place {
+            if in_place.source_member.is_none() {
+                check_credentials(workspace)?;
+            }
+            let (old, is_fenced) = (in_place.inventory.members(), workspace.request.is_fenced);
+            return check_lost(&workspace.access, old, &in_place.hosts, is_fenced).await;
+        }
         if workspace.request.is_fenced {
             return Ok("not probed: confirmed by the operator".into());
         }
         let members = workspace.inventory.members();
         let probes = members.iter().map(|member| async move {
             let urls = member.peer_urls.iter().chain(&member.client_urls);
-            let answers = join_all(urls.map(|url| answers(url))).await;
+            let answers = join_all(urls.map(|url| accepts_connections(url, PROBE_TIMEOUT))).await;
             answers.into_iter().any(|answers| answers).then_some(member)
         });
         let alive: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
@@ -69,13 +94,9 @@ impl Step for Fence {
     }
 }
 
-/// True if the URL's port accepts connections.
-async fn answers(url: &str) -> bool {
-    let Some((scheme, rest)) = url.split_once("://") else { return false };
-    if scheme.starts_with("unix") {
-        return false;
-    }
-    let address = rest.split('/').next().unwrap_or(rest);
-    let connected = tokio::time::timeout(PROBE_TIMEOUT, TcpStream::connect(address)).await;
-    matches!(connected, Ok(Ok(_)))
+/// A survivor's users were checked with the plan. A backup's are known only once it has been read.
+fn check_credentials(workspace: &Workspace) -> Result<()> {
+    let database = SnapshotFile::open(&workspace.snapshot()).and_then(|file| file.database());
+    let administrators = database.and_then(|database| Administrators::read(&database));
+    administrators.map_err(file_error)?.check(&workspace.access)
 }

@@ -1,21 +1,15 @@
 //! Step `join-NAME`: adds a member as a learner, then promotes it. Members join one at a time, so quorum never depends on an empty
 //! member.
-//!
-//! A learner cannot authenticate clients, so with auth enabled its status is unavailable. The voters know whether it has started, and
-//! reject its promotion while it lags.
-
-use std::fmt::Display;
 
 use async_trait::async_trait;
-use quorate_client::proto::etcdserverpb::Member;
-use quorate_client::{Client, ClientError, EtcdError};
 
-use super::Step;
 use super::dropped::remove_dropped;
-use super::start::{reject_old_data, start, start_command, wait_for};
+use super::start::{reject_old_data, start, start_commands, wait_for};
+use super::{Step, set_aside};
 use crate::error::{AgentError, Result};
+use crate::recover::learner::{add, find, try_promote};
 use crate::recover::plan::PlannedStep;
-use crate::recover::request::{MemberTarget, RecoverRequest};
+use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
 
 pub struct Join {
@@ -29,19 +23,24 @@ impl Step for Join {
         let member = &request.members[self.index];
         let endpoint = request.first().client_url.clone().unwrap_or_default();
         let peers = member.peer_urls.join(",");
+        let add = format!(
+            "etcdctl --endpoints {endpoint} member add {} --learner --peer-urls {peers}",
+            member.name
+        );
+        let promote = format!("etcdctl --endpoints {endpoint} member promote ID");
         PlannedStep {
             id: format!("join-{}", member.name),
             title: format!("add {} as a learner, start it empty, promote it", member.name),
             check: "it is a voter and has caught up with the leader".into(),
-            equivalent: vec![
-                format!(
-                    "etcdctl --endpoints {endpoint} member add {} --learner --peer-urls {peers}",
-                    member.name
-                ),
-                start_command(request, self.index),
-                format!("etcdctl --endpoints {endpoint} member promote ID"),
-            ],
-            undo: "stop it and move its data directory away".into(),
+            equivalent: [add]
+                .into_iter()
+                .chain(start_commands(request, self.index))
+                .chain([promote])
+                .collect(),
+            undo: match request.in_place {
+                Some(_) => set_aside::revert_text(),
+                None => "stop it and move its data directory away".into(),
+            },
         }
     }
 
@@ -52,10 +51,25 @@ impl Step for Join {
         let id = match find(&client, member).await? {
             Some(there) if !there.is_learner => return start(workspace, self.index).await,
             Some(there) => there.id,
-            None => add(workspace, &client, member).await?,
+            None => {
+                add(
+                    &client,
+                    member,
+                    workspace.waiting(format!("the cluster to accept {}", member.name)),
+                )
+                .await?
+            }
         };
         start(workspace, self.index).await?;
-        promote(workspace, &client, member, id).await
+        let mut waiting = workspace.waiting(format!("{} to catch up", member.name));
+        while let Some(pending) = try_promote(&client, member, id).await? {
+            workspace.left_running().check(&member.name)?;
+            if !pending.has_started {
+                reject_old_data(workspace, member).await?;
+            }
+            waiting.pause(&pending.condition).await?;
+        }
+        Ok(())
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
@@ -80,91 +94,14 @@ impl Step for Join {
         Ok(format!("member {:x} is a voter and has applied {applied} entries", voter.id))
     }
 
-    /// The cluster is already stopped, so there is no membership to change.
+    /// The whole cluster is given up, so there is no membership to change.
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
+        if let Some(in_place) = &workspace.request.in_place {
+            return set_aside::revert(workspace, in_place, self.index).await;
+        }
         let name = &workspace.request.members[self.index].name;
         Ok(format!(
             "{name} is stopped; move its data directory away before it joins another cluster"
         ))
     }
-}
-
-/// Adds the learner. After a member joins, the cluster rejects this until it has been healthy for a while.
-async fn add(workspace: &Workspace, client: &Client, member: &MemberTarget) -> Result<u64> {
-    let mut waiting = workspace.waiting(format!("the cluster to accept {}", member.name));
-    loop {
-        let error = match client.cluster().member_add_learner(member.peer_urls.clone()).await {
-            Ok(answer) => return Ok(answer.member.unwrap_or_default().id),
-            Err(error) => error,
-        };
-        // If the outcome is unknown, check the member list before retrying.
-        if let Some(there) = find(client, member).await? {
-            return Ok(there.id);
-        }
-        if !is_transient(&error) {
-            return Err(cluster_error(member, "not added", &error));
-        }
-        waiting.pause(&error.to_string()).await?;
-    }
-}
-
-/// Promotes the learner once it has caught up.
-async fn promote(
-    workspace: &Workspace,
-    client: &Client,
-    member: &MemberTarget,
-    id: u64,
-) -> Result<()> {
-    let mut waiting = workspace.waiting(format!("{} to catch up", member.name));
-    loop {
-        let error = match client.cluster().member_promote(id).await {
-            Ok(_) => return Ok(()),
-            Err(error) => error,
-        };
-        let Some(there) = find(client, member).await? else {
-            return Err(cluster_error(member, "not promoted", &"it was removed from the cluster"));
-        };
-        if !there.is_learner {
-            return Ok(());
-        }
-        if !is_transient(&error) {
-            return Err(cluster_error(member, "not promoted", &error));
-        }
-        workspace.left_running().check(&member.name)?;
-        // A member publishes its name once it runs.
-        let condition = match there.name.as_str() {
-            "" => {
-                reject_old_data(workspace, member).await?;
-                format!("it has not connected yet from {}", member.peer_urls.join(", "))
-            }
-            _ => format!("it is running; {error}"),
-        };
-        waiting.pause(&condition).await?;
-    }
-}
-
-/// True for transient errors (the learner is catching up, or a member has just started) and for unknown outcomes.
-fn is_transient(error: &ClientError) -> bool {
-    matches!(
-        error.etcd(),
-        Some(
-            EtcdError::LearnerNotReady
-                | EtcdError::UnhealthyCluster
-                | EtcdError::MemberNotEnoughStarted
-                | EtcdError::TooManyLearners
-        )
-    ) || error.is_retryable()
-        || error.is_outcome_unknown()
-}
-
-async fn find(client: &Client, member: &MemberTarget) -> Result<Option<Member>> {
-    let list = client.cluster().member_list().await;
-    let list = list.map_err(|error| cluster_error(member, "not looked up", &error))?;
-    let has_urls =
-        |there: &Member| there.peer_ur_ls.iter().any(|url| member.peer_urls.contains(url));
-    Ok(list.members.into_iter().find(has_urls))
-}
-
-fn cluster_error(member: &MemberTarget, what: &str, error: &impl Display) -> AgentError {
-    AgentError::Cluster { what: format!("{} {what}: {error}", member.name) }
 }

@@ -2,17 +2,18 @@
 //! the original.
 
 use async_trait::async_trait;
-use quorate_etcd_files::datadir::TailPolicy;
-use quorate_storage::StoppedMember;
+use quorate_etcd_files::datadir::DataDir;
 
 use super::Step;
 use crate::error::{AgentError, Result};
-use crate::recover::inventory::{Inventory, STOP_TIMEOUT, survivor_error};
+use crate::recover::host::Operation;
+use crate::recover::inventory::Inventory;
 use crate::recover::plan::PlannedStep;
+use crate::recover::preflight::check_scratch_space;
 use crate::recover::request::{RecoverRequest, SourceRequest, Tail};
+use crate::recover::survivor::export_survivor;
 use crate::recover::workspace::Workspace;
 use crate::system::durable::free_bytes;
-use crate::system::progress::Progress;
 
 pub struct Rescue;
 
@@ -23,10 +24,12 @@ impl Step for Rescue {
             return PlannedStep::default();
         };
         let with_tail = if *tail == Tail::Keep { " --with-tail" } else { "" };
+        let owner = request.in_place.as_ref().and_then(|it| it.source_member.as_ref());
+        let owner = owner.map(|name| format!(" of {name}")).unwrap_or_default();
         PlannedStep {
             id: "rescue".into(),
             title: format!(
-                "export {} as a snapshot, including its WAL; the directory is not modified",
+                "export {}{owner} as a snapshot, including its WAL; the directory is not modified",
                 path.display()
             ),
             check: "the snapshot is intact and not older than the survivor's database".into(),
@@ -47,22 +50,24 @@ impl Step for Rescue {
             // Left by an earlier attempt that did not finish.
             std::fs::remove_file(&target).map_err(AgentError::io("remove", &target))?;
         }
-        let policy = match tail {
-            Tail::Keep => TailPolicy::KeepTail,
-            Tail::CommittedOnly => TailPolicy::CommittedOnly,
-        };
-        let (path, directory) = (path.clone(), workspace.directory.clone());
-        let member = StoppedMember::new(&path, wal_dir.as_deref(), Some(STOP_TIMEOUT))
-            .with_scratch(&directory);
-        check_free_space(workspace)?;
-        let exported = tokio::task::spawn_blocking(move || {
-            let _progress = Progress::work("reading database and log");
-            member.export(policy, &target)
-        });
-        let exported = exported.await.map_err(|_| AgentError::Cancelled)?;
-        let rescued = exported.map_err(|error| survivor_error(&path, error))?.rescued;
-        tracing::info!(entries = rescued.entries, revision = rescued.revision, "applied the log");
-        Ok(())
+        check_scratch_space(
+            workspace.directory.display(),
+            free_bytes(&workspace.directory)?,
+            workspace.inventory.size_bytes(),
+        )?;
+        if let Some((host, member)) = workspace.request.in_place.as_ref().and_then(|it| it.source())
+        {
+            let export = Operation::Export { member: member.clone(), tail: *tail };
+            return workspace
+                .host(host)
+                .run_with_output::<i64>(export, Some(&target))
+                .await
+                .map(drop);
+        }
+        let (data_dir, tail) = (DataDir::new(path, wal_dir.as_deref()), *tail);
+        let exported =
+            tokio::task::spawn_blocking(move || export_survivor(&data_dir, tail, &target));
+        exported.await.map_err(|_| AgentError::Cancelled)?.map(drop)
     }
 
     async fn check(&self, workspace: &Workspace) -> Result<String> {
@@ -104,20 +109,4 @@ impl Step for Rescue {
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         super::fetch::remove_snapshot(workspace)
     }
-}
-
-/// Needs space for two copies: the replayed database and the snapshot.
-fn check_free_space(workspace: &Workspace) -> Result<()> {
-    let needed = 2 * workspace.inventory.size_bytes() + (16 << 20);
-    let free = free_bytes(&workspace.directory)?;
-    if free >= needed {
-        return Ok(());
-    }
-    Err(AgentError::refused(
-        format!(
-            "{} has {free} bytes free, the rescue needs {needed}",
-            workspace.directory.display()
-        ),
-        "Free space there, or choose another directory with --work-dir.",
-    ))
 }

@@ -4,7 +4,7 @@ use std::ffi::OsString;
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use quorate_etcd_files::datadir::{DataDir, InitialCluster};
+use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal::{Reader, Replay};
 
@@ -13,6 +13,7 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::is_imported;
 use crate::format::timeline_name::cluster_of;
+use crate::recover::host::StagedRestore;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
@@ -59,16 +60,12 @@ impl Step for RestoreFirst {
             return Ok(());
         }
         let content = workspace.content().await?;
-        let target = Target {
-            data_dir: request.data_dir.clone(),
-            wal_dir: None,
-            name: request.first().name.clone(),
-            initial_cluster: request.first_cluster(),
-            token: request.token.clone(),
-            peer_urls: request.first().peer_urls.clone(),
-            bump_revision: request.bump_revision,
-        };
-        let restored = restore(&workspace.snapshot(), content, &target).await?;
+        let staging =
+            request.in_place.as_ref().map(|it| StagedRestore::begin(&it.id, it.member(0).1));
+        let staging = staging.transpose()?;
+        let data_dir = staging.as_ref().map_or_else(|| data_dir(request), |it| it.staged.clone());
+        let restored = restore(&workspace.snapshot(), content, &target(request, &data_dir)).await?;
+        staging.map(StagedRestore::publish).transpose()?;
         if let Some(store) = &workspace.store
             && !is_imported(workspace.inventory.cluster_id())
         {
@@ -95,8 +92,11 @@ impl Step for RestoreFirst {
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         if let Some(store) = &workspace.store {
             let old = workspace.inventory.cluster_id();
-            let new = format!("{:x}", cluster_id(&workspace.request)?);
+            let new = format!("{:x}", workspace.request.cluster_id()?);
             note_undone(store.as_ref(), old, &new).await;
+        }
+        if workspace.request.in_place.is_some() {
+            return Ok("the new data is renamed next".into());
         }
         let path = &workspace.request.data_dir;
         if !path.exists() {
@@ -128,7 +128,10 @@ impl Step for RestoreFirst {
 async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &RestoredMember) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
-        let old = &workspace.source_timeline(&catalogue).await?;
+        let cluster_id = workspace.inventory.cluster_id();
+        let matched = workspace.source_timeline(&catalogue).await?;
+        let old =
+            matched.as_deref().or(catalogue.current_timeline(cluster_id)).unwrap_or(cluster_id);
         let mut notes = catalogue.fresh_notes(store, old).await;
         notes.add_successor(new.cluster_id.clone());
         notes.write(store, old).await
@@ -158,19 +161,32 @@ async fn note_undone(store: &dyn SnapshotStore, old: &str, new: &str) {
     }
 }
 
-/// The ID of the cluster that this recovery creates.
-pub(super) fn cluster_id(request: &RecoverRequest) -> Result<u64> {
-    let cluster = InitialCluster::new(&request.first_cluster(), &request.token);
-    Ok(cluster.map_err(file_error)?.cluster_id)
+pub(super) fn target(request: &RecoverRequest, data_dir: &DataDir) -> Target {
+    Target {
+        data_dir: data_dir.root().to_owned(),
+        wal_dir: Some(data_dir.wal()),
+        name: request.first().name.clone(),
+        initial_cluster: request.first_cluster(),
+        token: request.token.clone(),
+        peer_urls: request.first().peer_urls.clone(),
+        bump_revision: request.bump_revision,
+    }
+}
+
+fn data_dir(request: &RecoverRequest) -> DataDir {
+    match &request.in_place {
+        Some(in_place) => in_place.member(0).1.data_dir(),
+        None => DataDir::new(&request.data_dir, None),
+    }
 }
 
 /// True if this recovery created the data directory. Its token, and so its cluster ID, is unique.
 async fn is_ours(request: &RecoverRequest) -> Result<bool> {
-    let data_dir = DataDir::new(&request.data_dir, None);
-    if !data_dir.wal().exists() {
+    let data_dir = data_dir(request);
+    if !data_dir.member().exists() || !data_dir.wal().exists() {
         return Ok(false);
     }
-    let cluster_id = cluster_id(request)?;
+    let cluster_id = request.cluster_id()?;
     let read = tokio::task::spawn_blocking(move || {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         Replay::read(&mut Reader::open(&disk, &data_dir.wal())?)

@@ -1,4 +1,4 @@
-//! Step `start-first`, and starting any member: through the start hook, or by the operator while the recovery waits.
+//! Step `start-first`, and starting any member: in place, through the start hook, or by the operator while the recovery waits.
 
 use std::process::Stdio;
 use std::time::Duration;
@@ -8,11 +8,11 @@ use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{ClientError, EtcdError};
 use tokio::process::Command;
 
-use super::Step;
 use super::quota::ensure_quota;
-use super::restore::cluster_id;
+use super::{Step, set_aside};
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::is_imported;
+use crate::recover::host::Operation;
 use crate::recover::left_running::LeftRunning;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::{MemberTarget, RecoverRequest};
@@ -32,8 +32,11 @@ impl Step for StartFirst {
             id: "start-first".into(),
             title: format!("start {} from {}", request.first().name, request.data_dir.display()),
             check: "it leads a single-node cluster and its HashKV matches the snapshot".into(),
-            equivalent: vec![start_command(request, 0)],
-            undo: "stop it; undoing the previous step renames the directory".into(),
+            equivalent: start_commands(request, 0),
+            undo: match request.in_place {
+                Some(_) => "it is stopped".into(),
+                None => "stop it; undoing the previous step renames the directory".into(),
+            },
         }
     }
 
@@ -77,6 +80,11 @@ impl Step for StartFirst {
     }
 
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
+        if let Some(in_place) = &workspace.request.in_place {
+            let (host, member) = in_place.member(0);
+            let stop = Operation::Stop { id: in_place.id.clone(), member: member.clone() };
+            return workspace.change(host, stop).await;
+        }
         let first = workspace.request.first();
         if status(workspace, first).await.is_ok() {
             return Err(AgentError::refused(
@@ -92,8 +100,16 @@ fn bump(request: &RecoverRequest) -> i64 {
     request.bump_revision.and_then(|amount| i64::try_from(amount).ok()).unwrap_or(0)
 }
 
+/// The manual equivalent of [`start`].
+pub fn start_commands(request: &RecoverRequest, index: usize) -> Vec<String> {
+    match &request.in_place {
+        Some(in_place) => set_aside::start_commands(in_place, index),
+        None => vec![start_command(request, index)],
+    }
+}
+
 /// The command line that starts a member.
-pub fn start_command(request: &RecoverRequest, index: usize) -> String {
+fn start_command(request: &RecoverRequest, index: usize) -> String {
     let member = &request.members[index];
     let client = member.client_url.as_deref().unwrap_or("CLIENT-URL");
     let data_dir = if index == 0 {
@@ -119,9 +135,12 @@ pub fn start_command(request: &RecoverRequest, index: usize) -> String {
     )
 }
 
-/// Starts member `index`: by the hook, or by asking the operator.
+/// Starts member `index`: in place, by the hook, or by asking the operator.
 pub async fn start(workspace: &Workspace, index: usize) -> Result<()> {
     let request = &workspace.request;
+    if let Some(in_place) = &request.in_place {
+        return set_aside::start(workspace, in_place, index).await;
+    }
     let member = &request.members[index];
     // Started by an earlier run, or by the operator.
     match running_cluster(workspace, member).await? {
@@ -215,9 +234,9 @@ pub async fn is_running(workspace: &Workspace, member: &MemberTarget) -> Result<
 }
 
 fn is_of_old_cluster(workspace: &Workspace, status: &StatusResponse) -> bool {
-    // A snapshot file does not name its cluster, so any cluster but the new one counts as the old one.
-    if is_imported(workspace.inventory.cluster_id()) {
-        let ids = status.header.zip(cluster_id(&workspace.request).ok());
+    // Any cluster but the new one counts as the old one: a snapshot file does not name its cluster, and a host may have founded its own.
+    if is_imported(workspace.inventory.cluster_id()) || workspace.request.in_place.is_some() {
+        let ids = status.header.zip(workspace.request.cluster_id().ok());
         return ids.is_some_and(|(header, new)| header.cluster_id != new);
     }
     // The timeline number follows the dot.
@@ -240,13 +259,13 @@ fn old_data(workspace: &Workspace, member: &MemberTarget) -> AgentError {
         true => format!("on {}", request.data_dir.display()),
         false => "on an empty one".to_owned(),
     };
-    let name = &member.name;
-    AgentError::refused(
-        format!("{name} runs on its old data: what clients write to it now will be lost"),
-        format!(
-            "Stop it, move its old data directory away, start it {location}, and run this again."
-        ),
-    )
+    let hint = match request.in_place {
+        Some(_) => "Something else has started it, or another host has its address. Stop that, roll back with --undo, and start over.".to_owned(),
+        None => format!("Stop it, move its old data directory away, start it {location}, and run this again."),
+    };
+    let what =
+        format!("{} runs on its old data: what clients write to it now will be lost", member.name);
+    AgentError::refused(what, hint)
 }
 
 pub async fn status(workspace: &Workspace, member: &MemberTarget) -> Result<StatusResponse> {

@@ -1,0 +1,23 @@
+//! `host-operation`: the hidden command that `recover --ssh` runs on other hosts.
+
+use clap::Args;
+
+use crate::error::Result;
+use crate::recover::host::{protocol, serve};
+
+#[derive(Args, Debug)]
+pub struct HostOperationCommand {
+    /// Print the release and the protocol version, instead of reading an operation from standard input
+    #[arg(long)]
+    protocol: bool,
+}
+
+impl HostOperationCommand {
+    pub async fn run(self) -> Result<()> {
+        if self.protocol {
+            println!("{}", protocol());
+            return Ok(());
+        }
+        serve().await
+    }
+}

@@ -1,0 +1,289 @@
+//! Plans an in-place recovery: picks the source among the hosts and the store, and runs every check that needs no change.
+
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+use std::sync::Arc;
+
+use quorate_installation::Control;
+
+use super::choose::{ChosenSource, comparison_text, file_source};
+use super::command::RecoverCommand;
+use super::request::absolute;
+use super::survey::{
+    SurveyedHost, Survivor, access_for, control_plane_of, describe_member, local_member,
+    survey_hosts, survivors, with_data,
+};
+use crate::catalogue::Catalogue;
+use crate::cli::flags::Output;
+use crate::cli::prompt::{ask, is_interactive};
+use crate::error::{AgentError, Result};
+use crate::format::timeline_name::cluster_of;
+use crate::recover::host::{Data, Hosts};
+use crate::recover::preflight::{
+    check_certificates, check_data_space, check_lost, check_scratch_space, probe,
+};
+use crate::recover::{
+    Access, Comparison, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, new_id,
+};
+use crate::restore::data_dir::{QUOTA_DEFAULT, quota_for};
+use crate::store::SnapshotStore;
+use crate::system::durable::free_bytes;
+
+type Store = Option<Arc<dyn SnapshotStore>>;
+
+/// The source, and how it was chosen.
+struct Choice<'a> {
+    chosen: ChosenSource,
+    survivor: Option<Survivor<'a>>,
+    compared: Option<Comparison>,
+}
+
+impl RecoverCommand {
+    pub(super) async fn plan_in_place(
+        &mut self,
+        connections: &Hosts,
+        output: Output,
+    ) -> Result<(RecoverRequest, Store, Option<Comparison>)> {
+        let surveyed = survey_hosts(connections, self.member.as_ref(), &self.ssh).await?;
+        let local = local_member(&surveyed[0].survey)?;
+        let access = access_for(&self.access, &local.setup)?;
+        let survivors =
+            survivors(&surveyed, self.from_backup.is_some() || self.from_file.is_some())?;
+        reject_working(&access, &survivors).await?;
+        let store = self.usable_store(survivors.is_empty() && self.from_file.is_none()).await?;
+        let Choice { chosen, survivor, compared } =
+            self.choose_in_place(store.as_deref(), &survivors).await?;
+        let inventory = match survivor {
+            Some(survivor) => Inventory::Survivor(Box::new(survivor.facts.clone())),
+            None => self.take_inventory(store.as_deref(), &chosen).await?,
+        };
+        let in_place = InPlace {
+            id: new_id(),
+            hosts: surveyed.iter().map(|host| host_plan(host, &survivors, &inventory)).collect(),
+            named_hosts: self.ssh.clone(),
+            ssh_config: self.ssh_config.as_deref().map(absolute).transpose()?,
+            source_member: survivor.map(|it| it.member.setup.name().to_owned()),
+            findings: findings(&surveyed, &survivors, store.is_some()),
+            inventory,
+        };
+        check_lost(&access, in_place.inventory.members(), &in_place.hosts, self.others_are_off)
+            .await?;
+        self.check_hosts(&access, &surveyed, &in_place, survivor)?;
+        if let (Output::Table, Some(compared)) = (output, &compared) {
+            print!("{}", comparison_text(compared));
+        }
+        let members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
+        let target = (members, local.setup.real_data_dir.clone());
+        let mut request = self.request_for(&chosen, &in_place.inventory, target, None)?;
+        request.quota_bytes = self.quota_backend_bytes.or(quota(&in_place));
+        request.in_place = Some(Box::new(in_place));
+        Ok((request, store, compared))
+    }
+
+    /// The store, once it has been read. If it is needed and not configured, the operator is asked for it.
+    async fn usable_store(&mut self, is_needed: bool) -> Result<Store> {
+        let may_ask = is_needed && !self.no_store && is_interactive() && !self.yes;
+        loop {
+            let error = match self.open_store().await {
+                Ok(None) if !is_needed => return Ok(None),
+                Ok(None) => AgentError::refused(
+                    "there is nothing to recover from: no host has usable data, and no backup store is configured",
+                    "Name the hosts of other survivors with --ssh, or pass --store, or --in-place --from-file FILE.",
+                ),
+                Ok(Some(store)) => match Catalogue::read(store.as_ref()).await {
+                    Ok(catalogue) if is_needed && catalogue.backups.is_empty() => {
+                        AgentError::NotFound {
+                            what: format!("{} has no backups", store.describe()),
+                        }
+                    }
+                    Ok(_) => return Ok(Some(store)),
+                    Err(error) => error,
+                },
+                Err(error) => error,
+            };
+            if !is_needed {
+                let hint = "It may have newer data than the survivors, so fix it if you can. To recover without it, add --no-store.";
+                return Err(AgentError::refused(
+                    format!("cannot read the backup store: {error}"),
+                    hint,
+                ));
+            }
+            if !may_ask {
+                return Err(error);
+            }
+            eprintln!("{error}");
+            while let Err(reason) =
+                self.store.set(&ask("Backup store (s3://bucket/prefix or file:///path)", None)?)
+            {
+                eprintln!("{reason}");
+            }
+        }
+    }
+
+    /// Takes the source that the flags name, or else the recommended one.
+    async fn choose_in_place<'a>(
+        &mut self,
+        store: Option<&dyn SnapshotStore>,
+        survivors: &[Survivor<'a>],
+    ) -> Result<Choice<'a>> {
+        if let Some(path) = &self.from_file {
+            return Ok(Choice { chosen: file_source(path).await?, survivor: None, compared: None });
+        }
+        let mut sources: Vec<_> = survivors.iter().map(|it| it.source(survivors)).collect();
+        match (store, &self.from_backup) {
+            (Some(store), None) => {
+                sources.extend(self.stored_sources(store, &sources, false).await?)
+            }
+            (Some(store), Some(_)) => {
+                // In a shared store, `latest` means the survivors' cluster.
+                self.cluster_id =
+                    self.cluster_id.take().or(sources.first().map(|it| it.cluster_id.clone()));
+                let stored = self.stored_sources(store, &[], false).await?;
+                sources.retain(|own| {
+                    stored.iter().any(|it| cluster_of(&it.cluster_id) == own.cluster_id)
+                });
+                sources.extend(stored);
+            }
+            (None, Some(_)) => {
+                return Err(AgentError::configuration("no store was specified", "Pass --store."));
+            }
+            (None, None) => {}
+        }
+        let compared = Comparison::of(sources, Vec::new());
+        let nothing = || AgentError::NotFound { what: "the store has no usable backup".into() };
+        let source = self.named(&compared)?.or(compared.sources.first()).ok_or_else(nothing)?;
+        let is_source = |it: &&Survivor<'_>| {
+            source.log_end.is_some() && it.member.setup.name() == source.member
+        };
+        Ok(Choice {
+            chosen: ChosenSource {
+                origin: source.origin.clone(),
+                known_revision: compared.beyond(source),
+            },
+            survivor: survivors.iter().find(is_source).copied(),
+            compared: Some(compared),
+        })
+    }
+
+    fn check_hosts(
+        &self,
+        access: &Access,
+        surveyed: &[SurveyedHost],
+        in_place: &InPlace,
+        source: Option<Survivor<'_>>,
+    ) -> Result<()> {
+        let members: Vec<_> =
+            surveyed.iter().filter_map(|host| host.survey.member.as_ref()).collect();
+        let is_embedded = |control: &Control| matches!(control, Control::Embedded { .. });
+        if members
+            .iter()
+            .any(|it| is_embedded(&it.setup.installation.control) != in_place.product().is_some())
+        {
+            return Err(AgentError::refused(
+                "only some of the hosts run k3s or RKE2",
+                "Name only hosts of the same cluster in --ssh.",
+            ));
+        }
+        // k3s and RKE2 renew their certificates when they start, and this program does not connect to them.
+        if in_place.product().is_none() {
+            check_certificates(&members, access)?;
+        }
+        let size = in_place.inventory.size_bytes();
+        if let Some(Survivor { member, .. }) = source {
+            if let Data::Readable(_, administrators) = &member.data {
+                administrators.check(access)?;
+            }
+            if source.is_some_and(|it| it.host.ssh.is_some()) {
+                let place = format!("/var/lib of {}", member.setup.name());
+                check_scratch_space(place, member.scratch_free_bytes, size)?;
+            }
+        }
+        let work_dir = absolute(&self.work_dir)?;
+        check_scratch_space(work_dir.display(), free_bytes(&work_dir)?, size)?;
+        // The snapshot stays in the work directory.
+        let is_shared = device(&work_dir) == device(&members[0].setup.real_data_dir);
+        check_data_space(members[0], size, if is_shared { size } else { 0 })?;
+        members[1..].iter().try_for_each(|member| check_data_space(member, size, 0))
+    }
+}
+
+fn device(path: &Path) -> Option<u64> {
+    path.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
+}
+
+/// Comes before all other checks: their advice would be misleading for a cluster that works.
+async fn reject_working(access: &Access, survivors: &[Survivor<'_>]) -> Result<()> {
+    for Survivor { member, facts, .. } in survivors.iter().filter(|it| it.member.is_running) {
+        let url = member.setup.client_url().map_or("", String::as_str);
+        if probe(access, url).await.has_quorum {
+            let hint = match facts.members.len() {
+                1 => {
+                    "It is a single-member cluster. If it was started without its data, restore a backup with --in-place --from-backup \
+                      latest. To add a host, run `quorate-backup-agent rejoin` on that host."
+                }
+                _ => {
+                    "To replace a failed member, run `quorate-backup-agent rejoin` on its host or on the replacement. To replace the \
+                      data of a working cluster, stop its members first."
+                }
+            };
+            let what = format!("the cluster is not lost: {} has a quorum", member.setup.name());
+            return Err(AgentError::refused(what, hint));
+        }
+    }
+    Ok(())
+}
+
+fn host_plan(host: &SurveyedHost, survivors: &[Survivor<'_>], source: &Inventory) -> HostPlan {
+    let survivor = survivors.iter().find(|it| it.host.ssh == host.ssh);
+    let facts = host.survey.member.as_ref().and_then(|member| member.facts());
+    let is_standalone = facts.is_some_and(|facts| {
+        // A single-node cluster that is not behind its own backup is the original.
+        let is_original = source.members().len() == 1
+            && facts.cluster_id == cluster_of(source.cluster_id())
+            && facts.revision_max() >= source.revision_max();
+        facts.members.len() == 1 && !is_original
+    });
+    HostPlan {
+        ssh: host.ssh.clone(),
+        member: host.survey.member.as_ref().map(|member| member.setup.clone()),
+        control_plane: control_plane_of(&host.survey, source.members()),
+        log_end: survivor.map(|it| (it.facts.last_term, it.facts.last_index)),
+        is_standalone,
+    }
+}
+
+fn findings(surveyed: &[SurveyedHost], survivors: &[Survivor<'_>], has_store: bool) -> Vec<String> {
+    let members =
+        surveyed.iter().filter_map(|host| Some((host.ssh.as_ref(), host.survey.member.as_ref()?)));
+    let mut lines: Vec<_> = members.map(|(ssh, member)| describe_member(ssh, member)).collect();
+    for other in
+        with_data(surveyed).filter(|it| survivors.iter().all(|own| own.host.ssh != it.host.ssh))
+    {
+        let name = other.member.setup.name();
+        lines.push(format!("Warning: {name} has a single-member cluster of its own. Its data is moved aside, and not recovered"));
+    }
+    let n_voters = survivors
+        .first()
+        .map_or(0, |it| it.facts.members.iter().filter(|it| !it.is_learner).count());
+    if survivors.len() * 2 > n_voters && n_voters > 0 {
+        lines.push(
+            "Warning: a majority of the members still has its data. If you can start them and connect them, no recovery is needed".into(),
+        );
+    }
+    if !has_store {
+        lines
+            .push("no backup store: backups are not compared, and none is taken afterwards".into());
+    }
+    lines
+}
+
+/// The quota that all members get: this host's, unless the data leaves less than 25% headroom.
+fn quota(in_place: &InPlace) -> Option<u64> {
+    let size = in_place.inventory.size_bytes();
+    let configured = in_place.member(0).1.installation.quota_bytes;
+    let configured = configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|it| *it > 0);
+    match size + size / 4 > configured.unwrap_or(QUOTA_DEFAULT) {
+        true => quota_for(size).or(Some(2 * size)),
+        false => configured,
+    }
+}

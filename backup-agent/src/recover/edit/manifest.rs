@@ -1,0 +1,108 @@
+//! Reads and edits the command of a static pod.
+
+use std::path::Path;
+
+use serde_yaml_ng::Value;
+
+use super::reconfiguration::{Change, newline};
+use super::{flags, yaml};
+use crate::error::{AgentError, Result};
+
+const LISTS: [&str; 2] = ["command", "args"];
+
+pub struct Pod(Value);
+
+impl Pod {
+    pub fn parse(path: &Path, text: &str) -> Result<Self> {
+        yaml::parse(text).map(Self).map_err(|reason| {
+            AgentError::refused(
+                format!("{} is not a valid manifest: {reason}", path.display()),
+                "Correct it, then run this command again.",
+            )
+        })
+    }
+
+    /// The position of the server's container. A sidecar does not have the server's name or flags.
+    fn main(&self) -> usize {
+        let mut containers = self.0["spec"]["containers"].as_sequence().into_iter().flatten();
+        let is_main = |container: &Value| {
+            container["name"] == self.0["metadata"]["name"]
+                || flags::find(&command(container), "data-dir").is_some()
+        };
+        containers.position(is_main).unwrap_or(0)
+    }
+
+    pub fn command(&self) -> Vec<String> {
+        command(&self.0["spec"]["containers"][self.main()])
+    }
+
+    pub fn flag(&self, name: &str) -> Option<String> {
+        flags::find(&self.command(), name).map(|(_, value)| value.to_owned())
+    }
+}
+
+fn words(list: &Value) -> Vec<String> {
+    let items = list.as_sequence().into_iter().flatten();
+    items.map(|item| item.as_str().unwrap_or_default().to_owned()).collect()
+}
+
+fn command(container: &Value) -> Vec<String> {
+    LISTS.iter().flat_map(|list| words(&container[list])).collect()
+}
+
+pub fn edit(text: &str, changes: &[Change]) -> Result<String, String> {
+    let mut pod = Pod(yaml::parse(text)?);
+    flags::reject_script(&pod.command())?;
+    let main = pod.main();
+    let container =
+        pod.0.get_mut("spec").and_then(|spec| spec.get_mut("containers")?.get_mut(main));
+    let container = container.filter(|it| it.is_mapping()).ok_or("it has no container")?;
+    let mut edited = text.to_owned();
+    for change in changes {
+        if edit_container(container, change)? {
+            edited = edit_lines(&edited, change);
+        }
+    }
+    yaml::verified(edited, &pod.0)
+}
+
+/// Returns whether anything has changed.
+fn edit_container(container: &mut Value, change: &Change) -> Result<bool, String> {
+    // etcd does not start if a setting is both a flag and a variable.
+    let before = container.clone();
+    if let Some(variables) = container.get_mut("env").and_then(Value::as_sequence_mut) {
+        variables.retain(|variable| variable["name"] != *change.variable());
+    }
+    let has_flag = |list: &&str| flags::find(&words(&container[list]), change.name).is_some();
+    let last = LISTS.into_iter().rfind(|list| !words(&container[list]).is_empty());
+    let list = LISTS.into_iter().rfind(has_flag).or(last).ok_or("its container has no command")?;
+    let mut words = words(&container[list]);
+    if !flags::edit_words(&mut words, change) {
+        let after =
+            flags::find(&words, "initial-cluster").map_or(words.len(), |(found, _)| found.end);
+        words.splice(after..after, flags::word(change));
+    }
+    container[list] = words.into();
+    Ok(*container != before)
+}
+
+/// The same edit, for a list with one word on each line.
+fn edit_lines(text: &str, change: &Change) -> String {
+    let mut lines: Vec<_> = text.split_inclusive('\n').collect();
+    let item = |line: &&str| {
+        let value = line.trim_start().strip_prefix("- ").unwrap_or_default();
+        value.split(" #").next().unwrap_or_default().trim().trim_matches(['"', '\'']).to_owned()
+    };
+    let items: Vec<_> = lines.iter().map(item).collect();
+    let anchor = flags::find(&items, "initial-cluster").map(|(found, _)| found.end - 1);
+    let anchor = anchor.or_else(|| items.iter().rposition(|item| item.starts_with("--")));
+    let (model, range) = match (flags::find(&items, change.name), anchor) {
+        (Some((found, _)), _) => (found.start, found),
+        (None, Some(anchor)) => (anchor, anchor + 1..anchor + 1),
+        (None, None) => return text.to_owned(),
+    };
+    let indent = &lines[model][..lines[model].len() - lines[model].trim_start().len()];
+    let new = flags::word(change).map(|word| format!("{indent}- {word}{}", newline(text)));
+    lines.splice(range, new.as_deref());
+    lines.concat()
+}

@@ -1,0 +1,116 @@
+//! Changes the settings of a systemd service where they are written. A package's own unit is overridden with a drop-in instead, because an
+//! upgrade would replace it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use quorate_installation::SettingSource;
+
+use super::flags;
+use super::reconfiguration::{self, Change, append_line, newline};
+use crate::recover::host::{MemberSetup, settings_drop_in};
+
+const DROP_IN_HEADER: &str = "# Written by quorate-backup-agent.\n[Service]\n";
+
+type Texts = BTreeMap<PathBuf, String>;
+
+pub fn edit(
+    member: &MemberSetup,
+    unit: &str,
+    changes: &[Change],
+    texts: &mut Texts,
+) -> Result<(), String> {
+    let (settings, drop_in) = (&member.installation.settings, settings_drop_in(unit));
+    let mut sources = settings.values().map(|setting| &setting.source);
+    let usual = sources.find(|source| matches!(source, SettingSource::EnvironmentFile { .. }));
+    for change in changes {
+        match settings.get(change.name).map(|setting| &setting.source).or(usual) {
+            Some(SettingSource::Flag { file }) => {
+                edit_flag(file.as_deref(), &drop_in, change, texts)?
+            }
+            Some(SettingSource::EnvironmentFile { file }) => {
+                reconfiguration::edit(texts, file, |text| Ok(edit_variable(text, change)))?;
+            }
+            _ if change.value.is_some()
+                && member.setting(change.name) == change.value.as_deref() => {}
+            _ => {
+                let line = match &change.value {
+                    Some(value) => format!("Environment={}={value}", change.variable()),
+                    None => format!("UnsetEnvironment={}", change.variable()),
+                };
+                append_line(own_file(texts, &drop_in), &line);
+            }
+        }
+    }
+    Ok(())
+}
+
+fn own_file<'a>(texts: &'a mut Texts, drop_in: &Path) -> &'a mut String {
+    texts.entry(drop_in.to_owned()).or_insert_with(|| DROP_IN_HEADER.to_owned())
+}
+
+fn edit_flag(
+    file: Option<&Path>,
+    drop_in: &Path,
+    change: &Change,
+    texts: &mut Texts,
+) -> Result<(), String> {
+    // A flag may also come from a variable in an environment file, such as Debian's `DAEMON_ARGS`.
+    let paths: Vec<_> = texts.keys().cloned().collect();
+    let candidates = [drop_in].into_iter().chain(file).chain(paths.iter().map(PathBuf::as_path));
+    let found = candidates
+        .filter_map(|path| Some((path, flags::edit_text(texts.get(path)?, change)?)))
+        .next();
+    let (path, edited) =
+        found.ok_or_else(|| format!("cannot find where --{} is set", change.name))?;
+    if path.starts_with("/etc") {
+        texts.insert(path.to_owned(), edited);
+        return Ok(());
+    }
+    let lines = logical_lines(&edited);
+    let command = lines.iter().rfind(|line| line.trim_start().starts_with("ExecStart="));
+    let command = command.filter(|command| !texts[path].contains(command.as_str()));
+    let command = command.ok_or_else(|| format!("--{} is not in ExecStart=", change.name))?;
+    let text = own_file(texts, drop_in);
+    append_line(text, "ExecStart=");
+    append_line(text, command.trim());
+    Ok(())
+}
+
+/// Lines with their continuation lines and line endings.
+fn logical_lines(text: &str) -> Vec<String> {
+    let mut lines: Vec<String> = Vec::new();
+    for line in text.split_inclusive('\n') {
+        let is_open = |last: &&mut String| {
+            let is_quoted = last.matches('"').count() % 2 == 1 && last.contains("=\"");
+            !last.trim_start().starts_with(['#', ';'])
+                && (last.trim_end().ends_with('\\') || is_quoted)
+        };
+        match lines.last_mut().filter(is_open) {
+            Some(last) => last.push_str(line),
+            None => lines.push(line.to_owned()),
+        }
+    }
+    lines
+}
+
+fn edit_variable(text: &str, change: &Change) -> String {
+    let name = change.variable();
+    let new = change.value.as_ref().map(|value| format!("{name}={value}"));
+    let (mut edited, mut is_found) = (String::new(), false);
+    for line in logical_lines(text) {
+        let assigned =
+            line.split_once('=').map(|(left, _)| left.trim_matches(['\u{feff}', ' ', '\t']));
+        let export = if assigned == Some(&format!("export {name}")) { "export " } else { "" };
+        if assigned != Some(&name) && export.is_empty() {
+            edited.push_str(&line);
+            continue;
+        }
+        is_found = true;
+        edited.extend(new.iter().flat_map(|new| [export, new, newline(text)]));
+    }
+    if let Some(new) = new.filter(|_| !is_found) {
+        append_line(&mut edited, &new);
+    }
+    edited
+}

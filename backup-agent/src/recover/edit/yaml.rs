@@ -1,0 +1,46 @@
+//! Edits YAML line by line, so that comments and layout survive. The result is parsed and compared with the intended document.
+
+use serde_yaml_ng::Value;
+
+use super::reconfiguration::{Change, append_line, newline};
+
+pub fn parse(text: &str) -> Result<Value, String> {
+    serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())
+}
+
+/// Returns `edited` if it means `intended`. For an unusual layout it does not, and the whole document is written anew.
+pub fn verified(edited: String, intended: &Value) -> Result<String, String> {
+    match parse(&edited).is_ok_and(|parsed| parsed == *intended) {
+        true => Ok(edited),
+        false => serde_yaml_ng::to_string(intended).map_err(|error| error.to_string()),
+    }
+}
+
+/// Edits the file of `--config-file`.
+pub fn edit_config(text: &str, changes: &[Change]) -> Result<String, String> {
+    let (mut intended, mut edited) = (parse(text)?, text.to_owned());
+    let settings = intended.as_mapping_mut().ok_or("it is not a mapping")?;
+    for Change { name, value } in changes {
+        let value = value.as_deref().map(|text| match text.parse::<u64>() {
+            Ok(number) => (Value::from(number), format!("{name}: {number}")),
+            Err(_) => (Value::from(text), format!("{name}: '{text}'")),
+        });
+        let (value, line) = value.unzip();
+        if settings.get(name) == value.as_ref() {
+            continue;
+        }
+        match value {
+            Some(value) => settings.insert((*name).into(), value),
+            None => settings.remove(name),
+        };
+        let mut lines: Vec<_> = edited.split_inclusive('\n').map(str::to_owned).collect();
+        match lines.iter().position(|line| line.starts_with(&format!("{name}:"))) {
+            Some(at) => {
+                lines.splice(at..=at, line.map(|line| line + newline(text)));
+                edited = lines.concat();
+            }
+            None => line.iter().for_each(|line| append_line(&mut edited, line)),
+        }
+    }
+    verified(edited, &intended)
+}

@@ -1,0 +1,243 @@
+//! Moves a member's data aside, installs restored data, and moves the old data back. No data is ever deleted.
+//!
+//! Only `member` is renamed, not the data directory itself. The directory therefore keeps its owner, mode and label, and it may be a mount
+//! point.
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+
+use quorate_etcd_files::datadir::DataDir;
+
+use super::files::{Attributes, create_parent, remove, rename, with_suffix};
+use super::survey::MemberSetup;
+use crate::error::{AgentError, Result};
+use crate::recover::survivor::read_stopped;
+use crate::system::durable::{create_private_dir, write_atomic};
+
+/// Written last, so it also records that the old data has been moved. From then on, `member` holds new data.
+const NOTE: &str = "README";
+const NOTE_TEXT: &str = "quorate-backup-agent moved this member's previous data here.\n\
+    Delete this directory once a backup of the recovered cluster has passed a drill.\n";
+const STAGING: &str = "restore.tmp";
+const BEFORE: &str = "before";
+
+/// The directory that receives the member's old data. It is a valid data directory itself.
+pub fn kept_path(id: &str, member: &MemberSetup) -> PathBuf {
+    aside(member, &format!("{BEFORE}-{id}"))
+}
+
+/// A rename cannot leave a mount, so there the data stays inside the data directory.
+fn aside(member: &MemberSetup, label: &str) -> PathBuf {
+    match member.is_mount_point {
+        true => member.real_data_dir.join(label),
+        false => with_suffix(&member.real_data_dir, &format!(".{label}")),
+    }
+}
+
+/// Pairs the places of the member's data with where they are moved to.
+fn moves(member: &MemberSetup, label: &str) -> Vec<(PathBuf, PathBuf)> {
+    let own = (member.data_dir().member(), aside(member, label).join("member"));
+    let wal =
+        separate_wal(member).map(|wal| (wal.clone(), with_suffix(&wal, &format!(".{label}"))));
+    [own].into_iter().chain(wal).collect()
+}
+
+fn separate_wal(member: &MemberSetup) -> Option<PathBuf> {
+    let data_dir = member.data_dir();
+    data_dir.wal_in_member().is_none().then(|| data_dir.wal())
+}
+
+pub fn is_mount_point(path: &Path) -> bool {
+    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
+    // A bind mount can have its parent's device.
+    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
+    let escaped = path.to_string_lossy().replace('\\', "\\134").replace(' ', "\\040");
+    let is_listed = mounts.lines().any(|line| line.split(' ').nth(4) == Some(&escaped));
+    is_listed || (path.exists() && device(path) != path.parent().and_then(device))
+}
+
+pub fn is_set_aside(id: &str, member: &MemberSetup) -> bool {
+    kept_path(id, member).join(NOTE).exists()
+}
+
+/// The member must be stopped.
+pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) -> Result<String> {
+    let kept = kept_path(id, member);
+    if !is_set_aside(id, member) {
+        if let Some(log_end) = log_end.filter(|_| member.data_dir().member().exists()) {
+            check_unchanged(member, log_end)?;
+        }
+        create_data_dir(member)?;
+        create_private_dir(&kept)?;
+        move_all(moves(member, &format!("{BEFORE}-{id}")))?;
+        write_atomic(&kept.join(NOTE), NOTE_TEXT.as_bytes())?;
+    }
+    Ok(match kept.join("member").exists() {
+        true => format!("the old data is in {}", kept.display()),
+        false => "there was no old data".to_owned(),
+    })
+}
+
+fn check_unchanged(member: &MemberSetup, log_end: (u64, u64)) -> Result<()> {
+    let facts = read_stopped(&member.data_dir())?;
+    if (facts.last_term, facts.last_index) == log_end {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        format!(
+            "{} has new log entries since this recovery stopped it: it was started again",
+            member.installation.name
+        ),
+        "To recover them too, roll back with --undo and start over. To continue without them, add --without-later-writes.",
+    ))
+}
+
+/// A lost disk takes the data directory with it, and the server's account may not be allowed to create it.
+fn create_data_dir(member: &MemberSetup) -> Result<()> {
+    let root = &member.real_data_dir;
+    if !root.exists() {
+        create_parent(root)?;
+        create_private_dir(root)?;
+    }
+    let is_empty = fs::read_dir(root).is_ok_and(|mut entries| entries.next().is_none());
+    match member.installation.owner.filter(|owner| is_empty && owner.uid != 0) {
+        Some(owner) => std::os::unix::fs::chown(root, Some(owner.uid), Some(owner.gid))
+            .map_err(AgentError::io("set the owner of", root)),
+        None => Ok(()),
+    }
+}
+
+fn move_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
+    let mut moves = moves.into_iter().filter(|(from, _)| from.exists());
+    moves.try_for_each(|(from, to)| rename(&from, &to))
+}
+
+/// Reverses [`set_aside`]. The member must be stopped.
+pub fn put_back(id: &str, member: &MemberSetup) -> Result<String> {
+    let (kept, label) = (kept_path(id, member), format!("undone-{id}"));
+    let undone = aside(member, &label);
+    if is_set_aside(id, member) {
+        if member.data_dir().member().exists() {
+            create_private_dir(&undone)?;
+        }
+        move_all(moves(member, &label))?;
+        remove(&kept.join(NOTE))?;
+    }
+    let moved = moves(member, &format!("{BEFORE}-{id}"));
+    move_all(moved.into_iter().map(|(from, to)| (to, from)))?;
+    // It may not exist, or hold the operator's own files.
+    let _ = fs::remove_dir(&kept);
+    Ok(match undone.exists() {
+        true => format!(
+            "the old data and settings are back; writes made since the recovery are in {}",
+            undone.display()
+        ),
+        false => "the old data and settings are back".to_owned(),
+    })
+}
+
+/// A restore that is built beside the member's place, and moved there once it has the right owner.
+pub struct StagedRestore {
+    pub staged: DataDir,
+    target: DataDir,
+    separate_wal: Option<PathBuf>,
+    attributes: Option<Attributes>,
+}
+
+impl StagedRestore {
+    /// Call after [`set_aside`]. Removes what an interrupted attempt has left.
+    pub fn begin(id: &str, member: &MemberSetup) -> Result<Self> {
+        let (target, separate_wal) = (member.data_dir(), separate_wal(member));
+        let root = target.root().join(STAGING);
+        let wal = match target.wal_in_member() {
+            Some(below) => root.join("member").join(below),
+            None => with_suffix(&target.wal(), &format!(".{STAGING}")),
+        };
+        if target.member().exists() {
+            return Err(AgentError::refused(
+                format!(
+                    "{} has data again: the member was started during the recovery",
+                    target.root().display()
+                ),
+                "Roll back with --undo, which keeps that data too, and start over.",
+            ));
+        }
+        for leftover in [&root, &wal].into_iter().chain(&separate_wal) {
+            if leftover.exists() {
+                fs::remove_dir_all(leftover).map_err(AgentError::io("remove", leftover))?;
+            }
+        }
+        let attributes = Attributes::of(&kept_path(id, member).join("member")).or_else(|| {
+            let mut attributes = Attributes::of(target.root())?;
+            if let Some(owner) = member.installation.owner {
+                (attributes.uid, attributes.gid) = (owner.uid, owner.gid);
+            }
+            attributes.mode = 0o700;
+            Some(attributes)
+        });
+        Ok(Self { staged: DataDir::new(&root, Some(&wal)), target, separate_wal, attributes })
+    }
+
+    /// `member` is moved last, so the restore is complete if it exists.
+    pub fn publish(self) -> Result<()> {
+        let wal = self.separate_wal.map(|wal| (self.staged.wal(), wal));
+        for (from, to) in wal.into_iter().chain([(self.staged.member(), self.target.member())]) {
+            self.attributes.iter().try_for_each(|attributes| attributes.apply_to_tree(&from))?;
+            rename(&from, &to)?;
+        }
+        fs::remove_dir(self.staged.root()).map_err(AgentError::io("remove", self.staged.root()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_installation::Control;
+
+    use super::*;
+
+    fn fill(data_dir: &DataDir, content: &str) {
+        for file in [data_dir.database(), data_dir.wal().join("0.wal")] {
+            create_parent(&file).expect("a directory");
+            fs::write(file, content).expect("written");
+        }
+    }
+
+    fn content(data_dir: &DataDir) -> [String; 2] {
+        [data_dir.database(), data_dir.wal().join("0.wal")]
+            .map(|file| fs::read_to_string(file).unwrap_or_default())
+    }
+
+    /// A repeated operation must not move the new data over the old, or the old data aside again.
+    #[test]
+    fn every_move_can_be_repeated() {
+        for (is_mount_point, has_separate_wal) in [(false, false), (true, false), (false, true)] {
+            let root = tempfile::tempdir().expect("a temporary directory");
+            let mut member = MemberSetup::example(Control::Unmanaged, &[]);
+            member.real_data_dir = root.path().join("etcd");
+            member.is_mount_point = is_mount_point;
+            member.installation.wal_dir = has_separate_wal.then(|| root.path().join("wal"));
+            let data_dir = member.data_dir();
+            fill(&data_dir, "old");
+            super::super::files::set_mode(&data_dir.member(), 0o750).expect("a mode");
+
+            set_aside("1", &member, None).expect("moved");
+            assert_eq!(kept_path("1", &member).starts_with(data_dir.root()), is_mount_point);
+            fill(&StagedRestore::begin("1", &member).expect("staged").staged, "interrupted");
+            let restore = StagedRestore::begin("1", &member).expect("staged");
+            assert_eq!(content(&restore.staged), ["", ""]);
+            fill(&restore.staged, "new");
+            restore.publish().expect("published");
+            set_aside("1", &member, None).expect("repeated");
+            assert_eq!(content(&data_dir), ["new", "new"]);
+            assert_eq!(Attributes::of(&data_dir.member()).expect("attributes").mode, 0o750);
+
+            for _ in 0..2 {
+                put_back("1", &member).expect("moved back");
+                assert_eq!(content(&data_dir), ["old", "old"]);
+            }
+            let undone = DataDir::new(&aside(&member, "undone-1"), None);
+            assert_eq!(content(&undone)[0], "new");
+        }
+    }
+}

@@ -1,0 +1,138 @@
+//! Durable changes to files that belong to someone else. The owner, the mode and the SELinux label are preserved.
+
+use std::fs::{self, Permissions};
+use std::io::{ErrorKind, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
+use std::path::{Path, PathBuf};
+
+use quorate_etcd_files::datadir::resolve;
+use rustix::fs::{XattrFlags, getxattr, lsetxattr};
+
+use crate::error::{AgentError, Result};
+use crate::system::durable::{create_private_file, seal_file, sync_parent};
+
+const SELINUX_LABEL: &str = "security.selinux";
+const LABEL_BYTES_MAX: usize = 4096;
+/// The mode of a new config file.
+const PUBLIC: u32 = 0o644;
+
+#[derive(Clone, Debug)]
+pub struct Attributes {
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+    label: Option<Vec<u8>>,
+}
+
+impl Attributes {
+    /// `None` if the file does not exist.
+    pub fn of(path: &Path) -> Option<Self> {
+        let metadata = fs::metadata(path).ok()?;
+        let mut buffer = [0; LABEL_BYTES_MAX];
+        let length = getxattr(path, SELINUX_LABEL, &mut buffer[..]).ok();
+        Some(Self {
+            uid: metadata.uid(),
+            gid: metadata.gid(),
+            mode: metadata.mode() & 0o7777,
+            label: length.map(|length| buffer[..length].to_vec()),
+        })
+    }
+
+    pub fn apply(&self, path: &Path) -> Result<()> {
+        self.apply_owner(path)?;
+        set_mode(path, self.mode)
+    }
+
+    /// Applies everything to a directory, and the owner and the label to its content.
+    pub fn apply_to_tree(&self, root: &Path) -> Result<()> {
+        for entry in fs::read_dir(root).map_err(AgentError::io("read", root))? {
+            let path = entry.map_err(AgentError::io("read", root))?.path();
+            match path.symlink_metadata().is_ok_and(|metadata| metadata.is_dir()) {
+                true => self.apply_to_tree(&path)?,
+                false => self.apply_owner(&path)?,
+            }
+        }
+        self.apply(root)
+    }
+
+    fn apply_owner(&self, path: &Path) -> Result<()> {
+        lchown(path, Some(self.uid), Some(self.gid))
+            .map_err(AgentError::io("set the owner of", path))?;
+        let Some(label) = &self.label else { return Ok(()) };
+        lsetxattr(path, SELINUX_LABEL, label, XattrFlags::empty())
+            .map_err(|errno| AgentError::io("set the SELinux label of", path)(errno.into()))
+    }
+}
+
+pub fn set_mode(path: &Path, mode: u32) -> Result<()> {
+    fs::set_permissions(path, Permissions::from_mode(mode))
+        .map_err(AgentError::io("set the mode of", path))
+}
+
+/// `None` if the file does not exist.
+pub fn read(path: &Path) -> Result<Option<String>> {
+    match fs::read_to_string(path) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+        Err(error) => Err(AgentError::io("read", path)(error)),
+    }
+}
+
+/// Replaces or creates a config file atomically.
+pub fn write(path: &Path, text: &str) -> Result<()> {
+    write_like(&resolve(path), text, Attributes::of(path))
+}
+
+fn write_like(path: &Path, text: &str, attributes: Option<Attributes>) -> Result<()> {
+    create_parent(path)?;
+    // The kubelet ignores names that start with a dot.
+    let name = path.file_name().unwrap_or_default().to_string_lossy();
+    let part = path.with_file_name(format!(".{name}.part"));
+    let written = create_private_file(&part)?.write_all(text.as_bytes());
+    written.map_err(AgentError::io("write", &part))?;
+    match attributes {
+        Some(attributes) => attributes.apply(&part)?,
+        None => set_mode(&part, PUBLIC)?,
+    }
+    seal_file(&part, path)
+}
+
+/// Moves a config file, also to another file system.
+pub fn move_file(from: &Path, to: &Path) -> Result<()> {
+    create_parent(to)?;
+    match rename(from, to) {
+        Err(AgentError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {
+            let text = fs::read_to_string(from).map_err(AgentError::io("read", from))?;
+            write_like(to, &text, Attributes::of(from))?;
+            remove(from)
+        }
+        renamed => renamed,
+    }
+}
+
+pub fn rename(from: &Path, to: &Path) -> Result<()> {
+    fs::rename(from, to).map_err(AgentError::io("rename", from))?;
+    sync_parent(to)?;
+    sync_parent(from)
+}
+
+/// Succeeds if the file does not exist.
+pub fn remove(path: &Path) -> Result<()> {
+    match fs::remove_file(path) {
+        Ok(()) => sync_parent(path),
+        Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
+        Err(error) => Err(AgentError::io("remove", path)(error)),
+    }
+}
+
+pub fn create_parent(path: &Path) -> Result<()> {
+    let parent = path.parent().unwrap_or(Path::new("/"));
+    fs::create_dir_all(parent).map_err(AgentError::io("create", parent))
+}
+
+/// `path` with more text in its last component.
+pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
+    let mut name = path.components().collect::<PathBuf>().into_os_string();
+    name.push(suffix);
+    name.into()
+}

@@ -1,0 +1,98 @@
+//! The Kubernetes control plane of one host, as the static pods that kubeadm creates.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_client::{Config, Tls, http_get};
+use quorate_installation::{Control, Installation};
+use serde::{Deserialize, Serialize};
+
+use super::{static_pod, systemd};
+use crate::error::Result;
+
+const MANIFESTS: &str = "/etc/kubernetes/manifests";
+const API_SERVER: &str = "kube-apiserver.yaml";
+const CONTROLLERS: [&str; 2] = ["kube-controller-manager.yaml", "kube-scheduler.yaml"];
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ControlPlane {
+    pub api_server: PathBuf,
+    pub controllers: Vec<PathBuf>,
+    /// The API server's `--etcd-servers`.
+    pub etcd_servers: Vec<String>,
+}
+
+impl ControlPlane {
+    pub(super) fn find(installation: Option<&Installation>) -> Result<Option<Self>> {
+        let directory = match installation.map(|installation| &installation.control) {
+            Some(Control::StaticPod { manifest }) => manifest.parent(),
+            _ => None,
+        };
+        let directory = directory.unwrap_or(Path::new(MANIFESTS));
+        let existing = |name: &str| {
+            Some(directory.join(name)).filter(|manifest| static_pod::location(manifest).exists())
+        };
+        let Some(api_server) = existing(API_SERVER) else { return Ok(None) };
+        let servers = static_pod::read(&api_server)?.flag("etcd-servers").unwrap_or_default();
+        Ok(Some(Self {
+            api_server,
+            controllers: CONTROLLERS.into_iter().filter_map(existing).collect(),
+            etcd_servers: quorate_input::split_list(&servers).map(str::to_owned).collect(),
+        }))
+    }
+
+    /// In the order in which they are started.
+    pub fn manifests(&self) -> Vec<PathBuf> {
+        [&self.api_server].into_iter().chain(&self.controllers).cloned().collect()
+    }
+
+    pub(super) fn stop(&self) -> Result<String> {
+        static_pod::stop(&self.manifests())?;
+        Ok("stopped".to_owned())
+    }
+
+    pub(super) fn start_api_server(&self) -> Result<String> {
+        static_pod::start(&self.api_server)?;
+        Ok("started".to_owned())
+    }
+
+    pub(super) fn start_controllers(&self) -> Result<String> {
+        self.controllers.iter().try_for_each(|manifest| static_pod::start(manifest))?;
+        // The cluster works without this, so a failure is only reported.
+        Ok(match systemd::systemctl(&["try-restart"], static_pod::KUBELET) {
+            Ok(_) => "the kubelet was restarted".to_owned(),
+            Err(error) => format!("restart the kubelet yourself, because {error}"),
+        })
+    }
+
+    /// Returns why the API server is not ready. `/readyz` includes a read from etcd.
+    pub(super) fn probe(&self) -> Result<Option<String>> {
+        let pod = static_pod::read(&self.api_server)?;
+        let address = match pod.flag("bind-address").as_deref() {
+            None | Some("0.0.0.0" | "::") => "127.0.0.1".to_owned(),
+            Some(ip) if ip.contains(':') => format!("[{ip}]"),
+            Some(ip) => ip.to_owned(),
+        };
+        let port = pod.flag("secure-port").unwrap_or_else(|| "6443".to_owned());
+        let url = format!("https://{address}:{port}");
+        // Like the kubelet's probe, this does not verify the server. The certificate is for clusters without anonymous access.
+        let file = |flag| pod.flag(flag).map(PathBuf::from).filter(|path| path.exists());
+        let (cert, key) =
+            file("kubelet-client-certificate").zip(file("kubelet-client-key")).unzip();
+        let mut problem = None;
+        for (cert, key) in [(None, None), (cert, key)] {
+            let tls = Tls { cert, key, skip_verify: true, ..Tls::default() };
+            let config = Config { tls: Some(tls), ..Config::default() };
+            let request = http_get(&config, &url, "/readyz", PROBE_TIMEOUT);
+            match tokio::runtime::Handle::current().block_on(request) {
+                Ok(answer) if answer.status == 200 => return Ok(None),
+                Ok(answer) => {
+                    problem = Some(format!("{url}/readyz returns HTTP {}", answer.status))
+                }
+                Err(error) => return Ok(Some(error.to_string())),
+            }
+        }
+        Ok(problem)
+    }
+}

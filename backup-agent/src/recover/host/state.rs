@@ -1,0 +1,49 @@
+//! The files that a recovery keeps on every host that it changes.
+
+use std::fs::{self, File};
+use std::path::{Path, PathBuf};
+
+use quorate_installation::Installation;
+
+use super::files::remove;
+use crate::error::{AgentError, Result};
+use crate::system::durable::{create_private_dir, write_atomic};
+
+/// Only root can read it. The path is fixed, so that `recover` finds its journal from any working directory.
+pub const STATE_DIR: &str = "/var/lib/quorate-recovery";
+/// Holds the ID of the recovery that keeps this host's member stopped.
+pub const HELD_BY: &str = "held-by";
+/// Describes that member, because detection does not find a static pod whose manifest has been moved.
+const HELD_MEMBER: &str = "held-member.json";
+
+pub fn path(name: &str) -> PathBuf {
+    Path::new(STATE_DIR).join(name)
+}
+
+/// Waits until no other operation changes this host.
+pub fn lock() -> Result<File> {
+    create_private_dir(Path::new(STATE_DIR))?;
+    let path = path("lock");
+    let file = File::create(&path).map_err(AgentError::io("create", &path))?;
+    file.lock().map_err(AgentError::io("lock", &path))?;
+    Ok(file)
+}
+
+pub fn hold(id: &str, installation: &Installation) -> Result<()> {
+    let json = serde_json::to_vec(installation).expect("an installation is plain data");
+    write_atomic(&path(HELD_MEMBER), &json)?;
+    write_atomic(&path(HELD_BY), id.as_bytes())
+}
+
+pub fn release() -> Result<()> {
+    remove(&path(HELD_BY))?;
+    remove(&path(HELD_MEMBER))
+}
+
+pub fn held_by() -> Option<String> {
+    fs::read_to_string(path(HELD_BY)).ok()
+}
+
+pub fn held_member() -> Option<Installation> {
+    serde_json::from_slice(&fs::read(path(HELD_MEMBER)).ok()?).ok()
+}

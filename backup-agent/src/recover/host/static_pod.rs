@@ -1,0 +1,124 @@
+//! Stops and starts a static pod by moving its manifest out of the kubelet's directory and back.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use rustix::process::{Pid, Signal, kill_process};
+
+use super::files;
+use crate::error::{AgentError, Result};
+use crate::recover::edit::Pod;
+
+pub const KUBELET: &str = "kubelet.service";
+/// Beside the manifests directory, because the kubelet runs every file inside it.
+const PARKING: &str = "quorate-stopped";
+/// Without a quorum, etcd and the API server wait out the kubelet's whole grace period of 30 s. Both are safe to kill.
+const GRACE: Duration = Duration::from_secs(3);
+const STOP_TIMEOUT: Duration = Duration::from_secs(120);
+/// The kubelet may have been starting the container just when its manifest was moved.
+const SETTLE: Duration = Duration::from_millis(500);
+const POLL: Duration = Duration::from_millis(50);
+
+pub fn parked(manifest: &Path) -> PathBuf {
+    let parent = manifest.ancestors().nth(2).unwrap_or(Path::new("/"));
+    parent.join(PARKING).join(manifest.file_name().unwrap_or_default())
+}
+
+/// Where the manifest is now.
+pub fn location(manifest: &Path) -> PathBuf {
+    let parked = parked(manifest);
+    if !manifest.exists() && parked.exists() { parked } else { manifest.to_owned() }
+}
+
+pub fn read(manifest: &Path) -> Result<Pod> {
+    let path = location(manifest);
+    let text = fs::read_to_string(&path).map_err(AgentError::io("read", &path))?;
+    Pod::parse(&path, &text)
+}
+
+/// Returns when the pods' processes are gone.
+pub fn stop(manifests: &[PathBuf]) -> Result<()> {
+    for manifest in manifests.iter().filter(|manifest| manifest.exists()) {
+        files::move_file(manifest, &parked(manifest))?;
+    }
+    end_processes(manifests)
+}
+
+pub fn start(manifest: &Path) -> Result<()> {
+    let parked = parked(manifest);
+    if parked.exists() {
+        files::move_file(&parked, manifest)?;
+    }
+    // Fails while other manifests are still parked.
+    let _ = parked.parent().map(fs::remove_dir);
+    Ok(())
+}
+
+/// Waits for the pods' processes to exit, and kills them after a grace period. That also works if the kubelet is down.
+pub fn end_processes(manifests: &[PathBuf]) -> Result<()> {
+    let commands = manifests.iter().map(|manifest| Ok(read(manifest)?.command()));
+    let commands = commands.collect::<Result<Vec<_>>>()?;
+    let began = Instant::now();
+    let mut last_seen = began;
+    loop {
+        let running = processes(&commands);
+        match running.first() {
+            None if last_seen.elapsed() >= SETTLE => return Ok(()),
+            None => {}
+            Some(pid) if began.elapsed() >= STOP_TIMEOUT => {
+                return Err(AgentError::host(
+                    format!("process {} of a static pod does not exit", pid.as_raw_nonzero()),
+                    "Check the kubelet, the container runtime and the disk, then run this command again.",
+                ));
+            }
+            Some(_) => last_seen = Instant::now(),
+        }
+        for pid in running.into_iter().filter(|_| began.elapsed() >= GRACE) {
+            // Fails if the process has just exited.
+            let _ = kill_process(pid, Signal::KILL);
+        }
+        std::thread::sleep(POLL);
+    }
+}
+
+/// The processes on the host's network that have exactly the arguments of one of these commands.
+fn processes(commands: &[Vec<String>]) -> Vec<Pid> {
+    let network = |pid: &str| fs::read_link(format!("/proc/{pid}/ns/net")).ok();
+    let own = network("self");
+    let entries = fs::read_dir("/proc").into_iter().flatten().flatten();
+    let found = entries.filter_map(|entry| {
+        let name = entry.file_name().into_string().ok()?;
+        let pid = Pid::from_raw(name.parse().ok()?)?;
+        let line = fs::read_to_string(entry.path().join("cmdline")).ok()?;
+        let words: Vec<_> = line.split_terminator('\0').collect();
+        let is_match = commands.iter().any(|command| has_arguments(&words, command));
+        (is_match && network(&name) == own).then_some(pid)
+    });
+    found.collect()
+}
+
+/// The program's own name is ignored, because an image may run it through a wrapper. The kubelet expands `$(VARIABLE)`.
+fn has_arguments(words: &[&str], command: &[String]) -> bool {
+    let flags = &command[command.iter().take_while(|word| !word.starts_with('-')).count()..];
+    let is_equal = |(word, flag): (&&str, &String)| match flag.split_once("$(") {
+        Some((fixed, _)) => word.starts_with(fixed),
+        None => word == flag,
+    };
+    let Some(start) = words.len().checked_sub(flags.len()) else { return false };
+    !flags.is_empty() && words[start..].iter().zip(flags).all(is_equal)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_pods_own_process_matches() {
+        let command = ["etcd", "--name=$(NODE)", "--data-dir=/a"].map(str::to_owned);
+        assert!(has_arguments(&["/usr/local/bin/etcd", "--name=cp1", "--data-dir=/a"], &command));
+        assert!(!has_arguments(&["etcd", "--name=cp1", "--data-dir=/events"], &command));
+        assert!(!has_arguments(&["etcd"], &command));
+        assert!(!has_arguments(&["etcd"], &command[..1]));
+    }
+}

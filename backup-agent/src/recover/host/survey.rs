@@ -1,0 +1,229 @@
+//! Reads everything that a plan needs to know of a host. It changes nothing, and works while the member runs.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use quorate_etcd_files::datadir::{DataDir, resolve};
+use quorate_installation::{Control, Installation, SettingSource};
+use serde::{Deserialize, Serialize};
+
+use super::container::{ContainerSpec, OLD_INFIX};
+use super::kubernetes::ControlPlane;
+use super::{data, driver, files, state, static_pod, systemd};
+use crate::error::{AgentError, Result};
+use crate::recover::inventory::SurvivorFacts;
+use crate::recover::preflight::{Administrators, Certificates};
+use crate::recover::survivor::{is_in_use, read_live};
+use crate::system::durable::free_bytes;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Survey {
+    /// Equal for two surveys of the same host.
+    pub identity: String,
+    pub member: Option<MemberSurvey>,
+    pub control_plane: Option<ControlPlane>,
+    /// The ID of an unfinished recovery that keeps the member stopped.
+    pub held_by: Option<String>,
+    /// What detection could not read.
+    pub problems: Vec<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct MemberSurvey {
+    pub setup: MemberSetup,
+    pub data: Data,
+    pub is_running: bool,
+    pub certificates: Certificates,
+    /// On the file system of the data directory.
+    pub free_bytes: u64,
+    /// On the file system that would hold an export.
+    pub scratch_free_bytes: u64,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Data {
+    None,
+    Unreadable(String),
+    Readable(Box<SurvivorFacts>, Administrators),
+}
+
+/// A member as it was found. It is journaled, because detection may no longer find it once it is stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberSetup {
+    pub installation: Box<Installation>,
+    /// The data directory, with symbolic links resolved.
+    pub real_data_dir: PathBuf,
+    pub is_mount_point: bool,
+    /// The text of the files that hold its settings.
+    pub files: BTreeMap<PathBuf, String>,
+    pub container: Option<Box<ContainerSpec>>,
+    /// Its supervisor was running it, or trying to.
+    pub was_started: bool,
+}
+
+impl MemberSurvey {
+    pub fn facts(&self) -> Option<&SurvivorFacts> {
+        match &self.data {
+            Data::Readable(facts, _) => Some(facts),
+            Data::None | Data::Unreadable(_) => None,
+        }
+    }
+}
+
+/// The members on this host that a recovery can stop and start, and the problems of the detection.
+pub fn installations() -> (Vec<Installation>, Vec<String>) {
+    let detection = quorate_installation::detect();
+    let mut found = detection.installations;
+    found.retain(|installation| match &installation.control {
+        Control::Unmanaged => false,
+        Control::Container { name, .. } => !name.contains(OLD_INFIX),
+        _ => true,
+    });
+    let is_missing = |held: &Installation| found.iter().all(|it| it.control != held.control);
+    found.extend(state::held_member().filter(is_missing));
+    (found, detection.problems.iter().map(ToString::to_string).collect())
+}
+
+pub fn survey(name: Option<&str>) -> Result<Survey> {
+    let (mut found, problems) = installations();
+    found.retain(|installation| name.is_none_or(|name| installation.name == name));
+    if found.len() > 1 {
+        let names = found.iter().map(|it| format!("{} ({})", it.name, it.data_dir.display()));
+        return Err(AgentError::refused(
+            format!("this host has several members: {}", names.collect::<Vec<_>>().join(", ")),
+            "Run the command on that host, and select one with --member NAME.",
+        ));
+    }
+    Ok(Survey {
+        identity: identity(),
+        control_plane: ControlPlane::find(found.first())?,
+        member: found.pop().map(survey_member).transpose()?,
+        held_by: state::held_by(),
+        problems,
+    })
+}
+
+/// Host names and machine IDs are often cloned with a disk image. The kernel's boot ID is not, but containers share it.
+fn identity() -> String {
+    let boot = std::fs::read_to_string("/proc/sys/kernel/random/boot_id").unwrap_or_default();
+    let network = std::fs::read_link("/proc/self/ns/net").unwrap_or_default();
+    let name = rustix::system::uname().nodename().to_string_lossy().into_owned();
+    format!("{} {} {name}", boot.trim(), network.display())
+}
+
+fn survey_member(installation: Installation) -> Result<MemberSurvey> {
+    let setup = MemberSetup::read(installation)?;
+    let data_dir = setup.data_dir();
+    let data = match data_dir.member().exists().then(|| read_live(&data_dir)) {
+        None => Data::None,
+        Some(Ok((facts, administrators))) => Data::Readable(Box::new(facts), administrators),
+        Some(Err(error)) => Data::Unreadable(error.to_string()),
+    };
+    Ok(MemberSurvey {
+        data,
+        is_running: is_in_use(&data_dir),
+        certificates: Certificates::read(&setup)?,
+        free_bytes: free_bytes(data_dir.root())?,
+        scratch_free_bytes: free_bytes(Path::new(state::STATE_DIR))?,
+        setup,
+    })
+}
+
+impl MemberSetup {
+    fn read(installation: Installation) -> Result<Self> {
+        let real_data_dir = resolve(&installation.data_dir);
+        let mut setup = Self {
+            is_mount_point: data::is_mount_point(&real_data_dir),
+            real_data_dir,
+            installation: Box::new(installation),
+            files: BTreeMap::new(),
+            container: None,
+            was_started: true,
+        };
+        let sources = setup.installation.settings.values().map(|setting| &setting.source);
+        let mut paths: Vec<_> = sources.filter_map(source_file).collect();
+        match &setup.installation.control {
+            Control::StaticPod { manifest } => {
+                paths.push(manifest.clone());
+                setup.was_started = systemd::is_started(static_pod::KUBELET).unwrap_or(true);
+            }
+            Control::Systemd { unit } | Control::Embedded { unit, .. } => {
+                paths.push(systemd::settings_drop_in(unit));
+                setup.was_started = systemd::is_started(unit)?;
+            }
+            Control::Container { runtime, name } => {
+                let spec = ContainerSpec::read(runtime, name)?;
+                setup.was_started = spec.is_running;
+                setup.container = Some(Box::new(spec));
+            }
+            Control::Unmanaged => {}
+        }
+        for path in paths {
+            let text = files::read(&driver::location(&setup, &path))?;
+            setup.files.extend(text.map(|text| (path, text)));
+        }
+        Ok(setup)
+    }
+
+    pub fn data_dir(&self) -> DataDir {
+        DataDir::new(&self.real_data_dir, self.installation.wal_dir.as_deref())
+    }
+
+    pub fn name(&self) -> &str {
+        &self.installation.name
+    }
+
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        let setting = self.installation.settings.get(name)?;
+        Some(setting.value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// The host's path of a file that a setting names.
+    pub fn setting_path(&self, name: &str) -> Option<PathBuf> {
+        let path = Path::new(self.setting(name)?);
+        let mounts = self.installation.mounts.iter();
+        let inside = mounts.filter_map(|it| Some((it, path.strip_prefix(&it.container).ok()?)));
+        Some(match inside.max_by_key(|(mount, _)| mount.container.as_os_str().len()) {
+            Some((mount, below)) => mount.host.join(below).components().collect(),
+            None => path.to_owned(),
+        })
+    }
+
+    /// The URL at which other hosts reach the member.
+    pub fn client_url(&self) -> Option<&String> {
+        self.installation.advertised_client_urls.first().or(self.installation.endpoints.first())
+    }
+}
+
+fn source_file(source: &SettingSource) -> Option<PathBuf> {
+    match source {
+        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
+        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
+            Some(file.clone())
+        }
+    }
+}
+
+#[cfg(test)]
+impl MemberSetup {
+    /// A member with these settings: name, value and source.
+    pub fn example(control: Control, settings: &[(&str, &str, SettingSource)]) -> Self {
+        let settings = settings.iter().map(|(name, value, source)| {
+            ((*name).to_owned(), serde_json::json!({"value": value, "source": source}))
+        });
+        let installation = serde_json::json!({
+            "kind": "systemd", "server": "etcd", "evidence": [], "name": "m1", "endpoints": [], "advertised_client_urls": [],
+            "peer_urls": ["https://10.0.0.1:2380"], "metrics_urls": [], "data_dir": "/var/lib/etcd", "control": control,
+            "settings": settings.collect::<serde_json::Map<_, _>>(), "mounts": [],
+        });
+        Self {
+            installation: serde_json::from_value(installation).expect("an installation"),
+            real_data_dir: "/var/lib/etcd".into(),
+            is_mount_point: false,
+            files: BTreeMap::new(),
+            container: None,
+            was_started: true,
+        }
+    }
+}

@@ -1,0 +1,243 @@
+//! Checks, without a running member, that this program can connect to the members and that they can connect to each other.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_client::{Config, HttpEndpoint, Tls, http_get};
+use quorate_host::{CertificateInfo, TrustedCas};
+use rustls::client::verify_server_cert_signed_by_trust_anchor;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
+use rustls::{CertificateError, Error};
+use serde::{Deserialize, Serialize};
+
+use crate::error::{AgentError, Result};
+use crate::recover::host::{MemberSetup, MemberSurvey};
+use crate::recover::urls::host;
+use crate::recover::workspace::Access;
+
+const SERVER: &str = "cert-file";
+const CLIENT_CA: &str = "trusted-ca-file";
+const PEER: &str = "peer-cert-file";
+const PEER_CA: &str = "peer-trusted-ca-file";
+const PEER_CLIENT: &str = "peer-client-cert-file";
+const KEYS: [(&str, &str); 2] = [(SERVER, "key-file"), (PEER, "peer-key-file")];
+const PEER_TIMEOUT: Duration = Duration::from_secs(5);
+const HINT: &str = "Issue a certificate that fits, from the cluster's CA. With kubeadm, copy /etc/kubernetes/pki/etcd/ca.* from another \
+    host, remove the unfit certificate and its key, and run `kubeadm init phase certs etcd-server`, `etcd-peer` or \
+    `etcd-healthcheck-client`. To use other client files, pass --cacert, --cert and --key.";
+
+type Chain = Vec<CertificateDer<'static>>;
+
+/// A member's certificates in DER, by setting. Private keys never leave their host.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Certificates(BTreeMap<String, (PathBuf, Vec<Vec<u8>>)>);
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Role {
+    Server,
+    Client,
+}
+
+impl Certificates {
+    /// Runs on the member's host. Also checks that each key belongs to its certificate.
+    pub fn read(member: &MemberSetup) -> Result<Self> {
+        // A file inside an image, or relative to the server's working directory, cannot be checked.
+        let mounts = &member.installation.mounts;
+        let is_visible = |path: &PathBuf| {
+            path.is_absolute()
+                && (mounts.is_empty() || mounts.iter().any(|mount| path.starts_with(&mount.host)))
+        };
+        let file = |name| member.setting_path(name).filter(is_visible);
+        let mut found = BTreeMap::new();
+        for name in [SERVER, CLIENT_CA, PEER, PEER_CA] {
+            let Some(path) = file(name) else { continue };
+            let chain = read_chain(&path)?.iter().map(|der| der.to_vec()).collect();
+            found.insert(name.to_owned(), (path, chain));
+        }
+        for (cert, key) in KEYS.into_iter().filter_map(|(cert, key)| file(cert).zip(file(key))) {
+            check_key(&Tls {
+                cert: Some(cert),
+                key: Some(key),
+                skip_verify: true,
+                ..Tls::default()
+            })?;
+        }
+        Ok(Self(found))
+    }
+
+    fn get(&self, name: &str) -> Option<(&Path, Chain)> {
+        let (path, chain) = self.0.get(name)?;
+        Some((path, chain.iter().cloned().map(CertificateDer::from).collect()))
+    }
+}
+
+fn unfit(what: String) -> AgentError {
+    AgentError::refused(what, HINT)
+}
+
+fn read_chain(path: &Path) -> Result<Chain> {
+    let pem = std::fs::read(path).map_err(|error| error.to_string());
+    pem.and_then(|pem| quorate_host::certificates(&pem))
+        .map_err(|reason| unfit(format!("cannot read {}: {reason}", path.display())))
+}
+
+fn check_key(tls: &Tls) -> Result<()> {
+    let config = Config { tls: Some(tls.clone()), ..Config::default() };
+    let name = tls.cert.as_ref().or(tls.ca.as_ref()).cloned().unwrap_or_default();
+    // This loads the files, and does not connect.
+    HttpEndpoint::new(&config, "https://localhost:1")
+        .map(drop)
+        .map_err(|error| unfit(format!("cannot use {}: {error}", name.display())))
+}
+
+/// This program's own certificate. Empty if it has none.
+pub(super) fn client_chain(access: &Access) -> Result<Chain> {
+    let path = access.tls.as_ref().and_then(|tls| tls.cert.as_deref());
+    Ok(path.map(read_chain).transpose()?.unwrap_or_default())
+}
+
+pub fn check_certificates(members: &[&MemberSurvey], access: &Access) -> Result<()> {
+    access.tls.iter().try_for_each(check_key)?;
+    for member in members {
+        check_client_port(member, access)?;
+        let others = members.iter().filter(|other| other.setup.name() != member.setup.name());
+        // A single member's peer certificate is not used until another member joins.
+        for verifier in others {
+            check_peer_port(member, verifier)?;
+        }
+    }
+    Ok(())
+}
+
+fn check_client_port(member: &MemberSurvey, access: &Access) -> Result<()> {
+    let name = member.setup.name();
+    let Some(url) = member.setup.client_url().filter(|url| url.starts_with("https:")) else {
+        return Ok(());
+    };
+    if member.setup.setting(SERVER).is_none() {
+        return Err(unfit(format!("{name} uses --auto-tls, so it cannot be verified")));
+    }
+    if let Some((path, chain)) = member.certificates.get(SERVER) {
+        let ca = access.tls.as_ref().and_then(|tls| tls.ca.as_deref());
+        let cas = ca.map(read_chain).transpose()?.and_then(|list| TrustedCas::new(list).ok());
+        let cas = cas.unwrap_or_else(TrustedCas::from_system);
+        let issuer = ca.map_or("the system's CAs".to_owned(), |path| path.display().to_string());
+        verify(&chain, Role::Server, host(url), (&cas, &issuer))
+            .map_err(|reason| unfit(format!("{} of {name} {reason}", path.display())))?;
+    }
+    let Some((cas, issuer)) = trusted(member, CLIENT_CA) else { return Ok(()) };
+    let Some(path) = access.tls.as_ref().and_then(|tls| tls.cert.as_deref()) else {
+        return Err(unfit(format!("{name} requires a client certificate, and none was found")));
+    };
+    verify(&read_chain(path)?, Role::Client, None, (&cas, &issuer))
+        .map_err(|reason| unfit(format!("the client certificate {} {reason}", path.display())))
+}
+
+fn check_peer_port(member: &MemberSurvey, verifier: &MemberSurvey) -> Result<()> {
+    let (Some((path, chain)), Some((cas, issuer))) =
+        (member.certificates.get(PEER), trusted(verifier, PEER_CA))
+    else {
+        return Ok(());
+    };
+    let urls = member.setup.installation.peer_urls.iter().filter(|url| url.starts_with("https:"));
+    let has_client_role = member.setup.setting(PEER_CLIENT).is_none();
+    for url in urls {
+        for role in [Role::Server].into_iter().chain(has_client_role.then_some(Role::Client)) {
+            verify(&chain, role, host(url), (&cas, &issuer)).map_err(|reason| {
+                unfit(format!("{} of {} {reason}", path.display(), member.setup.name()))
+            })?;
+        }
+    }
+    Ok(())
+}
+
+/// Connects to a live member's peer port as `member` would, which also tests that member's CA and allowed names.
+pub async fn check_peer_connection(member: &MemberSurvey, peer_url: &str) -> Result<()> {
+    check_peer_port(member, member)?;
+    let setup = &member.setup;
+    let mut tls = None;
+    if peer_url.starts_with("https:") {
+        let Some((cert, _)) = member.certificates.get(PEER) else { return Ok(()) };
+        tls = Some(Tls {
+            ca: member.certificates.get(PEER_CA).map(|(path, _)| path.to_owned()),
+            cert: setup.setting_path(PEER_CLIENT).or(Some(cert.to_owned())),
+            key: setup.setting_path("peer-client-key-file").or(setup.setting_path("peer-key-file")),
+            ..Tls::default()
+        });
+    }
+    let config = Config { tls, ..Config::default() };
+    match http_get(&config, peer_url, "/version", PEER_TIMEOUT).await {
+        Ok(_) => Ok(()),
+        Err(error) => Err(AgentError::refused(
+            format!("{} cannot connect to the peer port {peer_url}: {error}", setup.name()),
+            format!("Check the firewall and the peer certificate. {HINT}"),
+        )),
+    }
+}
+
+fn trusted(member: &MemberSurvey, setting: &str) -> Option<(TrustedCas, String)> {
+    let (path, list) = member.certificates.get(setting)?;
+    Some((TrustedCas::new(list).ok()?, format!("{} of {}", path.display(), member.setup.name())))
+}
+
+/// Returns the end of a sentence about the certificate. Only faults that etcd would also reject are reported, because Go is more lenient
+/// than webpki in other respects.
+fn verify(
+    chain: &[CertificateDer<'_>],
+    role: Role,
+    host: Option<&str>,
+    (cas, issuer): (&TrustedCas, &str),
+) -> Result<(), String> {
+    let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
+    let info = CertificateInfo::read(leaf).map_err(|error| format!("is invalid: {error}"))?;
+    let date = |second| Timestamp::from_second(second).unwrap_or_default();
+    if date(info.not_after) < Timestamp::now() {
+        return Err(format!("expired at {}", date(info.not_after)));
+    }
+    if date(info.not_before) > Timestamp::now() {
+        return Err(format!("is not valid before {}", date(info.not_before)));
+    }
+    if let Some(host) = host.filter(|host| !info.is_valid_for(host)) {
+        return Err(format!("is not valid for {host}"));
+    }
+    match (role, info.usage) {
+        (Role::Server, Some(usage)) if !usage.serves => return Err("lacks serverAuth".to_owned()),
+        (Role::Client, Some(usage)) if !usage.calls => return Err("lacks clientAuth".to_owned()),
+        _ => {}
+    }
+    if cas.verify_if_listed(leaf, UnixTime::now(), role == Role::Client).is_some() {
+        return Ok(());
+    }
+    match verify_issuer(leaf, intermediates, role, cas) {
+        Err(Error::InvalidCertificate(
+            CertificateError::UnknownIssuer | CertificateError::BadSignature,
+        )) => Err(format!("was not issued by {issuer}")),
+        _ => Ok(()),
+    }
+}
+
+fn verify_issuer(
+    leaf: &CertificateDer<'_>,
+    intermediates: &[CertificateDer<'_>],
+    role: Role,
+    cas: &TrustedCas,
+) -> Result<(), Error> {
+    let (provider, now) = (rustls::crypto::aws_lc_rs::default_provider(), UnixTime::now());
+    if role == Role::Server {
+        let (leaf, all) =
+            (ParsedCertificate::try_from(leaf)?, provider.signature_verification_algorithms.all);
+        return verify_server_cert_signed_by_trust_anchor(
+            &leaf,
+            &cas.roots,
+            intermediates,
+            now,
+            all,
+        );
+    }
+    let builder = WebPkiClientVerifier::builder_with_provider(cas.roots.clone(), provider.into());
+    let verifier = builder.build().map_err(|error| Error::General(error.to_string()))?;
+    verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+}

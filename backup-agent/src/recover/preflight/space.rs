@@ -1,0 +1,32 @@
+//! Checks that the new data fits beside the old data, which is kept.
+
+use std::fmt::Display;
+
+use indicatif::BinaryBytes;
+
+use crate::error::{AgentError, Result};
+use crate::recover::host::MemberSurvey;
+
+/// Two preallocated WAL segments.
+const LOG_BYTES: u64 = 128_000_000;
+
+/// `extra_bytes` are needed by other files on the same file system.
+pub fn check_data_space(member: &MemberSurvey, size_bytes: u64, extra_bytes: u64) -> Result<()> {
+    let place = format!("{} of {}", member.setup.real_data_dir.display(), member.setup.name());
+    check(place, member.free_bytes, size_bytes + LOG_BYTES + extra_bytes)
+}
+
+/// An export or a download needs room for two copies.
+pub fn check_scratch_space(place: impl Display, free_bytes: u64, size_bytes: u64) -> Result<()> {
+    check(place, free_bytes, 2 * size_bytes + (16 << 20))
+}
+
+fn check(place: impl Display, free: u64, needed: u64) -> Result<()> {
+    if free >= needed {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        format!("{place} has {} free, but needs {}", BinaryBytes(free), BinaryBytes(needed)),
+        "Free space there, but keep the old data. On this host, --work-dir moves the temporary files to another disk.",
+    ))
+}

@@ -1,0 +1,109 @@
+//! Step `prepare-snapshot`, for k3s and RKE2. They manage their etcd's membership and keep their own state in it, so their reset procedure
+//! has to do the restore. It does not raise the revision, so the snapshot already has it raised.
+
+use std::fs::OpenOptions;
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use async_trait::async_trait;
+use quorate_cluster::plan::shell_word;
+use quorate_etcd_files::datadir::DataDir;
+use quorate_installation::{Control, Product};
+use sha2::{Digest, Sha256};
+
+use super::Step;
+use super::restore::target;
+use crate::error::{AgentError, Result};
+use crate::recover::host::STATE_DIR;
+use crate::recover::in_place::InPlace;
+use crate::recover::plan::PlannedStep;
+use crate::recover::request::RecoverRequest;
+use crate::recover::workspace::Workspace;
+use crate::restore::data_dir::restore;
+use crate::snapshot::inspect;
+use crate::system::durable::seal_file;
+use crate::system::spool::Spool;
+
+pub struct PrepareSnapshot<'a>(pub &'a InPlace);
+
+fn snapshot_path(in_place: &InPlace) -> PathBuf {
+    Path::new(STATE_DIR).join(format!("snapshot-{}", in_place.id))
+}
+
+#[async_trait]
+impl Step for PrepareSnapshot<'_> {
+    fn describe(&self, _request: &RecoverRequest) -> PlannedStep {
+        PlannedStep {
+            id: "prepare-snapshot".into(),
+            title: format!(
+                "write the snapshot {} for the cluster reset",
+                snapshot_path(self.0).display()
+            ),
+            check: "it is intact, and has the raised revision".into(),
+            equivalent: Vec::new(),
+            undo: "the file is kept; a cluster reset that you have run is not undone".into(),
+        }
+    }
+
+    async fn apply(&self, workspace: &Workspace) -> Result<()> {
+        let spool = Spool::open(Path::new(STATE_DIR))?;
+        let data_dir = DataDir::new(&spool.path().join("data"), None);
+        let target = target(&workspace.request, &data_dir);
+        restore(&workspace.snapshot(), workspace.content().await?, &target).await?;
+        let database = data_dir.database();
+        let appended = tokio::task::spawn_blocking(move || append_digest(&database));
+        let appended = appended.await.map_err(|_| AgentError::Cancelled)?;
+        appended.map_err(AgentError::io("write", &data_dir.database()))?;
+        seal_file(&data_dir.database(), &snapshot_path(self.0))
+    }
+
+    async fn check(&self, workspace: &Workspace) -> Result<String> {
+        let (written, source) =
+            (inspect(&snapshot_path(self.0)).await?, workspace.content().await?);
+        let bump = workspace.request.bump_revision.unwrap_or(0);
+        // An empty store starts at revision 1, which a bump does not count.
+        if written.revision + 1 < source.revision.saturating_add_unsigned(bump) {
+            return Err(AgentError::damaged(format!(
+                "the snapshot has revision {}",
+                written.revision
+            )));
+        }
+        Ok(format!("revision {}, {} keys", written.revision, source.total_keys))
+    }
+}
+
+/// A snapshot file is a database followed by its SHA-256.
+fn append_digest(path: &Path) -> io::Result<()> {
+    let mut file = OpenOptions::new().read(true).append(true).open(path)?;
+    let mut hasher = Sha256::new();
+    io::copy(&mut file, &mut hasher)?;
+    file.write_all(&hasher.finalize())
+}
+
+/// The product's own procedure. Empty for other installations.
+pub fn reset_procedure(in_place: &InPlace) -> Vec<String> {
+    let (_, member) = in_place.member(0);
+    let Control::Embedded { product, unit, data_dir } = &member.installation.control else {
+        return Vec::new();
+    };
+    let word = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
+    let (program, unit) =
+        (if *product == Product::K3s { "k3s" } else { "rke2" }, word(unit.as_ref()));
+    let (snapshot, database) = (word(&snapshot_path(in_place)), data_dir.join("server/db"));
+    let kept = data_dir.join(format!("server/db.before-{}", in_place.id));
+    vec![
+        format!("The cluster is not recovered yet: {program} has to restore the snapshot itself. As root:"),
+        format!("1. On every other server: systemctl stop {unit}"),
+        format!(
+            "2. On this host: {program} server --data-dir={} --cluster-reset --cluster-reset-restore-path={snapshot} --etcd-s3=false",
+            word(data_dir)
+        ),
+        "   Add any other flags of the unit. On a new host, also add --token-file with the old cluster's token.".to_owned(),
+        format!("3. On this host, once that command has exited: systemctl start {unit}"),
+        format!(
+            "4. On every other server, never on this host: mv {} {} && systemctl start {unit}",
+            word(&database),
+            word(&kept)
+        ),
+    ]
+}

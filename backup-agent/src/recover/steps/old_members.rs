@@ -1,0 +1,90 @@
+//! Step `old-members`: a lost host may boot during the recovery and start its old member. One such member is harmless, because the cluster
+//! ID has changed. A majority forms the old cluster again.
+
+use async_trait::async_trait;
+
+use super::Step;
+use crate::error::{AgentError, Result};
+use crate::recover::in_place::InPlace;
+use crate::recover::plan::PlannedStep;
+use crate::recover::preflight::returned_members;
+use crate::recover::request::RecoverRequest;
+use crate::recover::workspace::Workspace;
+
+pub struct OldMembers<'a>(pub &'a InPlace);
+
+#[derive(Default)]
+struct Returned {
+    names: Vec<String>,
+    has_quorum: bool,
+}
+
+#[async_trait]
+impl Step for OldMembers<'_> {
+    fn describe(&self, _request: &RecoverRequest) -> PlannedStep {
+        PlannedStep {
+            id: "old-members".into(),
+            title: "check that the old cluster has not come back".into(),
+            check: "the old members that were not reached have no quorum".into(),
+            equivalent: Vec::new(),
+            undo: "nothing is changed".into(),
+        }
+    }
+
+    async fn apply(&self, _workspace: &Workspace) -> Result<()> {
+        Ok(())
+    }
+
+    async fn check(&self, workspace: &Workspace) -> Result<String> {
+        let Returned { names, has_quorum } = returned(workspace, self.0).await?;
+        let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
+        let remedy = format!("run `sudo quorate-backup-agent rejoin --endpoints {endpoint}`");
+        let names = names.join(", ");
+        match (has_quorum, names.is_empty()) {
+            (true, _) => Err(AgentError::host(
+                format!(
+                    "two clusters accept writes: the recovered one, and the old one on {names}"
+                ),
+                format!(
+                    "Act now: writes to the old cluster will be lost. On each of those hosts, one after the other, {remedy}. Then run \
+                     this command again."
+                ),
+            )),
+            (false, false) => Ok(format!("{names} came back with old data: {remedy} there")),
+            (false, true) if workspace.request.is_fenced => {
+                Ok("not probed (--others-are-off)".into())
+            }
+            (false, true) => Ok("no old member responds".into()),
+        }
+    }
+}
+
+/// For the steps before the recovered cluster accepts writes.
+pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
+    let Returned { names, has_quorum } = returned(workspace, in_place).await?;
+    if !has_quorum {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        format!("the old cluster is back: a majority of it runs on {}", names.join(", ")),
+        "It may have newer data than this recovery. To return to it, run `quorate-backup-agent recover --undo`. To discard it, stop those \
+         members and run this command again.",
+    ))
+}
+
+async fn returned(workspace: &Workspace, in_place: &InPlace) -> Result<Returned> {
+    if workspace.request.is_fenced {
+        return Ok(Returned::default());
+    }
+    let (old, new) = (in_place.inventory.members(), workspace.request.cluster_id()?);
+    let mut found = returned_members(&workspace.access, old, &in_place.hosts).await;
+    // The operator may have rejoined the host already.
+    found.retain(|(_, probe)| probe.cluster_id != Some(new));
+    // A majority that is still electing its leader counts too.
+    let n_back = found.iter().filter(|(member, _)| !member.is_learner).count();
+    let is_majority = n_back * 2 > old.iter().filter(|member| !member.is_learner).count();
+    Ok(Returned {
+        has_quorum: is_majority || found.iter().any(|(_, probe)| probe.has_quorum),
+        names: found.into_iter().map(|(member, _)| member.name.clone()).collect(),
+    })
+}
