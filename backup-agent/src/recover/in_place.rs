@@ -161,7 +161,8 @@ impl InPlace {
 pub fn leftovers(id: &str, member: &MemberSetup) -> Vec<String> {
     let name = member.name();
     let mut lines = vec![format!(
-        "On {name}, keep {} until a fresh backup has passed a drill. If a tool generates the settings, make the same edits there.",
+        "On {name}, any old data is in {}: keep it until a fresh backup has passed a drill. If a tool generates the settings, make \
+         the same edits there.",
         kept_path(id, member).display()
     )];
     if let Control::Container { name: container, .. } = &member.installation.control {

@@ -189,7 +189,7 @@ fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
             .push("the revision goes back: restart every client that watches or caches".to_owned()),
         None => {}
     }
-    lines.push("cluster and member IDs change, so old members cannot rejoin".to_owned());
+    lines.push("cluster and member IDs change, so a member with old data cannot join".to_owned());
     lines
 }
 

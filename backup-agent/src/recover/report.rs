@@ -36,6 +36,8 @@ pub struct RecoveryReport {
     pub steps: Vec<StepReport>,
     /// Actions for the owners of client applications.
     pub clients: Vec<String>,
+    /// k3s or RKE2 still has to restore the snapshot.
+    pub needs_cluster_reset: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -71,13 +73,17 @@ impl RecoveryReport {
             all_members_seconds: until(ALL_MEMBERS),
             steps: steps.collect(),
             clients: clients(request, revision),
+            needs_cluster_reset: request.in_place.as_ref().is_some_and(|it| it.product().is_some()),
         })
     }
 
-    /// Writes the report next to the journal.
-    pub fn write(&self, workspace: &Workspace) -> Result<PathBuf> {
+    /// Writes the report and what is left to do next to the journal.
+    pub fn write(&self, workspace: &Workspace, afterwards: &[String]) -> Result<PathBuf> {
         let path = workspace.directory.join(FILE);
-        write_atomic(&path, self.to_string().as_bytes())?;
+        write_atomic(
+            &path,
+            format!("{self}Afterwards\n  {}\n", afterwards.join("\n  ")).as_bytes(),
+        )?;
         Ok(path)
     }
 }
@@ -174,7 +180,8 @@ fn clients(request: &RecoverRequest, revision: i64) -> Vec<String> {
 
 impl fmt::Display for RecoveryReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        writeln!(f, "Recovered from {}", self.source)?;
+        let verb = if self.needs_cluster_reset { "Prepared a snapshot" } else { "Recovered" };
+        writeln!(f, "{verb} from {}", self.source)?;
         writeln!(f, "Lost")?;
         if self.lost.is_empty() {
             writeln!(f, "  nothing: revision {} was the cluster's latest", self.revision)?;

@@ -62,7 +62,7 @@ pub fn export_survivor(data_dir: &DataDir, tail: Tail, target: &Path) -> Result<
     let member = stopped(data_dir).with_scratch(target.parent().unwrap_or(Path::new(".")));
     let exported = member.export(policy, target);
     let rescued = exported.map_err(|error| survivor_error(data_dir.root(), error))?.rescued;
-    tracing::info!(entries = rescued.entries, revision = rescued.revision, "applied the log");
+    tracing::debug!(entries = rescued.entries, revision = rescued.revision, "applied the log");
     Ok(rescued.revision)
 }
 

@@ -204,7 +204,7 @@ impl RecoverCommand {
         }
         printed.done = Some(done?);
         let report = RecoveryReport::make(&workspace, &journal)?;
-        let path = report.write(&workspace)?;
+        let path = report.write(&workspace, &plan.afterwards)?;
         match output {
             Output::Json => print::json(&Printed { report: Some(&report), ..printed }),
             Output::Table => {

@@ -29,6 +29,9 @@ use crate::restore::data_dir::{QUOTA_DEFAULT, quota_for};
 use crate::store::SnapshotStore;
 use crate::system::durable::free_bytes;
 
+/// The object that tests write access.
+const PROBE: &str = "recover-check";
+
 type Store = Option<Arc<dyn SnapshotStore>>;
 
 /// The source, and how it was chosen.
@@ -96,7 +99,11 @@ impl RecoverCommand {
                             what: format!("{} has no backups", store.describe()),
                         }
                     }
-                    Ok(_) => return Ok(Some(store)),
+                    Ok(_) if is_needed || self.dry_run => return Ok(Some(store)),
+                    Ok(_) => match check_writable(store.as_ref()).await {
+                        Ok(()) => return Ok(Some(store)),
+                        Err(error) => error,
+                    },
                     Err(error) => error,
                 },
                 Err(error) => error,
@@ -104,7 +111,7 @@ impl RecoverCommand {
             if !is_needed {
                 let hint = "It may have newer data than the survivors, so fix it if you can. To recover without it, add --no-store.";
                 return Err(AgentError::refused(
-                    format!("cannot read the backup store: {error}"),
+                    format!("cannot use the backup store: {error}"),
                     hint,
                 ));
             }
@@ -205,6 +212,14 @@ impl RecoverCommand {
         check_data_space(members[0], size, if is_shared { size } else { 0 })?;
         members[1..].iter().try_for_each(|member| check_data_space(member, size, 0))
     }
+}
+
+/// A survivor's data is stored while the cluster is stopped, which is too late to learn that the store is read-only.
+async fn check_writable(store: &dyn SnapshotStore) -> Result<()> {
+    store.put_bytes(PROBE, "written by quorate-backup-agent recover\n".into()).await?;
+    // Credentials that cannot delete are enough for a recovery.
+    let _ = store.delete(PROBE).await;
+    Ok(())
 }
 
 fn device(path: &Path) -> Option<u64> {

@@ -71,7 +71,13 @@ fn entries(value: &Value) -> impl Iterator<Item = (&String, &Value)> {
 
 impl ContainerSpec {
     pub fn read(runtime: &str, name: &str) -> Result<Self> {
-        let found = inspect(runtime, name)?;
+        // An unfinished recovery may have left only its copy; see `Container::stop`.
+        let copy = state::held_by().map(|id| old_name(&id, name));
+        let found = inspect(runtime, name).or_else(|error| {
+            let mut found = inspect(runtime, &copy.ok_or(error)?)?;
+            found["HostConfig"]["RestartPolicy"]["Name"] = "always".into();
+            Ok::<_, AgentError>(found)
+        })?;
         let mut spec = Self::parse(&found).map_err(|reason| {
             AgentError::refused(
                 format!("cannot recover the container {name} in place: {reason}"),

@@ -63,8 +63,12 @@ pub fn release(member: &MemberSetup, should_start: bool) -> Result<String> {
     match &member.installation.control {
         Control::StaticPod { manifest } => {
             static_pod::start(manifest)?;
-            // On a replacement host it may not have been started yet. If it has another supervisor, this fails.
-            let _ = should_start.then(|| systemd::systemctl(&["start", "--no-block"], KUBELET));
+            // A kubelet that has not reached an API server since it started never finishes deleting the old pod, and does not start
+            // the edited one until it has. On a replacement host it may not be running at all.
+            let restarted = should_start.then(|| systemd::systemctl(&["restart"], KUBELET));
+            if let Some(Err(error)) = restarted {
+                tracing::warn!(%error, "if the member does not start, restart the kubelet");
+            }
         }
         Control::Systemd { unit } | Control::Embedded { unit, .. } => {
             systemd::release(unit, should_start)?

@@ -183,7 +183,8 @@ impl Rejoin {
 }
 
 pub(super) fn describe(member: &MemberFacts) -> String {
-    format!("{} ({} at {})", member.id, member.name, member.peer_urls.join(","))
+    let name = if member.name.is_empty() { "never started" } else { &member.name };
+    format!("{} ({name}, {})", member.id, member.peer_urls.join(","))
 }
 
 /// A member of a working cluster is only taken out of it if the cluster to join has replaced that one.

@@ -47,6 +47,7 @@ impl Step for Confirm {
                 request.members.len()
             )));
         }
+        let members = format!("{n_voters} {}", if n_voters == 1 { "member" } else { "members" });
         let first =
             wait_for(workspace, request.first(), "serve", |status| status.leader != 0).await?;
         let revision = first.header.unwrap_or_default().revision;
@@ -61,7 +62,7 @@ impl Step for Confirm {
                 // A bumped revision is marked as compacted, and etcd up to 3.5 cannot hash it.
                 Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
                     return Ok(format!(
-                        "{n_voters} members serve at revision {revision}; HashKV can be compared after the \
+                        "{members} serving at revision {revision}; HashKV can be compared after the \
                          next write"
                     ));
                 }
@@ -69,7 +70,7 @@ impl Step for Confirm {
                     unresponsive.push(member.name.as_str());
                 }
                 Err(error) if is_auth_error(&error) => {
-                    return Ok(format!("{n_voters} members serve; pass --user to compare HashKV"));
+                    return Ok(format!("{members} serving; pass --user to compare HashKV"));
                 }
                 Err(error) => return Err(failed(format!("HashKV of {}: {error}", member.name))),
             }
@@ -87,12 +88,12 @@ impl Step for Confirm {
         }
         if !unresponsive.is_empty() {
             return Ok(format!(
-                "{n_voters} members, HashKV {hash} at revision {revision}. Restart {} now, one after the other: until 3.4.18 \
+                "{members}, HashKV {hash} at revision {revision}. Restart {} now, one after the other: until 3.4.18 \
                  and 3.5.4, an etcd that joins a cluster with auth enabled accepts no passwords until it is restarted, and as \
                  leader it expires no leases",
                 unresponsive.join(", ")
             ));
         }
-        Ok(format!("{n_voters} members, HashKV {hash} at revision {revision} on all"))
+        Ok(format!("{members}, HashKV {hash} at revision {revision} on all"))
     }
 }

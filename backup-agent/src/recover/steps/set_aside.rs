@@ -1,6 +1,7 @@
 //! Step `set-aside`, which makes room for the first member's new data, and starting or reverting any member in place.
 
 use async_trait::async_trait;
+use quorate_installation::Control;
 
 use super::old_members::reject_old_quorum;
 use super::{Step, stop};
@@ -52,7 +53,11 @@ fn move_command(in_place: &InPlace, index: usize) -> String {
 /// The manual equivalent of [`start`].
 pub fn start_commands(in_place: &InPlace, index: usize) -> Vec<String> {
     let (host, member) = in_place.member(index);
-    let start = format!("{}   # after the edits", describe_start(&member.installation.control));
+    let control = &member.installation.control;
+    let kubelet =
+        matches!(control, Control::StaticPod { .. }).then_some(" && systemctl restart kubelet");
+    let start =
+        format!("{}{}   # after the edits", describe_start(control), kubelet.unwrap_or_default());
     let moved = (index > 0).then(|| move_command(in_place, index));
     moved.into_iter().chain([host.command(&start)]).collect()
 }
