@@ -1,6 +1,7 @@
 //! Tests on hosts with systemd, sshd and a kubelet (`testbed::hosts`). They need root, for namespaces.
 
 mod layouts;
+mod recovery;
 
 use std::path::{Path, PathBuf};
 

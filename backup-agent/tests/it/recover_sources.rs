@@ -203,3 +203,28 @@ async fn recovers_from_a_learner() {
     let members = back.cluster().member_list().await.expect("a list").members;
     assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 2, "{members:?}");
 }
+
+/// A member that is started empty keeps its cluster ID. Two such histories are in the store, and the survivor has a third.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_survivor_of_an_unknown_history_is_not_assigned_a_timeline() {
+    let mut cluster = Cluster::start(QUORATE, 1).await;
+    let work = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&work.path().join("store"));
+    for (prefix, n_keys) in [("first", 3), ("second", 8)] {
+        put_many(&client(&cluster.endpoints()).await, prefix, n_keys, 1).await;
+        store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
+        cluster.kill(0);
+        std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("wiped");
+        cluster.restart(0).await;
+    }
+    put_many(&client(&cluster.endpoints()).await, "third", 4, 1).await;
+    cluster.kill(0);
+
+    let hook = Hook::new(QUORATE);
+    let agent = recovery(store, work.path(), &hook)
+        .with("--from-data-dir", text(&cluster.members[0].data_dir));
+    let printed = agent.run(&["recover", "--yes"]).await.ok().stderr;
+    assert!(printed.contains("contradicts all of them"), "{printed}");
+    assert!(printed.contains("not stored") && !printed.contains("belongs to"), "{printed}");
+    assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 4);
+}

@@ -1,0 +1,218 @@
+//! Every disaster, for every server and layout. Each ends with three voters that hold every acknowledged write.
+//!
+//! A default run has a sample of four. A full run has all of them, each with an API server and an informer.
+
+use std::path::PathBuf;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use testbed::hosts::{Lab, Layout, Plan};
+use testbed::{Version, output, thorough};
+
+use super::operator::{
+    NONE, STORE, WAIT, bring_back, confirm_once, etcd, fails, kill_at, power_off, replicated_keys,
+    run,
+};
+use crate::quorate_server;
+
+/// Causes a disaster and recovers from it. Returns the hosts of the three voters.
+type Disaster = fn(&mut Lab) -> Result<[usize; 3]>;
+
+/// The old hosts stay lost. The survivor recovers alone, and two replacements join later.
+fn two_lost(lab: &mut Lab) -> Result<[usize; 3]> {
+    power_off(lab, &[1, 2])?;
+    let shown = confirm_once(&lab.hosts[0], "recover", &[])?;
+    ensure!(shown.contains("Not reached: node2, node3") && shown.contains("existing"));
+    lab.wait_for_voters(&[0])?;
+    let (fourth, fifth) = (lab.add_replacement()?, lab.add_replacement()?);
+    // This one was started too early, and has founded a cluster of its own.
+    lab.start_member(fourth)?;
+    lab.wait_for_voters(&[fourth])?;
+    for host in [fourth, fifth] {
+        run(
+            &lab.hosts[host],
+            &format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url()),
+        )?;
+    }
+    Ok([0, fourth, fifth])
+}
+
+/// Only the store is left. One host is reached through sudo, and one has never had the agent.
+fn all_lost(lab: &mut Lab) -> Result<[usize; 3]> {
+    let [ca, cert, key] = lab.credentials().map(|path| path.display().to_string());
+    let mut backup = Command::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+    backup.args(["backup", "now", "--endpoints", &lab.hosts[0].client_url()]);
+    backup.args(["--cacert", &ca, "--cert", &cert, "--key", &key]);
+    output(backup.arg(format!("--store=file://{}", lab.dir().join("shared").display())))?;
+    power_off(lab, &[0, 1, 2])?;
+    (0..3).try_for_each(|host| lab.wipe(host))?;
+    lab.hosts[1].remove_agent()?;
+    let shown = confirm_once(
+        &lab.hosts[0],
+        &format!("recover {WAIT} {STORE} --ssh admin@node2,node3"),
+        &["yse"],
+    )?;
+    ensure!(shown.contains("Copying this program to admin@node2") && !shown.contains("to node3:"));
+    Ok([0, 1, 2])
+}
+
+/// The replacements have other names and addresses. Afterwards the survivor reboots.
+fn new_addresses(lab: &mut Lab) -> Result<[usize; 3]> {
+    power_off(lab, &[1, 2])?;
+    let (fourth, fifth) = (lab.add_replacement()?, lab.add_replacement()?);
+    lab.start_member(fourth)?;
+    lab.wait_for_voters(&[fourth])?;
+    confirm_once(&lab.hosts[0], &format!("recover {WAIT} --ssh node1,node4,node5"), &[])?;
+    lab.hosts[0].power_off()?;
+    lab.hosts[0].power_on()?;
+    Ok([0, fourth, fifth])
+}
+
+/// A lost host boots in the middle of the recovery, and the survivor's host reboots too.
+fn old_host_returns(lab: &mut Lab) -> Result<[usize; 3]> {
+    power_off(lab, &[1, 2])?;
+    ensure!(kill_at(&lab.hosts[0], "recover --yes", "] export ", Duration::ZERO)?);
+    lab.hosts[0].power_off()?;
+    bring_back(lab, 1)?;
+    lab.hosts[0].power_on()?;
+    ensure!(
+        run(&lab.hosts[0], &format!("recover --yes {WAIT}"))?
+            .contains("node2 came back with old data")
+    );
+    bring_back(lab, 2)?;
+    // The two old members have formed the old cluster again.
+    let rejoin = format!("rejoin --yes {WAIT}");
+    run(&lab.hosts[1], &format!("{rejoin} --endpoints {}", lab.hosts[0].client_url()))?;
+    run(&lab.hosts[2], &rejoin)?;
+    Ok([0, 1, 2])
+}
+
+/// Both lost hosts boot before the recovered cluster has started. The operator decides to discard their cluster.
+fn old_majority_returns(lab: &mut Lab) -> Result<[usize; 3]> {
+    power_off(lab, &[1, 2])?;
+    ensure!(kill_at(&lab.hosts[0], "recover --yes", "] export ", Duration::ZERO)?);
+    [1, 2].into_iter().try_for_each(|host| bring_back(lab, host))?;
+    fails(&lab.hosts[0], "recover --yes", 7, "the old cluster is back")?;
+    lab.hosts[2].power_off()?;
+    run(&lab.hosts[0], &format!("recover --yes {WAIT}"))?;
+    run(&lab.hosts[1], &format!("rejoin --yes {WAIT}"))?;
+    bring_back(lab, 2)?;
+    run(&lab.hosts[2], &format!("rejoin --yes {WAIT}"))?;
+    Ok([0, 1, 2])
+}
+
+/// The only survivor is on another host than the wizard.
+fn lose_all_but_the_second(lab: &mut Lab) -> Result<String> {
+    power_off(lab, &[0, 2])?;
+    [0, 2].into_iter().try_for_each(|host| lab.wipe(host))?;
+    Ok(format!("recover --yes {WAIT} {STORE} --ssh node2,node3"))
+}
+
+fn wizard_killed(lab: &mut Lab) -> Result<[usize; 3]> {
+    let mut command = lose_all_but_the_second(lab)?;
+    let mut step = 1;
+    while kill_at(
+        &lab.hosts[0],
+        &command,
+        &format!("[{step}/"),
+        Duration::from_millis(step % 3 * 100),
+    )? {
+        step += 1;
+        // Once something is stopped, it resumes without --ssh.
+        if step > 3 {
+            command = format!("recover --yes {WAIT} {STORE}");
+        }
+    }
+    ensure!(step > 11, "the recovery had only {step} steps");
+    Ok([0, 1, 2])
+}
+
+/// For each host, the first attempt of every operation is killed, after 10 to 190 ms.
+const KILLING_SSH: &str = r#"cat > /usr/local/bin/ssh <<'END'
+#!/bin/bash
+[[ ${!#} = *host-operation ]] || exec /usr/bin/ssh "$@"
+count=/run/ssh-count-${*: -2:1}
+echo >> "$count"
+n=$(wc -l < "$count")
+((n % 2)) || exec /usr/bin/ssh "$@"
+exec timeout --signal KILL "0.$(printf %02d $((n % 20)))" /usr/bin/ssh "$@"
+END
+chmod +x /usr/local/bin/ssh"#;
+
+fn ssh_killed(lab: &mut Lab) -> Result<[usize; 3]> {
+    let command = lose_all_but_the_second(lab)?;
+    lab.hosts[0].run(KILLING_SSH)?;
+    ensure!(run(&lab.hosts[0], &command)?.contains("retrying"));
+    Ok([0, 1, 2])
+}
+
+fn check(layout: Layout, server: PathBuf, disaster: Disaster) -> Result<()> {
+    // An API server costs more CPU time than everything else.
+    let is_kubeadm = layout == Layout::Kubeadm;
+    let api_servers = usize::from(thorough(is_kubeadm, true));
+    let mut lab =
+        Lab::start(Plan { api_servers, controllers: is_kubeadm, ..Plan::new(layout, server) })?;
+    let informer = (api_servers > 0).then(|| lab.informer()).transpose()?;
+    let n_lists = informer.as_ref().map(|informer| informer.lists());
+    let mut keys = replicated_keys(&lab, 5)?;
+
+    let voters = disaster(&mut lab).inspect_err(|_| {
+        lab.hosts.iter().filter(|host| host.is_on()).for_each(|host| println!("{}", host.logs()));
+    })?;
+
+    lab.wait_for_voters(&voters)?;
+    keys.extend(lab.write_keys(voters[2], 1)?);
+    for host in voters {
+        assert_eq!(lab.missing_keys(host, &keys)?, NONE);
+    }
+    // This API server runs on none of the hosts, so the operator restarts it.
+    if let Some(api_server) = &mut lab.api_server {
+        api_server.process.kill()?;
+        api_server.process.start()?;
+    }
+    if let Some(informer) = informer {
+        informer.wait_until_current()?;
+        assert!(Some(informer.lists()) > n_lists, "the informer has not listed again");
+    }
+    if is_kubeadm {
+        lab.hosts[0].run("pgrep kube-scheduler; pgrep kube-controller; test ! -e /etc/kubernetes/quorate-stopped")?;
+    }
+    Ok(())
+}
+
+/// A module with one test for each disaster. The one before the semicolon belongs to the default sample.
+macro_rules! cases {
+    ($name:ident, $layout:ident, $server:expr) => {
+        cases!($name, $layout, $server,
+            ; two_lost all_lost new_addresses old_host_returns old_majority_returns wizard_killed ssh_killed);
+    };
+    ($name:ident, $layout:ident, $server:expr, $($sampled:ident)?; $($other:ident)*) => {
+        mod $name {
+            use super::*;
+            $(#[test]
+            fn $sampled() -> Result<()> {
+                check(Layout::$layout, $server, super::$sampled)
+            })?
+            $(#[test]
+            #[ignore = "runs with --full"]
+            fn $other() -> Result<()> {
+                check(Layout::$layout, $server, super::$other)
+            })*
+        }
+    };
+}
+
+cases!(kubeadm_etcd_3_5, Kubeadm, etcd(Version::V3_5_1),
+    two_lost; all_lost new_addresses old_host_returns old_majority_returns wizard_killed ssh_killed);
+cases!(kubeadm_etcd_3_6, Kubeadm, etcd(Version::V3_6_18));
+cases!(kubeadm_etcd_3_7, Kubeadm, etcd(Version::V3_7_4));
+cases!(kubeadm_quorate, Kubeadm, quorate_server());
+cases!(systemd_etcd_3_5, Systemd, etcd(Version::V3_5_1));
+cases!(systemd_etcd_3_6, Systemd, etcd(Version::V3_6_18));
+cases!(systemd_etcd_3_7, Systemd, etcd(Version::V3_7_4),
+    all_lost; two_lost new_addresses old_host_returns old_majority_returns wizard_killed ssh_killed);
+cases!(systemd_quorate, Systemd, quorate_server(),
+    wizard_killed; two_lost all_lost new_addresses old_host_returns old_majority_returns ssh_killed);
+cases!(podman_etcd_3_6, Podman, etcd(Version::V3_6_18),
+    old_host_returns; two_lost all_lost new_addresses old_majority_returns wizard_killed ssh_killed);

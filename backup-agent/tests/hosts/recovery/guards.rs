@@ -1,0 +1,171 @@
+//! What a recovery and a rejoin refuse, what they preserve, and `--undo`.
+
+use std::time::Duration;
+
+use anyhow::{Result, ensure};
+use rustix::fs::{XattrFlags, getxattr, setxattr};
+use testbed::hosts::{Lab, Layout, Plan};
+use testbed::{Version, thorough};
+
+use super::operator::{
+    NONE, WAIT, confirm_once, etcd, fails, kill_at, power_off, replicated_keys, run,
+    wait_for_no_quorum,
+};
+
+const LABEL: (&str, &[u8]) = ("security.selinux", b"system_u:object_r:var_lib_t:s0\0");
+const DATA: &str = "/var/lib/etcd/default";
+
+fn start(layout: Layout) -> Result<Lab> {
+    Lab::start(Plan { api_servers: 0, ..Plan::new(layout, etcd(Version::V3_6_18)) })
+}
+
+#[test]
+fn nothing_changes_until_every_check_passes() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    lab.etcdctl(0, &["user", "add", "root:secret"])?;
+    lab.etcdctl(0, &["user", "grant-role", "root", "root"])?;
+    let keys = replicated_keys(&lab, 2)?;
+    fails(&lab.hosts[0], "recover --yes", 7, "the cluster is not lost: node1 has a quorum")?;
+    lab.etcdctl(0, &["auth", "enable"])?;
+    // The plan reads the users from the database, which lags behind the log until a clean stop.
+    lab.hosts[0].run("systemctl stop etcd; echo secret > right; echo guess > wrong")?;
+    let root = "recover --yes --user root --password-file right";
+    fails(&lab.hosts[0], root, 7, "the cluster is not lost")?;
+    lab.hosts[2].power_off()?;
+    wait_for_no_quorum(&lab, 1)?;
+    let host = &lab.hosts[0];
+    fails(host, "recover --yes", 7, "old members are still running on other hosts: node2")?;
+    fails(host, "recover --yes --ssh node2,nobody@node2", 7, "ssh to nobody@node2 failed")?;
+    fails(host, "recover --yes --ssh=-v", 2, "expected [USER@]HOST")?;
+    fails(host, "recover --yes --ssh node2", 7, "authentication enabled")?;
+    let root = format!("{root} {WAIT} --ssh node2");
+    fails(host, &root.replace("right", "wrong"), 7, "the password of \"root\" is wrong")?;
+    fails(host, &format!("{root} --store file:///etc/hostname"), 7, "cannot use the backup store")?;
+    fails(host, &format!("{root} --cacert /etc/etcd/pki/server.key"), 7, "cannot use")?;
+
+    let other = &lab.hosts[1];
+    other.run("cd /etc/etcd/pki; cp -a server.crt own.crt; cp -a server.key own.key")?;
+    host.run("ssh node2 'cat > /etc/etcd/pki/server.crt' < /etc/etcd/pki/server.crt")?;
+    fails(host, &root, 7, "node2: cannot use /etc/etcd/pki/server.crt")?;
+    host.run("ssh node2 'cat > /etc/etcd/pki/server.key' < /etc/etcd/pki/server.key")?;
+    fails(host, &root, 7, &format!("is not valid for {}", other.address))?;
+    other.run("cd /etc/etcd/pki; mv own.crt server.crt; mv own.key server.key")?;
+    host.run("mkdir locked; mount -t tmpfs -o ro tmpfs locked")?;
+    fails(host, &format!("{root} --store file:///root/locked"), 7, "cannot use the backup store")?;
+    host.run("mkdir small; mount -t tmpfs -o size=1m tmpfs small")?;
+    fails(host, &format!("{root} --work-dir small/work"), 7, "free, but needs")?;
+    other.run("systemctl is-active etcd")?;
+    host.run(&format!("test -e {DATA}/member; test ! -e /var/lib/quorate-recovery/work"))?;
+
+    run(host, &root)?;
+    let read = lab.etcdctl(1, &["--user=root:secret", "get", &keys[1]])?;
+    ensure!(read.contains(&keys[1]));
+    Ok(())
+}
+
+/// The data directory of the first host is a mount point with a label. The second host has the newest data.
+#[test]
+fn the_newest_survivor_is_recovered_with_the_old_owner_and_label() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    lab.hosts[0].run(&format!(
+        "systemctl stop etcd; mount --bind {DATA} {DATA}; chmod 750 {DATA}/member"
+    ))?;
+    setxattr(lab.hosts[0].path(&format!("{DATA}/member")), LABEL.0, LABEL.1, XattrFlags::empty())?;
+    let keys = lab.write_keys(1, 3)?;
+    ensure!(lab.missing_keys(1, &keys)?.is_empty());
+    lab.hosts[2].power_off()?;
+
+    let printed = run(&lab.hosts[0], &format!("recover --yes {WAIT} --ssh node2"))?;
+    ensure!(printed.contains(&format!("Recovered from {DATA} of node2")));
+    ensure!(printed.contains("-ETCD_INITIAL_CLUSTER_STATE=\"new\"\n"));
+    assert_eq!(lab.missing_keys(0, &keys)?, NONE);
+    let host = &lab.hosts[0];
+    host.run(&format!(
+        "test -e {DATA}/before-*/member/snap/db; ssh node2 test -e {DATA}.before-*/member"
+    ))?;
+    assert_eq!(
+        host.run(&format!("find {DATA}/member ! -user etcd; stat -c %a {DATA}/member"))?,
+        "750\n"
+    );
+    let mut label = [0; 64];
+    let length = getxattr(host.path(&format!("{DATA}/member/snap/db")), LABEL.0, &mut label[..])?;
+    assert_eq!(&label[..length], LABEL.1);
+    Ok(())
+}
+
+#[test]
+fn undo_brings_the_old_cluster_back() -> Result<()> {
+    let all = vec![Layout::Systemd, Layout::Podman, Layout::Kubeadm];
+    for layout in thorough(vec![Layout::Systemd], all) {
+        let mut lab = start(layout)?;
+        let keys = replicated_keys(&lab, 2)?;
+        let settings = "cat /etc/default/etcd /etc/kubernetes/manifests/etcd.yaml /etc/systemd/system/etcd.service.d/* || true
+                        podman inspect --format '{{.Args}} {{.HostConfig.RestartPolicy.Name}}' $(podman ps -aq) || true";
+        let before = lab.hosts[0].run(settings)?;
+        power_off(&mut lab, &[1, 2])?;
+        let fourth = lab.add_replacement()?;
+        run(&lab.hosts[0], &format!("recover --yes {WAIT} --ssh node4"))?;
+        let later = lab.write_keys(fourth, 1)?;
+        assert_ne!(lab.hosts[0].run(settings)?, before);
+
+        ensure!(kill_at(&lab.hosts[0], "recover --undo --yes", "undone join-", Duration::ZERO)?);
+        fails(&lab.hosts[0], "recover --yes", 7, "partly rolled back")?;
+        run(&lab.hosts[0], "recover --undo --yes")?;
+        assert_eq!(lab.hosts[0].run(settings)?, before);
+        [1, 2].into_iter().try_for_each(|host| lab.hosts[host].power_on())?;
+        lab.wait_for_voters(&[0, 1, 2])?;
+        assert_eq!(lab.missing_keys(0, &[keys, later.clone()].concat())?, later);
+    }
+    Ok(())
+}
+
+#[test]
+fn a_host_that_is_lost_during_the_recovery_can_be_left_out() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    power_off(&mut lab, &[1, 2])?;
+    let (fourth, fifth) = (lab.add_replacement()?, lab.add_replacement()?);
+    // Its member never starts, so it stays a learner.
+    lab.hosts[fourth].run("rm /usr/bin/etcd")?;
+    ensure!(kill_at(
+        &lab.hosts[0],
+        "recover --yes --ssh node4,node5",
+        "[node4] journalctl",
+        Duration::ZERO
+    )?);
+    lab.hosts[fourth].power_off()?;
+    run(&lab.hosts[0], &format!("recover --yes {WAIT} --leave-out node4"))?;
+    lab.wait_for_voters(&[0, fifth])
+}
+
+#[test]
+fn rejoin_replaces_only_a_failed_member() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    let keys = replicated_keys(&lab, 2)?;
+    ensure!(run(&lab.hosts[1], "rejoin --yes")?.contains("Nothing to do"));
+    let fourth = lab.add_replacement()?;
+    let rejoin = format!("rejoin {WAIT} --endpoints {}", lab.hosts[0].client_url());
+    fails(&lab.hosts[fourth], &format!("{rejoin} --yes --replace node3"), 7, "it is running")?;
+    lab.hosts[2].power_off()?;
+    let host = &lab.hosts[fourth];
+    fails(host, &format!("{rejoin} --yes"), 7, "while others do not respond")?;
+
+    host.run("mv /usr/bin/etcd /root/")?;
+    ensure!(kill_at(host, &format!("{rejoin} --yes --replace node3"), "its log", Duration::ZERO)?);
+    run(host, "rejoin --undo --yes")?;
+    lab.wait_for_voters(&[0, 1])?;
+    host.run(
+        "mv /root/etcd /usr/bin/; grep -q '^ETCD_INITIAL_CLUSTER_STATE=\"new\"' /etc/default/etcd",
+    )?;
+    for text in ["is stopped", "no old data", "is configured", "is started", "is a voter and"] {
+        ensure!(kill_at(host, &format!("{rejoin} --yes"), text, Duration::ZERO)?, "{text}");
+    }
+    run(host, "rejoin --yes")?;
+    lab.wait_for_voters(&[0, 1, fourth])?;
+
+    // The same host, after its disk has failed.
+    lab.hosts[1].run(&format!("systemctl stop etcd; rm -r {DATA}"))?;
+    confirm_once(&lab.hosts[1], "rejoin", &[])?;
+    lab.wait_for_voters(&[0, 1, fourth])?;
+    assert_eq!(lab.missing_keys(1, &keys)?, NONE);
+    Ok(())
+}

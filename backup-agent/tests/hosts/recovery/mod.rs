@@ -1,0 +1,7 @@
+//! In-place recovery and `rejoin`, run as an operator would run them.
+
+mod benchmark;
+mod disasters;
+mod guards;
+mod operator;
+mod rancher;

@@ -1,0 +1,117 @@
+//! The operator's side of a recovery: running the agent on a host, typing into it, and interrupting it.
+
+use std::io::{BufRead, BufReader, Read, Write};
+use std::path::PathBuf;
+use std::process::Stdio;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use testbed::hosts::{Host, Lab};
+use testbed::{Version, reference, wait_for};
+
+pub const AGENT: &str = "quorate-backup-agent";
+/// A failing scenario should not wait for half an hour.
+pub const WAIT: &str = "--wait 180";
+pub const STORE: &str = "--store file:///mnt/shared";
+pub const NONE: [&str; 0] = [];
+
+pub fn etcd(version: Version) -> PathBuf {
+    reference(version, "etcd")
+}
+
+/// Runs the agent to a successful end, and returns everything that it printed.
+pub fn run(host: &Host, arguments: &str) -> Result<String> {
+    let printed = host.run(&format!("{AGENT} {arguments} 2>&1"))?;
+    println!("{}$ {AGENT} {arguments}\n{printed}", host.name);
+    Ok(printed)
+}
+
+/// Checks the exit code and a part of the message.
+pub fn fails(host: &Host, arguments: &str, code: i32, message: &str) -> Result<()> {
+    let output =
+        host.command(&format!("{AGENT} {arguments} 2>&1")).stdin(Stdio::null()).output()?;
+    let printed = String::from_utf8_lossy(&output.stdout);
+    let is_expected = output.status.code() == Some(code) && printed.contains(message);
+    ensure!(
+        is_expected,
+        "{arguments}: expected code {code} and {message:?}, got {}:\n{printed}",
+        output.status
+    );
+    Ok(())
+}
+
+/// Runs the agent on a terminal. Types `typos`, and then the word that it asks for. A further question would meet the end of the input.
+pub fn confirm_once(host: &Host, arguments: &str, typos: &[&str]) -> Result<String> {
+    let mut terminal = host.terminal(&format!("{AGENT} {arguments}"));
+    let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let (mut keyboard, mut screen) =
+        (child.stdin.take(), child.stdout.take().context("no screen")?);
+    let (mut shown, mut n_answers, mut buffer) = (String::new(), 0, [0; 4096]);
+    while let n_read @ 1.. = screen.read(&mut buffer)? {
+        shown.push_str(&String::from_utf8_lossy(&buffer[..n_read]));
+        let questions: Vec<_> = shown.split(" to continue, or no to cancel: ").collect();
+        if questions.len() - 1 > n_answers {
+            let word = questions[n_answers].rsplit(' ').next().context("no word")?;
+            let keys =
+                keyboard.as_mut().with_context(|| format!("a second confirmation:\n{shown}"))?;
+            writeln!(keys, "{}", typos.get(n_answers).unwrap_or(&word))?;
+            n_answers += 1;
+        }
+        if n_answers > typos.len() && shown.contains("\n[1/") {
+            keyboard = None;
+        }
+    }
+    println!("{}$ {AGENT} {arguments}\n{shown}", host.name);
+    ensure!(child.wait()?.success() && n_answers == typos.len() + 1, "{shown}");
+    Ok(shown)
+}
+
+/// Kills the agent, `delay` after it has printed a line that contains `text`. Returns false if it finished without printing one.
+pub fn kill_at(host: &Host, arguments: &str, text: &str, delay: Duration) -> Result<bool> {
+    let mut command = host
+        .command(&format!("echo $$ > /run/agent.pid; exec {AGENT} {arguments} 2>&1 >/dev/null"));
+    let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
+    let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
+    let mut shown = String::new();
+    while let Some(line) = lines.next().transpose()? {
+        shown.push_str(&format!("{line}\n"));
+        if line.contains(text) {
+            std::thread::sleep(delay);
+            // It may have finished by now.
+            host.run("kill -KILL $(cat /run/agent.pid) || true")?;
+            child.wait()?;
+            println!("killed at: {line}");
+            return Ok(true);
+        }
+    }
+    ensure!(child.wait()?.success(), "{shown}");
+    Ok(false)
+}
+
+/// Writes keys that every running member has.
+pub fn replicated_keys(lab: &Lab, count: usize) -> Result<Vec<String>> {
+    let keys = lab.write_keys(0, count)?;
+    for host in (0..lab.hosts.len()).filter(|host| lab.hosts[*host].is_on()) {
+        ensure!(lab.missing_keys(host, &keys)?.is_empty());
+    }
+    Ok(keys)
+}
+
+/// Boots a host, and waits until its old member listens.
+pub fn bring_back(lab: &mut Lab, host: usize) -> Result<()> {
+    lab.hosts[host].power_on()?;
+    let address = (lab.hosts[host].address, 2380);
+    wait_for("the old member", || Ok(std::net::TcpStream::connect(address).map(drop)?))
+}
+
+pub fn power_off(lab: &mut Lab, hosts: &[usize]) -> Result<()> {
+    hosts.iter().try_for_each(|host| lab.hosts[*host].power_off())
+}
+
+/// Waits until a running member has noticed that it has no quorum.
+pub fn wait_for_no_quorum(lab: &Lab, host: usize) -> Result<()> {
+    wait_for("the quorum to be lost", || {
+        ensure!(lab.etcdctl(host, &["--command-timeout=1s", "get", "any"]).is_err());
+        Ok(())
+    })
+}
