@@ -6,8 +6,12 @@ use serde_json::{Map, Value};
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, World};
-use crate::style::is_drawn;
+use crate::released;
+use crate::style::{clip, is_drawn};
 use crate::widgets::{List, Listing, Row};
+
+/// How much of a copied text its confirmation repeats.
+const ECHO_WIDTH: usize = 70;
 
 /// Copies the marked rows, or else the selected one: their names, or the whole rows if `is_row`.
 pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request> {
@@ -43,12 +47,14 @@ pub fn copy_text(text: String) -> Vec<Request> {
     if text.trim().is_empty() {
         return vec![Request::ShowMessage("nothing to copy; the clipboard is unchanged".into())];
     }
-    let status_message = format!("copied: {}", text.lines().next().unwrap_or_default());
+    let status_message =
+        format!("copied: {}", clip(text.lines().next().unwrap_or_default(), ECHO_WIDTH, "..."));
     vec![Request::Do(Effect::Copy(text)), Request::ShowMessage(status_message)]
 }
 
 /// Writes the listing to a new file in the working directory.
-pub fn file(listing: &Listing, world: &World) -> Vec<Request> {
+pub fn file(listing: Listing, world: &World) -> Vec<Request> {
+    let listing = &released::listing(listing, world);
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }

@@ -52,10 +52,12 @@ pub enum Action {
     /// Pause or resume the display.
     Freeze,
     Refresh,
-    /// Switch the value's format.
+    /// Switch the value's format, or between the member table and panels.
     View,
     Reveal,
     Mouse,
+    /// List the checks that could not run.
+    NotChecked,
     /// Go to a screen by its number.
     Screen(u8),
     Palette,
@@ -128,7 +130,12 @@ const TABLE: &[DefaultBinding] = &[
     ("faster", Action::Faster, &[plain(Char('>'))], "poll more often, or speed up a replay"),
     ("freeze", Action::Freeze, &[plain(Char('p'))], "pause or resume the display"),
     ("refresh", Action::Refresh, &[plain(Char('r')), control('l')], "refresh now"),
-    ("view", Action::View, &[plain(Char('v'))], "switch the value's format"),
+    (
+        "view",
+        Action::View,
+        &[plain(Char('v'))],
+        "switch the view: table, panels, or a value's format",
+    ),
     (
         "reveal",
         Action::Reveal,
@@ -136,6 +143,7 @@ const TABLE: &[DefaultBinding] = &[
         "reveal a hidden value until you leave the screen",
     ),
     ("mouse", Action::Mouse, &[plain(Char('m'))], "toggle mouse support"),
+    ("not-checked", Action::NotChecked, &[plain(Char('u'))], "list the checks that could not run"),
     ("members", Action::Screen(1), &[plain(Char('1'))], "members"),
     ("findings", Action::Screen(2), &[plain(Char('2'))], "findings"),
     ("charts", Action::Screen(3), &[plain(Char('3'))], "charts"),
@@ -150,6 +158,9 @@ const TABLE: &[DefaultBinding] = &[
     ("quit", Action::Quit, &[plain(Char('q')), control('c')], "quit"),
     ("suspend", Action::Suspend, &[control('z')], "suspend to the shell (resume with fg)"),
 ];
+
+/// Actions that are newer than the config file format. Each gives up its default key if a file uses that key.
+const YIELDING: &[&str] = &["not-checked"];
 
 /// Keys that delete or kill in other tools. They can never be bound.
 const UNBOUND: [Key; 8] = [
@@ -210,6 +221,13 @@ impl Keymap {
             binding.keys = keys.split_whitespace().map(read_key).collect::<Result<_, _>>()?;
             if binding.action == Action::Quit && !binding.keys.contains(&control('c')) {
                 binding.keys.push(control('c'));
+            }
+        }
+        let rebound = keymap.bindings.iter().filter(|binding| changes.contains_key(binding.name));
+        let taken: Vec<Key> = rebound.flat_map(|binding| binding.keys.clone()).collect();
+        for binding in &mut keymap.bindings {
+            if YIELDING.contains(&binding.name) && !changes.contains_key(binding.name) {
+                binding.keys.retain(|key| !taken.contains(key));
             }
         }
         for (at, one) in keymap.bindings.iter().enumerate() {
@@ -327,6 +345,7 @@ mod tests {
         assert_eq!(with("menu", "q").unwrap_err(), KeymapError::Twice("menu", "quit"));
         assert_eq!(with("menu", "d").unwrap_err(), KeymapError::Unbound("d".into()));
         assert_eq!(with("fly", "f").unwrap_err(), KeymapError::UnknownAction("fly".into()));
+        assert_eq!(with("menu", "u").unwrap().action(press('u')), Some(Action::Menu));
         let quit = with("quit", "Q").unwrap();
         assert_eq!(quit.label(Action::Quit, true), "Q Ctrl-C", "Ctrl-C always quits");
     }

@@ -20,6 +20,7 @@ pub mod once;
 pub mod overlays;
 pub mod profile_picker;
 pub mod query;
+pub mod released;
 pub mod replay;
 pub mod report;
 pub mod run;

@@ -91,10 +91,8 @@ pub fn draw(
     area.line(&Line::styled(" clusters", theme.title));
     area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
     if let Some(status_message) = status_message {
-        let width = area.width().saturating_sub(4);
         area.cell(1, 1, Align::Left, symbols.critical, theme.critical);
-        area.cell(3, width, Align::Left, status_message, theme.text);
-        area.skip();
+        area.message(3, &Line::styled(status_message, theme.text));
         area.skip();
     }
     draw_table(&COLUMNS, &rows, list, true, look, &mut area, 2);

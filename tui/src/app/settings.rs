@@ -5,6 +5,7 @@ use std::time::Duration;
 use jiff::tz::TimeZone;
 use quorate_cluster::model::Thresholds;
 
+use crate::value::is_secret;
 use crate::workers::BackupSource;
 
 /// Values under this prefix are always hidden until revealed.
@@ -48,9 +49,14 @@ impl Settings {
         }
     }
 
-    /// Whether the key's value is hidden until revealed.
+    /// Whether all values under this key or prefix are hidden until revealed.
     pub fn is_hidden(&self, key: &[u8]) -> bool {
         let mut hidden = self.hide.iter().map(String::as_str).chain([HIDDEN_ALWAYS]);
         hidden.any(|prefix| key.starts_with(prefix.as_bytes()))
+    }
+
+    /// Whether a value is hidden until revealed, because of its key or because it is a Kubernetes Secret.
+    pub fn is_value_hidden(&self, key: &[u8], value: &[u8]) -> bool {
+        self.is_hidden(key) || is_secret(value)
     }
 }

@@ -10,7 +10,7 @@ use quorate_cluster::plan::{Operation, Plan, Progress};
 use super::{App, Effect, Location, Message, Mode, Request, Screen};
 use crate::actions::{Undo, job_word};
 use crate::keymap::Action;
-use crate::overlays::{FilterField, Help, Leave, Palette, Running};
+use crate::overlays::{FilterField, Help, Leave, NotCheckedDialog, Palette, Running};
 use crate::widgets::{Clicked, Filter};
 use crate::{commands, export, screens};
 
@@ -197,6 +197,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Suspend => vec![Request::Do(Effect::Suspend)],
         Action::Help => vec![Request::OpenOverlay(Box::new(Help::new(screen.as_ref(), world)))],
         Action::Palette => vec![Request::OpenOverlay(Box::new(Palette::new("")))],
+        Action::NotChecked => vec![Request::OpenOverlay(Box::<NotCheckedDialog>::default())],
         Action::Screen(digit) => Location::of_digit(digit).map(Request::Go).into_iter().collect(),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
@@ -245,7 +246,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             requests
         }
         Action::Export => {
-            screen.export(world).unwrap_or_else(|| export::file(&screen.listing(world), world))
+            screen.export(world).unwrap_or_else(|| export::file(screen.listing(world), world))
         }
         Action::Nothing => {
             vec![Request::ShowMessage("this key does nothing here; press a to list actions".into())]

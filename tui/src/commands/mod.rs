@@ -5,4 +5,4 @@ mod shell;
 mod table;
 
 pub use parse::{Completion, complete, run};
-pub use shell::{quoted, split};
+pub use shell::{quoted, quoted_key, split};

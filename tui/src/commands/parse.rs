@@ -86,20 +86,33 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
 
 /// Runs a command line. Invalid input produces an error message and is never guessed at.
 pub fn run(line: &str, world: &mut World) -> Vec<Request> {
-    let words = match split(line.trim_start_matches(':')) {
-        Ok(words) => words,
-        Err(error) => return vec![Request::ShowMessage(error)],
+    let requests = split(line.trim_start_matches(':')).and_then(|words| match &words[..] {
+        [] => Ok(Vec::new()),
+        [name, arguments @ ..] => with_keys(&String::from_utf8_lossy(name), arguments, world),
+    });
+    requests.unwrap_or_else(|reason| vec![Request::ShowMessage(reason)])
+}
+
+/// Runs the commands that take keys and values, which may be any bytes. All other commands take text.
+fn with_keys(name: &str, arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>, String> {
+    let location = match name {
+        "keys" => Location::Keys(arguments.join(&b' ')),
+        "key" => Location::Key(arguments.join(&b' ')),
+        "watch" => Location::Watch(arguments.join(&b' ')),
+        "put" | "edit" | "del" => return change_key(name, arguments, world),
+        "put-back" if !arguments.is_empty() => return version_back(arguments, world),
+        _ => {
+            let texts: Result<Vec<_>, _> =
+                arguments.iter().cloned().map(String::from_utf8).collect();
+            let texts = texts.map_err(|_| format!("an argument of {name} is not valid UTF-8"))?;
+            return find(name, &texts, world);
+        }
     };
-    let Some((name, arguments)) = words.split_first() else { return Vec::new() };
-    match find(name, arguments, world) {
-        Ok(requests) => requests,
-        Err(reason) => vec![Request::ShowMessage(reason)],
-    }
+    Ok(vec![Request::Go(location)])
 }
 
 fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
     let first = arguments.first().map(String::as_str);
-    let prefix = || arguments.join(" ").into_bytes();
     let location = match name {
         "members" => match first {
             Some(member) => Location::Member(world.find_member(member)?),
@@ -124,9 +137,6 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             })?),
             None => None,
         }),
-        "keys" => Location::Keys(prefix()),
-        "key" => Location::Key(prefix()),
-        "watch" => Location::Watch(prefix()),
         "leases" => Location::Leases,
         "auth" => Location::Auth,
         "alarms" => Location::Alarms,
@@ -137,7 +147,6 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             let lease = id.ok_or("revoke needs a lease ID in hex, as shown by :leases")?;
             return Ok(KeyChangeDialog::ask(KeyChange::Revoke { lease }, world));
         }
-        "put" | "edit" | "del" => return change_key(name, arguments, world),
         "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
             return Ok(vec![open_plan(act(name, arguments, world)?, world)]);
         }
@@ -148,8 +157,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
             return Ok(vec![Request::OpenOverlay(Box::new(PasswordField::new(user)))]);
         }
-        "put-back" if first.is_none() => return last_change_back(world),
-        "put-back" => return version_back(arguments, world),
+        "put-back" => return last_change_back(world),
         "act" if first == Some("forget") => return dismiss_interrupted(world),
         "act" => return last_action(world),
         "report" => {
@@ -191,11 +199,12 @@ fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
 }
 
 /// Restores a key to its value at a revision.
-fn version_back(arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
+fn version_back(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>, String> {
     let wrong = || "put-back needs a key and a revision, for example: put-back /a/b 1234";
     let [key, revision] = arguments else { return Err(wrong().into()) };
-    let revision = revision.replace([',', '_'], "").parse().ok().filter(|revision| *revision > 0);
-    let (key, revision) = (key.as_bytes().to_vec(), revision.ok_or_else(wrong)?);
+    let revision = String::from_utf8_lossy(revision).replace([',', '_'], "");
+    let revision = revision.parse().ok().filter(|revision| *revision > 0);
+    let (key, revision) = (key.to_vec(), revision.ok_or_else(wrong)?);
     Ok(KeyChangeDialog::ask(
         KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false },
         world,
@@ -326,23 +335,32 @@ fn dismiss_interrupted(world: &mut World) -> Result<Vec<Request>, String> {
 }
 
 /// Reads the keys before planning, because the change is conditional on their current state.
-fn change_key(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
-    let is_prefix = arguments.iter().any(|argument| argument == "--prefix");
-    let words: Vec<&String> = arguments.iter().filter(|argument| *argument != "--prefix").collect();
+fn change_key(
+    name: &str,
+    arguments: &[Vec<u8>],
+    world: &mut World,
+) -> Result<Vec<Request>, String> {
+    let is_prefix = arguments.iter().any(|argument| argument == b"--prefix");
+    let words: Vec<&Vec<u8>> =
+        arguments.iter().filter(|argument| *argument != b"--prefix").collect();
     let change = match (name, &words[..]) {
-        ("put", [key, value]) => {
-            KeyChange::Put { key: key.as_bytes().to_vec(), value: value.as_bytes().to_vec() }
-        }
+        ("put", [key, value]) => KeyChange::Put { key: key.to_vec(), value: value.to_vec() },
         ("put", [_, _, _, ..]) => {
             return Err("put takes one value: quote it if it contains spaces".into());
         }
         ("edit", _) if world.mode == Mode::ReadOnly => {
             return Err("read-only: type :write to enable actions, then edit the key".into());
         }
-        ("edit", [key]) => KeyChange::Edit { key: key.as_bytes().to_vec() },
+        ("edit", [key]) => KeyChange::Edit { key: key.to_vec() },
         ("edit", _) => return Err("edit needs a key: edit /a/b".into()),
         ("put", _) => return Err("put needs a key and a value: put /a/b 'text'".into()),
-        (_, [key]) => KeyChange::Delete { key: key.as_bytes().to_vec(), is_prefix },
+        // The plan's shell commands can only name a prefix that is text.
+        (_, [key]) if is_prefix && std::str::from_utf8(key).is_err() => {
+            return Err(
+                "this prefix is not valid UTF-8: delete it with quoratectl del --prefix".into()
+            );
+        }
+        (_, [key]) => KeyChange::Delete { key: key.to_vec(), is_prefix },
         _ => return Err("del needs a key: del /a/b, or del /a/ --prefix".into()),
     };
     Ok(KeyChangeDialog::ask(change, world))

@@ -3,11 +3,13 @@
 use std::iter::Peekable;
 use std::str::Chars;
 
+use quorate_cluster::plan::shell_word;
+
 /// Splits a line into words. Quotes preserve spaces and newlines. A backslash escapes the next character, but inside
-/// double quotes only if that character is special. `$'…'` interprets escape sequences.
-pub fn split(line: &str) -> Result<Vec<String>, String> {
+/// double quotes only if that character is special. `$'…'` interprets escape sequences, so a word may hold any bytes.
+pub fn split(line: &str) -> Result<Vec<Vec<u8>>, String> {
     let mut words = Vec::new();
-    let mut word: Option<String> = None;
+    let mut word: Option<Vec<u8>> = None;
     let mut quote = None;
     let mut letters = line.chars().peekable();
     while let Some(letter) = letters.next() {
@@ -17,20 +19,20 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
                 let next = letters.next().ok_or("the line ends with a backslash")?;
                 let word = word.get_or_insert_default();
                 if quote.is_some() && !matches!(next, '"' | '\\' | '$' | '`') {
-                    word.push('\\');
+                    word.push(b'\\');
                 }
-                word.push(next);
+                push(word, next);
             }
-            (_, Some(_)) => word.get_or_insert_default().push(letter),
+            (_, Some(_)) => push(word.get_or_insert_default(), letter),
             ('$', None) if letters.next_if_eq(&'\'').is_some() => {
-                word.get_or_insert_default().push_str(&escaped(&mut letters)?);
+                word.get_or_insert_default().extend(escaped(&mut letters)?);
             }
             ('"' | '\'', None) => {
                 quote = Some(letter);
                 word.get_or_insert_default();
             }
             (' ' | '\n' | '\t', None) => words.extend(word.take()),
-            (_, None) => word.get_or_insert_default().push(letter),
+            (_, None) => push(word.get_or_insert_default(), letter),
         }
     }
     if let Some(open) = quote {
@@ -40,8 +42,12 @@ pub fn split(line: &str) -> Result<Vec<String>, String> {
     Ok(words)
 }
 
+fn push(word: &mut Vec<u8>, letter: char) {
+    word.extend(letter.encode_utf8(&mut [0; 4]).bytes());
+}
+
 /// Decodes the text between `$'` and the closing quote.
-fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
+fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<Vec<u8>, String> {
     let mut bytes = Vec::new();
     loop {
         let letter = letters.next().ok_or("a quote is not closed: $'")?;
@@ -49,7 +55,7 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
             '\'' => break,
             '\\' => {}
             _ => {
-                bytes.extend(letter.encode_utf8(&mut [0; 4]).bytes());
+                push(&mut bytes, letter);
                 continue;
             }
         }
@@ -64,8 +70,7 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<String, String> {
             other => return Err(format!("unknown escape sequence \\{other}")),
         });
     }
-    String::from_utf8(bytes)
-        .map_err(|_| "this key is not valid UTF-8: use quoratectl for it".to_owned())
+    Ok(bytes)
 }
 
 /// Parses the following digits as one byte.
@@ -91,20 +96,25 @@ pub fn quoted(word: &str) -> String {
     }
 }
 
+/// Like [`quoted`], for a key that may not be text.
+pub fn quoted_key(key: &[u8]) -> String {
+    std::str::from_utf8(key).map_or_else(|_| shell_word(key), quoted)
+}
+
 #[cfg(test)]
 mod tests {
-    use quorate_cluster::plan::shell_word;
-
     use super::*;
 
     /// Lines split as in a shell, and quoted words survive a round trip.
     #[test]
     fn lines_are_split() {
-        let words = |line: &str| split(line).unwrap();
+        let words = |line: &str| -> Vec<String> {
+            split(line).unwrap().into_iter().map(|word| String::from_utf8(word).unwrap()).collect()
+        };
         assert_eq!(words("put /a 'b c'  d\\ e \"\""), ["put", "/a", "b c", "d e", ""]);
         assert!(split("keys 'open").unwrap_err().contains("not closed"));
         assert!(split("keys $'open").unwrap_err().contains("not closed"));
-        assert!(split("key $'\\377'").unwrap_err().contains("not valid UTF-8"));
+        assert_eq!(split(&quoted_key(b"\0a'7\xff")).unwrap(), [b"\0a'7\xff"]);
         assert_eq!(words(r"a$'\x41\n\1017'b"), ["aA\nA7b"]);
         for word in [
             "",

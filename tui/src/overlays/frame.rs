@@ -2,11 +2,11 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::{Modifier, Style};
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
-use crate::style::{Appearance, Area, wrap};
+use crate::style::{Appearance, Area, wrap, wrap_line};
 use crate::widgets::Scroll;
 
 /// Wider text is hard to read.
@@ -30,7 +30,7 @@ fn width(screen: Rect, preferred: u16) -> u16 {
 pub struct Dialog<'a> {
     /// The title in its border.
     pub title: &'a str,
-    /// The body, which scrolls if it does not fit.
+    /// The body. Long lines wrap, and it scrolls if it does not fit.
     pub lines: &'a [Line<'static>],
     /// A last line that is always visible.
     pub footer: Option<Line<'static>>,
@@ -46,8 +46,16 @@ impl Dialog<'_> {
     pub fn draw(self, look: &Appearance, buffer: &mut Buffer) {
         let whole = buffer.area;
         let width = width(whole, self.width);
-        let footer_lines = if self.footer.is_some() { 2 } else { 0 };
-        let n_lines = u16::try_from(self.lines.len()).unwrap_or(u16::MAX);
+        let wrapped = |line| wrap_line(line, text_width(whole, self.width));
+        let lines: Vec<Line<'_>> = self.lines.iter().flat_map(wrapped).collect();
+        let footer: Vec<Line<'_>> = self
+            .footer
+            .iter()
+            .flat_map(|line| [vec![Line::default()], wrapped(line)])
+            .flatten()
+            .collect();
+        let count = |lines: &[Line<'_>]| u16::try_from(lines.len()).unwrap_or(u16::MAX);
+        let (n_lines, footer_lines) = (count(&lines), count(&footer).min(whole.height / 2));
         let most = whole.height.saturating_sub(LINES_ABOVE + LINES_BELOW);
         let height = n_lines.saturating_add(2 + footer_lines).min(most);
         // A third of the spare rows go above the dialog.
@@ -55,24 +63,25 @@ impl Dialog<'_> {
         let rect = Rect { x: whole.x + (whole.width - width) / 2, y: top, width, height };
         let room = usize::from(height.saturating_sub(2 + footer_lines));
         let window = match self.selected {
-            Some(at) => self.scroll.window_at(at, self.lines.len(), room),
-            None => self.scroll.text_window(self.lines.len(), room),
+            Some(at) => {
+                let n_through = self.lines.iter().take(at + 1).flat_map(wrapped).count();
+                self.scroll.window_at(n_through.saturating_sub(1), lines.len(), room)
+            }
+            None => self.scroll.text_window(lines.len(), room),
         };
-        let more = if self.lines.len() > room {
-            format!(" {} to {} of {} ", window.start + 1, window.end, self.lines.len())
+        let more = if lines.len() > room {
+            format!(" {} to {} of {} ", window.start + 1, window.end, lines.len())
         } else {
             String::new()
         };
         let behind = Rect { y: whole.y + LINES_ABOVE, height: most, ..whole };
         buffer.set_style(behind, look.theme.behind);
         Clear.render(rect, buffer);
-        // The title would otherwise inherit the border's dim style.
-        let title = look.theme.title.remove_modifier(Modifier::DIM);
         Block::bordered()
             .border_set(look.symbols.border)
-            .border_style(look.theme.quiet)
-            .title(Span::styled(format!(" {} ", self.title), title))
-            .title_bottom(Span::styled(more, look.theme.quiet))
+            .border_style(look.theme.key)
+            .title(Span::styled(format!(" {} ", self.title), look.theme.title))
+            .title_bottom(Span::styled(more, look.theme.key))
             .render(rect, buffer);
         let inner = Rect {
             x: rect.x + 2,
@@ -81,21 +90,12 @@ impl Dialog<'_> {
             height: height.saturating_sub(2),
         };
         let mut area = Area::new(buffer, inner, &look.symbols);
-        for line in &self.lines[window] {
-            area.line(line);
-        }
-        if let Some(footer) = self.footer {
-            area.skip();
-            area.line(&footer);
-        }
+        lines[window].iter().chain(&footer).for_each(|line| area.line(line));
     }
 }
 
-pub fn field(label: &str, value: impl Into<String>, look: &Appearance) -> Line<'static> {
-    Line::from(vec![
-        Span::styled(format!("{label:<18}"), look.theme.quiet),
-        Span::styled(value.into(), look.theme.text),
-    ])
+pub fn field(label: &str, value: Span<'static>, look: &Appearance) -> Line<'static> {
+    Line::from(vec![Span::styled(format!("{label:<19}"), look.theme.quiet), value])
 }
 
 pub fn paragraph(text: &str, width: usize, style: Style) -> Vec<Line<'static>> {

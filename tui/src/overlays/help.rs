@@ -13,10 +13,11 @@ use crate::widgets::Scroll;
 const WIDTH: u16 = 84;
 
 /// Keys that work on every screen.
-const EVERYWHERE: [Action; 11] = [
+const EVERYWHERE: [Action; 12] = [
     Action::Palette,
     Action::Help,
     Action::Back,
+    Action::NotChecked,
     Action::Freeze,
     Action::Refresh,
     Action::Slower,
@@ -84,8 +85,8 @@ impl Help {
 
 const HEADINGS: [(&str, &str); 5] = [
     ("LAG", "entries not yet applied, compared to the leader; a few is normal"),
-    ("FSYNC", "p99 WAL fsync latency over the last minute"),
-    ("COMMIT", "p99 backend commit latency over the last minute"),
+    ("FSYNC", "p99 WAL fsync latency, over at most the last minute"),
+    ("COMMIT", "p99 backend commit latency, over at most the last minute"),
     ("RTT", "round-trip time of a Status request to the member"),
     ("READ", "latency of a linearizable read, which needs a quorum"),
 ];
@@ -94,15 +95,15 @@ fn signs(look: &Appearance) -> Vec<Line<'static>> {
     let (symbols, theme) = (&look.symbols, &look.theme);
     [
         (symbols.good, theme.good, "healthy: responds, has a leader and serves reads"),
-        (symbols.warning, theme.warning, "responds, but has a problem"),
-        (symbols.critical, theme.critical, "dead, hung or lost member; critical finding"),
-        (symbols.unsure, theme.info, "unreachable from here"),
+        (symbols.warning, theme.warning, "responds, but has a problem; a value at warning level"),
+        (symbols.critical, theme.critical, "dead, hung or lost member; critical finding or value"),
+        (symbols.unsure, theme.info, "unreachable from here; not checked"),
         (symbols.waiting, theme.quiet, "not polled yet, or never started"),
-        (symbols.info, theme.info, "informational"),
+        (symbols.info, theme.info, "informational; a value above its target"),
         (symbols.stale, theme.quiet, "stale: the last known value"),
         (symbols.unknown, theme.quiet, "unknown; the member's details give the reason"),
-        (symbols.bar_used, theme.text, "database: in use"),
-        (symbols.bar_free, theme.text, "database: allocated but free"),
+        (symbols.bar_used, theme.good, "database: in use"),
+        (symbols.bar_free, theme.good, "database: allocated but free"),
         (symbols.bar_rest, theme.quiet, "database: remaining quota"),
     ]
     .into_iter()

@@ -1,4 +1,4 @@
-//! The plan dialog: checks, steps, impact and rollback. Only `y` or the cluster's full name confirms a plan. Otherwise
+//! The plan dialog: impact, checks, steps and rollback. Only `y` or the cluster's full name confirms a plan. Otherwise
 //! Enter and Esc cancel.
 
 use std::cell::Cell;
@@ -21,7 +21,9 @@ use crate::style::{clip, wrap};
 use crate::widgets::{Input, Scroll};
 
 const WIDTH: u16 = 118;
-const LABEL_WIDTH: usize = 9;
+const LABEL_WIDTH: usize = 10;
+/// From this terminal height on, blank lines separate the sections.
+const SPACED_HEIGHT_MIN: u16 = 36;
 
 /// Confirmation is disabled for this long after the plan changes.
 const CHANGE_PAUSE: Duration = Duration::from_secs(1);
@@ -98,7 +100,7 @@ impl PlanDialog {
             return String::new();
         }
         let commands: Vec<&str> =
-            self.plan.steps.iter().map(|step| step.command.as_str()).collect();
+            self.plan.steps.iter().map(|step| shown_command(step, world)).collect();
         let text = script(&commands);
         let Some(check) = self.plan.blocking() else { return text };
         let why = format!("BLOCKED: {}", check.found);
@@ -111,17 +113,23 @@ impl PlanDialog {
         let mut lines = Vec::new();
         let room = width.saturating_sub(LABEL_WIDTH);
         let mut push = |label: &str, first: (&str, Style), text: &str, style: Style| {
+            if !label.is_empty() && !lines.is_empty() && world.size.1 >= SPACED_HEIGHT_MIN {
+                lines.push(Line::default());
+            }
             let parts = wrap(text, room.saturating_sub(first.0.width()).max(20));
             for (at, part) in parts.into_iter().enumerate() {
                 let label = if at == 0 { label } else { "" };
                 let word = if at == 0 { first.0.to_owned() } else { " ".repeat(first.0.width()) };
                 lines.push(Line::from(vec![
-                    Span::styled(format!("{label:<LABEL_WIDTH$}"), theme.quiet),
+                    Span::styled(format!("{label:<LABEL_WIDTH$}"), theme.title),
                     Span::styled(word, first.1),
                     Span::styled(part, style),
                 ]));
             }
         };
+        for (at, effect) in self.plan.effects.iter().enumerate() {
+            push(if at == 0 { "IMPACT" } else { "" }, ("", theme.text), effect, theme.strong);
+        }
         for (at, check) in self.plan.checks.iter().enumerate() {
             let label = if at == 0 { "CHECKS" } else { "" };
             let word = format!("{:<9}", check.verdict.word());
@@ -130,15 +138,13 @@ impl PlanDialog {
                 Verdict::Warns => theme.warning,
                 Verdict::Blocks => theme.critical,
             };
-            push(label, (&word, style), &check.found, style);
+            let word_style = if check.verdict == Verdict::Holds { theme.good } else { style };
+            push(label, (&word, word_style), &check.found, style);
         }
         for (at, step) in self.plan.steps.iter().enumerate() {
             let label = if at == 0 { "STEPS" } else { "" };
-            push(label, (&format!("{:<3}", at + 1), theme.text), &step.what, theme.strong);
-            push("", ("   ", theme.text), &step.command, theme.text);
-        }
-        for (at, effect) in self.plan.effects.iter().enumerate() {
-            push(if at == 0 { "IMPACT" } else { "" }, ("", theme.text), effect, theme.text);
+            push(label, (&format!("{:<3}", at + 1), theme.text), &step.what, theme.text);
+            push("", ("   ", theme.text), shown_command(step, world), theme.quiet);
         }
         push("ROLLBACK", ("", theme.text), &self.plan.undo, theme.text);
         lines
@@ -264,6 +270,16 @@ impl Overlay for PlanDialog {
         };
         dialog.draw(&world.look, buffer);
         self.is_drawn.set(true);
+    }
+}
+
+/// A step's command, unless it contains a hidden value.
+fn shown_command<'a>(step: &'a quorate_cluster::plan::Step, world: &World) -> &'a str {
+    match &step.action {
+        Step::Put { key, value, .. } if world.settings.is_value_hidden(key, value) => {
+            "# the command is not shown, because it contains a hidden value"
+        }
+        _ => &step.command,
     }
 }
 

@@ -12,7 +12,7 @@ use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
 use crate::style::{Align, Area, ago};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
     [Column::words("ALARM", 10, 0), Column::growing("MEMBER", 16), Column::words("ID", 16, 1)];
@@ -123,6 +123,7 @@ impl Screen for Alarms {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect = Panel::new("ALARMS", look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let rows = rows(world);
         let alarms = &world.cluster.alarms;
@@ -140,7 +141,7 @@ impl Screen for Alarms {
                 Value::Known(_) => (look.symbols.good, theme.good, "no active alarms".into()),
             };
             area.cell(3, 1, Align::Left, sign, style);
-            area.cell(5, area.width().saturating_sub(6), Align::Left, &text, theme.text);
+            area.message(5, &Line::styled(text, theme.text));
             return;
         }
         draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, 8);

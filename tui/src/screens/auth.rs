@@ -8,14 +8,14 @@ use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::query::{Auth, Grant, Query, Reply};
 use crate::style::{Align, Area, printable};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// The tabs of the screen.
 const PARTS: [&str; 3] = ["permissions", "users", "roles"];
 
 const PERMISSION_COLUMNS: [Column; 4] = [
-    Column::words("USER", 18, 0),
-    Column::words("ROLE", 16, 1),
+    Column::words("USER", 16, 0),
+    Column::words("ROLE", 14, 1),
     Column::growing("KEYS", 18),
     Column::words("MAY", 20, 0),
 ];
@@ -234,8 +234,9 @@ impl Screen for Access {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect = Panel::new("ACCESS CONTROL", look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
-        let mut spans = vec![Span::raw(" ")];
+        let mut spans = Vec::new();
         for (at, part) in PARTS.iter().enumerate() {
             let style = if at == self.part { theme.strong } else { theme.quiet };
             spans.push(Span::styled(format!("{}   ", part.to_uppercase()), style));
@@ -249,7 +250,7 @@ impl Screen for Access {
         };
         let style = if self.error.is_some() { theme.warning } else { theme.quiet };
         spans.push(Span::styled(is_on, style));
-        area.line(&Line::from(spans));
+        area.message(1, &Line::from(spans));
         let rows = self.rows(world);
         if rows.is_empty() {
             if self.auth.is_some() {

@@ -2,16 +2,17 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::text::Line;
 
-use quorate_cluster::timeline::{Event, Source, Weight};
+use quorate_cluster::timeline::{Event, Source};
 
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area, ago};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::style::{Align, Area, ago, wrap_line};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
 
 const COLUMNS: [Column; 3] =
-    [Column::words("TIME", 9, 0), Column::words("FROM", 7, 1), Column::growing("EVENT", 30)];
+    [Column::words("TIME", 9, 0), Column::words("FROM", 8, 1), Column::growing("EVENT", 30)];
 
 #[derive(Debug, Default)]
 pub struct Events {
@@ -23,7 +24,7 @@ fn id(event: &Event) -> String {
 }
 
 /// The time of day. Events derived from metrics show an age instead, because only their order is reliable.
-fn time(event: &Event, world: &World) -> String {
+pub(super) fn time(event: &Event, world: &World) -> String {
     let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
         Source::Metrics => format!("{} ago", ago(age)),
@@ -33,9 +34,9 @@ fn time(event: &Event, world: &World) -> String {
 
 fn from(source: Source) -> &'static str {
     match source {
-        Source::Seen => "seen",
+        Source::Seen => "observed",
         Source::Metrics => "metrics",
-        Source::Here => "here",
+        Source::Here => "action",
     }
 }
 
@@ -43,12 +44,7 @@ fn rows(world: &World) -> Vec<Row> {
     let (look, theme) = (&world.look, &world.look.theme);
     let row = |event: &Event| Row {
         id: id(event),
-        sign: Some(match event.weight {
-            Weight::Good => (look.symbols.good, theme.good),
-            Weight::Info => (look.symbols.info, theme.info),
-            Weight::Warning => (look.symbols.warning, theme.warning),
-            Weight::Critical => (look.symbols.critical, theme.critical),
-        }),
+        sign: Some(look.event_sign(event.weight)),
         cells: vec![
             Cell::text(time(event, world), theme.quiet),
             Cell::text(from(event.source), theme.quiet),
@@ -115,6 +111,7 @@ impl Screen for Events {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect = Panel::new("EVENTS", look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let rows = rows(world);
         if rows.is_empty() {
@@ -123,6 +120,17 @@ impl Screen for Events {
             area.cell(5, area.width().saturating_sub(6), Align::Left, text, theme.text);
             return;
         }
-        draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, 0);
+        // The selected event is repeated below the table if its row cannot hold it.
+        let column_width =
+            place_columns(&COLUMNS, area.width()).last().map_or(0, |placed| placed.2);
+        let selected = self.list.row(&rows).and_then(|row| row.cells.last());
+        let text = selected.map(|cell| Line::styled(&*cell.text, theme.text));
+        let text = text.filter(|text| text.width() > column_width);
+        let n_lines = text.as_ref().map_or(0, |text| 1 + wrap_line(text, area.width() - 2).len());
+        draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, n_lines);
+        if let Some(text) = text {
+            area.skip();
+            area.message(1, &text);
+        }
     }
 }

@@ -6,14 +6,18 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::findings::{Finding, Remedy};
+use quorate_cluster::model::Measure;
 use quorate_cluster::plan::script;
 
+use super::charts::{MeasureChart, filled_span};
 use super::members::{severity_style, severity_symbol};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
-use crate::style::{Align, Area, ago, heading, measure_title, printable, wrap};
-use crate::widgets::{Cell, Column, List, Listing, Row, Scroll, draw_table};
+use crate::style::{Area, ago, heading, measure_title, printable, wrap, wrap_line};
+use crate::widgets::{
+    Cell, Column, List, Listing, Panel, Plot, Row, Scroll, draw_table, split_left, split_top,
+};
 
 /// From this width on, the list and the details are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
@@ -27,6 +31,8 @@ pub struct Findings {
     is_in_detail: bool,
     /// The selected remedy or link.
     item: Scroll,
+    /// The lines that the details are scrolled up from the selected item. Drawing limits it to the start of the text.
+    lift: std::cell::Cell<usize>,
     /// The displayed finding. Once resolved, it stays until another is selected.
     open: Option<Finding>,
 }
@@ -108,7 +114,10 @@ impl Findings {
         let mut starts = Vec::new();
         let mut lines = match &self.open {
             Some(finding) => detail_lines(finding, world, width),
-            None => vec![Line::styled("no problems found", theme.text)],
+            None if world.report.findings.is_empty() => {
+                vec![Line::styled("no problems found", theme.strong)]
+            }
+            None => vec![Line::styled("no finding matches the filter", theme.text)],
         };
         let mut heading = "";
         for (at, item) in self.items().iter().enumerate() {
@@ -124,30 +133,84 @@ impl Findings {
             lines.extend(item.lines(self.is_in_detail && at == self.item.at, world, width));
         }
         lines.push(Line::default());
-        lines.push(Line::styled(format!("{} checks run", world.report.n_checked), theme.quiet));
+        let text = |sign: &str, style, text: &str| {
+            let line = Line::from(vec![
+                Span::styled(format!("{sign} "), style),
+                Span::styled(text.to_owned(), theme.quiet),
+            ]);
+            wrap_line(&line, width)
+        };
         for (rules, cause) in world.report.not_checked_by_cause() {
-            let (sign, rules) = (world.look.symbols.unknown, rules.join(", "));
-            let text = format!("{sign} not checked: {rules}: {}. {}", cause.reason, cause.remedy);
-            lines.extend(paragraph(&text, width, theme.quiet));
+            let cause =
+                format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
+            lines.extend(text(world.look.symbols.unsure, theme.info, &cause));
         }
-        // These results may be an hour old, and their statements say so.
-        let is_audited = |rule| ["consistency", "certificate"].contains(&rule);
-        for passed in world.report.passed.iter().filter(|passed| is_audited(passed.rule)) {
-            let text = format!("{} {}", world.look.symbols.good, passed.statement);
-            lines.extend(paragraph(&text, width, theme.quiet));
+        // The audits may be an hour old, and their statements say so. Without findings there is room for every check.
+        let is_listed =
+            |rule| self.open.is_none() || ["consistency", "certificate"].contains(&rule);
+        for passed in world.report.passed.iter().filter(|passed| is_listed(passed.rule)) {
+            lines.extend(text(world.look.symbols.done, theme.good, &passed.statement));
         }
         (lines, starts)
     }
 
-    /// The areas of the list and the details: side by side, or only the focused one.
-    fn parts(&self, rect: Rect) -> (Option<Rect>, Option<Rect>) {
-        if rect.width < SIDE_BY_SIDE_WIDTH {
-            return if self.is_in_detail { (None, Some(rect)) } else { (Some(rect), None) };
+    /// Moves through the items. Above the first one, it scrolls the text instead.
+    fn move_in_detail(&mut self, action: Action) {
+        let lift = self.lift.get();
+        match action {
+            Action::Up if self.item.at == 0 => self.lift.set(lift.saturating_add(1)),
+            Action::Down if (1..usize::MAX).contains(&lift) => self.lift.set(lift - 1),
+            action => {
+                let n_items = self.items().len();
+                if self.item.handle_action(action, n_items) {
+                    self.lift.set(0);
+                }
+            }
         }
-        let left = rect.width * 45 / 100;
-        let list = Rect { width: left, ..rect };
-        let detail = Rect { x: rect.x + left + 1, width: rect.width - left - 1, ..rect };
-        (Some(list), Some(detail))
+    }
+
+    /// Starts at the top of the details.
+    fn rewind(&mut self) {
+        self.item = Scroll::default();
+        self.lift.set(usize::MAX);
+    }
+
+    fn draw_list(&self, rows: &[Row], world: &World, buffer: &mut Buffer, rect: Rect) {
+        let look = &world.look;
+        let panel = Panel::new("FINDINGS", look).focused(!self.is_in_detail, look);
+        let rect = panel.around(look, buffer, rect);
+        let mut area = Area::new(buffer, rect, &look.symbols);
+        draw_table(&COLUMNS, rows, &self.list, !self.is_in_detail, look, &mut area, 0);
+    }
+
+    fn draw_detail(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
+        let look = &world.look;
+        let inner = Panel::inner(rect);
+        let (lines, starts) = self.detail(world, usize::from(inner.width));
+        let room = usize::from(inner.height);
+        // Keep the selected item visible, including its continuation lines.
+        let end = starts.get(self.item.at + 1).copied().unwrap_or(lines.len());
+        let lowest = end.saturating_sub(room).min(starts.get(self.item.at).copied().unwrap_or(end));
+        self.lift.set(self.lift.get().min(lowest));
+        let first =
+            if self.is_in_detail || self.open.is_none() { lowest - self.lift.get() } else { 0 };
+        let title = if self.open.is_some() { "DETAILS" } else { "CHECKS" };
+        let mut panel = Panel::new(title, look).focused(self.is_in_detail, look);
+        if lines.len() > room {
+            let text = format!("{} to {} of {}", first + 1, first + room, lines.len());
+            panel.footer = Span::styled(text, look.theme.quiet).into();
+        }
+        panel.draw(look, buffer, rect);
+        let mut area = Area::new(buffer, inner, &look.symbols);
+        lines.iter().skip(first).for_each(|line| area.line(line));
+    }
+
+    /// The first chart that the displayed finding links to.
+    fn related_chart(&self) -> Option<Measure> {
+        self.items().into_iter().find_map(|item| match item {
+            Item::Location(Location::Charts(measure)) => measure,
+            _ => None,
+        })
     }
 
     /// Handles Enter on a remedy or link.
@@ -194,7 +257,7 @@ impl Item<'_> {
         if let Item::Remedy(remedy) = self {
             let quiet = |text: String| Line::styled(format!("    {text}"), theme.quiet);
             let first = remedy.commands.first().map(|line| wrap(line, width.saturating_sub(4)));
-            lines.extend(first.into_iter().flatten().take(2).map(quiet));
+            lines.extend(first.into_iter().flatten().map(quiet));
             if remedy.commands.len() > 1 {
                 lines.push(quiet(format!("and {} more commands", remedy.commands.len() - 1)));
             }
@@ -223,7 +286,9 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
         (None, None) => None,
     };
     lines.extend(times.map(|(text, style)| Line::styled(text, style)));
+    lines.push(Line::default());
     lines.extend(paragraph(&finding.evidence, width, theme.text));
+    lines.push(Line::default());
     lines.extend(paragraph(&finding.advice, width, theme.text));
     lines
 }
@@ -276,7 +341,7 @@ impl Screen for Findings {
             self.is_in_detail = true;
         }
         self.open = None;
-        self.item = Scroll::default();
+        self.rewind();
         self.note(world);
         Vec::new()
     }
@@ -291,14 +356,13 @@ impl Screen for Findings {
                     return crate::export::copy_text(script(&remedy.commands));
                 }
             }
-            action if self.is_in_detail => {
-                let n_items = self.items().len();
-                self.item.handle_action(action, n_items);
+            action if self.is_in_detail || self.rows(world).is_empty() => {
+                self.move_in_detail(action)
             }
             action => {
                 let rows = self.rows(world);
                 if self.list.handle_action(action, &rows) {
-                    self.item = Scroll::default();
+                    self.rewind();
                     self.note(world);
                 }
             }
@@ -347,31 +411,27 @@ impl Screen for Findings {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
-        let (list, detail) = self.parts(rect);
-        let look = &world.look;
-        if let Some(rect) = list {
-            let mut area = Area::new(buffer, rect, &look.symbols);
-            let rows = self.rows(world);
-            if rows.is_empty() {
-                area.skip();
-                area.cell(3, 1, Align::Left, look.symbols.good, look.theme.good);
-                area.cell(5, 40, Align::Left, "no problems found", look.theme.text);
-            } else {
-                draw_table(&COLUMNS, &rows, &self.list, !self.is_in_detail, look, &mut area, 0);
+        let rows = self.rows(world);
+        let list_height = u16::try_from(rows.len() + 3).unwrap_or(u16::MAX).min(rect.height / 2);
+        if rows.is_empty() {
+            self.draw_detail(world, buffer, rect);
+        } else if rect.width >= SIDE_BY_SIDE_WIDTH {
+            let (mut list, detail) = split_left(rect, rect.width / 20 * 9);
+            if let Some(measure) =
+                self.related_chart().filter(|_| rect.height / 2 >= Plot::HEIGHT_MIN)
+            {
+                let chart;
+                (list, chart) = split_top(list, rect.height / 2);
+                MeasureChart::new(measure, filled_span(world)).draw(world, buffer, chart);
             }
-        }
-        if let Some(rect) = detail {
-            let rect = Rect { x: rect.x + 1, width: rect.width.saturating_sub(2), ..rect };
-            let (lines, starts) = self.detail(world, usize::from(rect.width));
-            let mut area = Area::new(buffer, rect, &look.symbols);
-            let room = area.lines_left();
-            // Keep the selected item visible, including its continuation lines.
-            let last =
-                starts.get(self.item.at + 1).copied().unwrap_or(lines.len()).saturating_sub(1);
-            let first = if self.is_in_detail { (last + 1).saturating_sub(room) } else { 0 };
-            for line in lines.iter().skip(first).take(room) {
-                area.line(line);
-            }
+            self.draw_list(&rows, world, buffer, list);
+            self.draw_detail(world, buffer, detail);
+        } else if self.is_in_detail {
+            self.draw_detail(world, buffer, rect);
+        } else {
+            let (list, detail) = split_top(rect, list_height);
+            self.draw_list(&rows, world, buffer, list);
+            self.draw_detail(world, buffer, detail);
         }
     }
 }

@@ -3,22 +3,43 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
+use ratatui::widgets::{Clear, Widget};
 use unicode_width::UnicodeWidthStr;
 
-use crate::app::App;
+use crate::app::{App, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area};
+use crate::style::{Area, wrap};
+use crate::widgets::split_top;
+
+/// Draws the footer at the bottom of `rect`. It takes one row, unless a message needs more.
+pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
+    match &app.notice {
+        Some(notice) => draw_message(notice, &app.world, buffer, rect),
+        None => draw_hints(app, buffer, split_top(rect, rect.height - 1).1),
+    }
+}
+
+/// A message that needs several rows covers the bottom of the screen, below a rule.
+fn draw_message(text: &str, world: &World, buffer: &mut Buffer, rect: Rect) {
+    let (symbols, theme) = (&world.look.symbols, &world.look.theme);
+    let width = usize::from(rect.width);
+    let parts = wrap(text, width - 2).into_iter();
+    let mut lines: Vec<_> =
+        parts.map(|part| Line::styled(format!(" {part}"), theme.strong)).collect();
+    if lines.len() > 1 {
+        lines.insert(0, Line::styled(symbols.rule.repeat(width), theme.quiet));
+    }
+    let height = u16::try_from(lines.len()).unwrap_or(u16::MAX);
+    let (_, rect) = split_top(rect, rect.height.saturating_sub(height));
+    Clear.render(rect, buffer);
+    let mut area = Area::new(buffer, rect, symbols);
+    lines.iter().for_each(|line| area.line(line));
+}
 
 /// Hints that do not fit are dropped whole, with the first ones taking priority.
-pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
+fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
     let (world, theme) = (&app.world, &app.world.look.theme);
     let mut area = Area::new(buffer, rect, &world.look.symbols);
-    if let Some(notice) = &app.notice {
-        let width = area.width();
-        area.cell(0, width, Align::Left, &" ".repeat(width), theme.text);
-        area.cell(1, width.saturating_sub(2), Align::Left, notice, theme.strong);
-        return;
-    }
     let hints = match app.overlays.last() {
         Some(overlay) => overlay.hints(world),
         None => {

@@ -16,6 +16,18 @@ pub fn is_too_small((width, height): (u16, u16)) -> bool {
     width < MIN_WIDTH || height < MIN_HEIGHT
 }
 
+/// The area of the current screen on the terminal.
+pub(super) fn screen_area(world: &World) -> Rect {
+    content_area(world, Rect::new(0, 0, world.size.0, world.size.1))
+}
+
+/// What remains of `whole` after the header, the footer with the blank row above it, and the bars.
+fn content_area(world: &World, whole: Rect) -> Rect {
+    let bars = world.playing.map_or(0, |_| replay_bar::LINES)
+        + world.note.as_ref().map_or(0, |_| note_bar::LINES);
+    Rect { y: whole.y + 2, height: whole.height.saturating_sub(4 + bars), ..whole }
+}
+
 pub fn draw(app: &App, buffer: &mut Buffer) {
     let whole = buffer.area;
     if is_too_small((whole.width, whole.height)) {
@@ -23,15 +35,13 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
         return;
     }
     header::draw(app, buffer, Rect { height: 2, ..whole });
-    // Leave room for the footer and a blank row above it.
-    let mut screen = Rect { y: whole.y + 2, height: whole.height - 4, ..whole };
+    let screen = content_area(&app.world, whole);
     if let Some(playing) = app.world.playing {
-        screen.height -= replay_bar::LINES;
-        let bar = Rect { y: screen.bottom() + 1, height: replay_bar::LINES, ..whole };
+        let y = whole.bottom() - 1 - replay_bar::LINES;
+        let bar = Rect { y, height: replay_bar::LINES, ..whole };
         replay_bar::draw(playing, &app.world, buffer, bar);
     }
     if let Some(note) = &app.world.note {
-        screen.height -= note_bar::LINES;
         let bar = Rect { y: screen.bottom(), height: note_bar::LINES, ..whole };
         note_bar::draw(note, &app.world, buffer, bar);
     }
@@ -39,7 +49,7 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
     for overlay in &app.overlays {
         overlay.draw(&app.world, buffer);
     }
-    footer::draw(app, buffer, Rect { y: whole.bottom() - 1, height: 1, ..whole });
+    footer::draw(app, buffer, Rect { y: whole.y + 2, height: whole.height - 2, ..whole });
     if !app.world.look.symbols.is_utf8 {
         replace_what_is_not_ascii(buffer);
     }

@@ -1,6 +1,8 @@
 //! The header of every screen: the breadcrumb on the left, and the cluster status and mode on the right. On narrow
-//! terminals the middle of the breadcrumb is dropped, then the voter count. The status and mode always stay.
+//! terminals the middle of the breadcrumb is dropped, then the voter count. The status and mode always stay. The
+//! rule below the status says how many checks it does not cover.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use ratatui::buffer::Buffer;
@@ -8,8 +10,9 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use crate::app::{App, Mode, verdict, votes};
-use crate::style::{Align, Area, ago, clip};
+use crate::app::{App, Mode, World, verdict, votes};
+use crate::keymap::Action;
+use crate::style::{Align, Area, ago, clip, several};
 
 /// The minimum width reserved for the last breadcrumb segment.
 const PATH_MIN: usize = 16;
@@ -38,13 +41,14 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_live: bool) {
         if let Some(job) = world.jobs.running() {
             right.push(Span::styled(format!("   {}", job.badge()), theme.strong));
         }
+        right.push(Span::raw("  "));
         right.push(match world.mode {
             _ if world.playing.is_some() => {
                 let day = world.now.to_zoned(world.settings.zone.clone()).date();
-                Span::styled(format!("   REPLAY of {day}"), theme.badge)
+                Span::styled(format!(" REPLAY of {day} "), theme.badge)
             }
-            Mode::ReadOnly => Span::styled("   read-only", theme.quiet),
-            Mode::Write => Span::styled("   WRITE", theme.badge),
+            Mode::ReadOnly => Span::styled(" read-only", theme.quiet),
+            Mode::Write => Span::styled(" WRITE ", theme.badge),
         });
         if let Some((since, _)) = &world.frozen {
             let age = world.now.duration_since(*since).unsigned_abs();
@@ -71,7 +75,27 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_live: bool) {
     let x = area.width().saturating_sub(width_of(&right) + 1);
     area.spans(x, &Line::from(right));
     area.skip();
-    area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
+    area.spans(0, &Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
+    draw_not_checked(world, is_live, x, &mut area);
+}
+
+/// Says how many checks could not run in full, below the status at column `x`.
+fn draw_not_checked(world: &World, is_live: bool, x: usize, area: &mut Area<'_>) {
+    let rules: BTreeSet<_> = world.report.not_checked.iter().map(|check| check.rule).collect();
+    let n_checks = rules.len();
+    if n_checks == 0 || world.cluster.round == 0 {
+        return;
+    }
+    let (sign, checks) = (world.look.symbols.unsure, several(n_checks as u64, "check"));
+    let text = match is_live {
+        true => {
+            let key = world.keymap.label(Action::NotChecked, false);
+            format!(" {sign} {checks} incomplete: press {key} ")
+        }
+        false => format!(" {sign} {checks} incomplete "),
+    };
+    let x = x.saturating_sub(1).min(area.width().saturating_sub(text.width() + 1));
+    area.cell(x, text.width(), Align::Left, &text, world.look.theme.info);
 }
 
 /// The breadcrumb, with its middle elided if it does not fit.

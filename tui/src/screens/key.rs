@@ -6,16 +6,16 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
 use crate::app::{Effect, Hint, Location, Request, Screen, World};
-use crate::commands::quoted;
+use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply};
 use crate::style::{Align, Area, ago, bytes, clip, count, printable, wrap};
 use crate::value::{Change, View, difference, kind_of, views};
-use crate::widgets::{Cell, Listing, Row, Scroll};
+use crate::widgets::{Cell, Listing, Panel, Row, Scroll, split_left};
 
 /// From this width on, the history and the value are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
@@ -87,8 +87,18 @@ impl KeyScreen {
         }
     }
 
+    /// One secret version hides them all, because a diff shows two versions.
     fn is_hidden(&self, world: &World) -> bool {
-        !self.is_revealed && world.settings.is_hidden(&self.key)
+        !self.is_revealed
+            && self.versions.iter().any(|it| world.settings.is_value_hidden(&self.key, &it.value))
+    }
+
+    fn why_no_value(&self, world: &World) -> String {
+        let key = world.keymap.label(Action::Reveal, false);
+        match self.is_hidden(world) {
+            true => format!("the value is hidden; press {key} to reveal it first"),
+            false => "there is no value".into(),
+        }
     }
 
     fn view_of(&self, value: &KeyValue) -> View {
@@ -102,8 +112,7 @@ impl KeyScreen {
         let Some(value) = self.versions.get(self.at) else { return Vec::new() };
         if self.is_hidden(world) {
             let key = world.keymap.label(Action::Reveal, false);
-            let text =
-                format!("{} hidden ({}); press {key} to reveal it", "value", bytes(value.size));
+            let text = format!("value hidden ({}); press {key} to reveal it", bytes(value.size));
             return vec![Line::styled(text, theme.quiet)];
         }
         let view = self.view_of(value);
@@ -169,8 +178,6 @@ impl KeyScreen {
 
     fn draw_history(&self, world: &World, area: &mut Area<'_>) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-        area.cell(1, 20, Align::Left, "HISTORY", theme.quiet);
-        area.skip();
         let room = area.lines_left().saturating_sub(1).max(1);
         let first = (self.at + 1).saturating_sub(room);
         for (at, value) in self.versions.iter().enumerate().skip(first).take(room) {
@@ -281,7 +288,7 @@ impl Screen for KeyScreen {
                         let lines = self.view_of(value).lines(&value.value);
                         crate::export::copy_text(lines.join("\n"))
                     }
-                    None => vec![Request::ShowMessage("the value is hidden".into())],
+                    None => vec![Request::ShowMessage(self.why_no_value(world))],
                 };
             }
             action => {
@@ -357,7 +364,7 @@ impl Screen for KeyScreen {
     }
 
     fn menu(&self, _world: &World) -> Option<Menu> {
-        let word = quoted(std::str::from_utf8(&self.key).ok()?);
+        let word = quoted_key(&self.key);
         let asks = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
         let is_present = !self.is_gone && self.deleted.is_none();
         let gone = || (!is_present).then(|| "key not found".to_owned());
@@ -403,7 +410,7 @@ impl Screen for KeyScreen {
     fn export(&self, world: &World) -> Option<Vec<Request>> {
         let value = self.versions.get(self.at).filter(|_| !self.is_hidden(world));
         let Some(value) = value else {
-            return Some(vec![Request::ShowMessage("no value to export".into())]);
+            return Some(vec![Request::ShowMessage(self.why_no_value(world))]);
         };
         let kind = match self.view_of(value) {
             View::Json => "json",
@@ -417,12 +424,10 @@ impl Screen for KeyScreen {
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let mut area = Area::new(buffer, rect, symbols);
-        let width = area.width().saturating_sub(2);
-        let key = printable(&self.key);
-        area.line(&Line::from(vec![
-            Span::raw(" "),
-            Span::styled(clip(&key, width, symbols.cut), theme.strong),
-        ]));
+        area.message(
+            1,
+            &Line::styled(clip(&printable(&self.key), 2 * area.width(), symbols.cut), theme.strong),
+        );
         let state = match (&self.error, self.is_gone, self.versions.is_empty()) {
             (Some(error), ..) => {
                 Some((format!("{} read failed: {error}", symbols.warning), theme.warning))
@@ -435,23 +440,21 @@ impl Screen for KeyScreen {
             _ => None,
         };
         if let Some((text, style)) = state {
-            area.cell(1, width, Align::Left, &text, style);
+            area.message(1, &Line::styled(text, style));
             if self.versions.is_empty() {
                 return;
             }
         } else {
-            area.cell(1, width, Align::Left, &self.summary(world), theme.quiet);
+            area.message(1, &Line::styled(self.summary(world), theme.quiet));
         }
-        area.skip();
-        area.skip();
         let rest = area.rest();
         let mut right = rest;
         if rest.width >= SIDE_BY_SIDE_WIDTH {
-            let left = Rect { width: HISTORY_WIDTH, ..rest };
+            let left;
+            (left, right) = split_left(rest, HISTORY_WIDTH);
+            let left = Panel::new("HISTORY", &world.look).around(&world.look, buffer, left);
             self.draw_history(world, &mut Area::new(buffer, left, symbols));
-            right = Rect { x: rest.x + HISTORY_WIDTH, width: rest.width - HISTORY_WIDTH, ..rest };
         }
-        let mut area = Area::new(buffer, right, symbols);
         let of = |at: usize| {
             let value = self.versions.get(at);
             value.map_or_else(String::new, |value| count(value.mod_revision.unsigned_abs()))
@@ -463,10 +466,8 @@ impl Screen for KeyScreen {
             (true, None) => format!("NO EARLIER VERSION: {}", self.end.unwrap_or("loading")),
             (false, _) => format!("VALUE at revision {}", of(self.at)),
         };
-        area.cell(1, area.width().saturating_sub(2), Align::Left, &heading, theme.quiet);
-        area.skip();
-        let text = area.rest();
-        let text = Rect { x: text.x + 1, width: text.width.saturating_sub(2), ..text };
+        Panel::new(heading, &world.look).draw(&world.look, buffer, right);
+        let text = Panel::inner(right);
         let lines = self.lines(world, usize::from(text.width));
         let mut area = Area::new(buffer, text, symbols);
         for line in &lines[self.scroll.text_window(lines.len(), area.lines_left())] {

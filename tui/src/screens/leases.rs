@@ -2,14 +2,14 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Lease, Leases, Query, Reply};
-use crate::style::{Align, Area, ago, count, printable};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::style::{Align, Area, ago, count, printable, several};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// Reload only every this many rounds, because each lease takes a separate request.
 const ROUNDS_BETWEEN: u64 = 10;
@@ -224,21 +224,21 @@ impl Screen for LeaseScreen {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let title = if self.open.is_some() { "ATTACHED KEYS" } else { "LEASES" };
+        let rect = Panel::new(title, look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),
             (Some(leases), None) if leases.n_total > leases.rows.len() as u64 => {
-                format!("{}, {} loaded", count(leases.n_total), count(leases.rows.len() as u64))
+                format!(
+                    "{}, {} loaded",
+                    several(leases.n_total, "lease"),
+                    count(leases.rows.len() as u64)
+                )
             }
-            (Some(leases), None) => count(leases.n_total),
+            (Some(leases), None) => several(leases.n_total, "lease"),
         };
-        let heading = if self.open.is_some() { " ATTACHED KEYS" } else { " LEASES  " };
-        let state = if self.open.is_some() { String::new() } else { state };
-        area.line(&Line::from(vec![
-            Span::styled(heading, theme.quiet),
-            Span::styled(state, if self.error.is_some() { theme.warning } else { theme.strong }),
-        ]));
         if self.open.is_some() {
             let columns = [Column::growing("KEY", 20)];
             let rows = self.key_rows(world);
@@ -253,6 +253,8 @@ impl Screen for LeaseScreen {
             draw_table(&columns, &rows, &self.keys, true, look, &mut area, 0);
             return;
         }
+        let style = if self.error.is_some() { theme.warning } else { theme.quiet };
+        area.message(1, &Line::styled(state, style));
         let rows = self.rows(world);
         if rows.is_empty() {
             if self.leases.is_some() {

@@ -5,22 +5,39 @@ use std::time::Duration;
 use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{
-    Contact, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, Value,
+    Contact, Measure, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, Value,
 };
 
-use super::members::{member_menu, severity_style, severity_symbol};
+use super::charts::{MeasureChart, filled_span};
+use super::members::{
+    mark, member_menu, percentile_window, severity, severity_style, severity_symbol,
+};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
-use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap};
-use crate::widgets::{Cell, Listing, Row, Scroll};
+use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap, wrap_line};
+use crate::widgets::{Cell, Listing, Plot, Row, Scroll, grid, split_top};
 
 /// From this width on, the values are shown in two columns.
 const TWO_COLUMNS_WIDTH: u16 = 116;
+const LABEL_WIDTH: usize = 19;
+
+/// The labels of the values that a rule judges.
+const RATED: [(&str, Measure); 5] = [
+    ("lag", Measure::Lag),
+    ("WAL fsync p99", Measure::Fsync),
+    ("commit p99", Measure::Commit),
+    ("open files", Measure::OpenFiles),
+    ("linearizable read", Measure::Read),
+];
+
+/// The member's charts, which fill the rows that its values leave.
+const CHARTS: [Measure; 4] = [Measure::Fsync, Measure::Read, Measure::DbSize, Measure::Memory];
+const CHART_WIDTH_MIN: u16 = 50;
 
 #[derive(Debug)]
 pub struct MemberScreen {
@@ -41,45 +58,65 @@ impl MemberScreen {
             let text = "This member is no longer in the member list.";
             return vec![Line::styled(text, theme.text)];
         };
+        let column = |fields: &[(&str, String)], width: usize| -> Vec<Line<'static>> {
+            let wrapped = |(label, value): &(&str, String)| {
+                let (value, style) = rated_value(label, value, member, world);
+                let parts = wrap(&value, width.saturating_sub(LABEL_WIDTH)).into_iter().enumerate();
+                let label = |at| if at == 0 { *label } else { "" };
+                parts
+                    .map(|(at, part)| field(label(at), Span::styled(part, style), look))
+                    .collect::<Vec<_>>()
+            };
+            fields.iter().flat_map(wrapped).collect()
+        };
         let (first, second) = (identity(world, member), figures(world, member));
         let mut lines = Vec::new();
         if width >= usize::from(TWO_COLUMNS_WIDTH) {
             let half = width / 2;
-            let mut left: Vec<Line<'static>> = Vec::new();
-            for (label, value) in &first {
-                for (at, part) in wrap(value, half - 22).into_iter().enumerate() {
-                    left.push(field(if at == 0 { label } else { "" }, part, look));
-                }
-            }
-            for at in 0..left.len().max(second.len()) {
-                let mut spans = left.get(at).map_or_else(Vec::new, |line| line.spans.clone());
-                let used: usize = spans.iter().map(|span| span.content.width()).sum();
-                spans.push(Span::raw(" ".repeat(half.saturating_sub(used))));
-                if let Some((label, value)) = second.get(at) {
-                    spans.extend(field(label, value.clone(), look).spans);
-                }
-                lines.push(Line::from(spans));
+            let (left, right) = (column(&first, half - 4), column(&second, half));
+            for at in 0..left.len().max(right.len()) {
+                let mut line = left.get(at).cloned().unwrap_or_default();
+                line.push_span(" ".repeat(half.saturating_sub(line.width())));
+                line.extend(right.get(at).cloned().unwrap_or_default());
+                lines.push(line);
             }
         } else {
-            for (label, value) in first.iter().chain(&second) {
-                for (at, part) in wrap(value, width.saturating_sub(19)).into_iter().enumerate() {
-                    lines.push(field(if at == 0 { label } else { "" }, part, look));
-                }
-            }
+            lines = column(&[first, second].concat(), width);
         }
         for finding in world.report.findings.iter().filter(|f| f.members.contains(&self.id)) {
             let sign = severity_symbol(finding.severity, look);
             lines.push(Line::default());
-            lines.push(Line::from(vec![
+            let title = Line::from(vec![
                 Span::styled(format!("{sign} "), severity_style(finding.severity, look)),
                 Span::styled(finding.title.clone(), theme.strong),
-            ]));
+            ]);
+            lines.extend(wrap_line(&title, width));
             lines.extend(paragraph(&finding.evidence, width, theme.quiet));
             let advice = format!("{} {}", look.symbols.advice, finding.advice);
             lines.extend(paragraph(&advice, width, theme.text));
         }
         lines
     }
+}
+
+/// The value with the symbol and colour that the overview gives it.
+fn rated_value(
+    label: &str,
+    value: &str,
+    member: &MemberSnapshot,
+    world: &World,
+) -> (String, Style) {
+    let look = &world.look;
+    let measure = RATED.into_iter().find(|(known, _)| *known == label);
+    let rating = match measure.and_then(|(_, measure)| severity(measure, member, world)) {
+        Some(severity) => Some((severity_symbol(severity, look), severity_style(severity, look))),
+        None => {
+            (label == "state" && member.state != MemberState::Well).then(|| mark(member, world))
+        }
+    };
+    rating.map_or((value.to_owned(), look.theme.text), |(sign, style)| {
+        (format!("{sign} {value}"), style)
+    })
 }
 
 /// Describes the member's liveness state.
@@ -186,6 +223,7 @@ fn figures(world: &World, member: &MemberSnapshot) -> Fields {
         ("alarms", alarms),
         ("WAL fsync p99", time(&member.fsync_p99)),
         ("commit p99", time(&member.commit_p99)),
+        ("p99 window", percentile_window(std::iter::once(member)).unwrap_or_else(|| "none".into())),
         ("writes", shown(&member.puts_per_second, |n| format!("{} puts/s", rate(*n)))),
         ("memory", size(&member.memory)),
         (
@@ -297,11 +335,21 @@ impl Screen for MemberScreen {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
-        let rect = Rect { x: rect.x + 1, width: rect.width.saturating_sub(2), ..rect };
-        let lines = self.lines(world, usize::from(rect.width));
-        let mut area = Area::new(buffer, rect, &world.look.symbols);
+        let text = Rect { x: rect.x + 1, width: rect.width.saturating_sub(2), ..rect };
+        let lines = self.lines(world, usize::from(text.width));
+        let mut area = Area::new(buffer, text, &world.look.symbols);
         for line in &lines[self.scroll.text_window(lines.len(), area.lines_left())] {
             area.line(line);
+        }
+        let (_, charts) = split_top(rect, u16::try_from(lines.len() + 1).unwrap_or(u16::MAX));
+        if charts.height < Plot::HEIGHT_MIN || world.cluster.member(self.id).is_none() {
+            return;
+        }
+        let n_rows = (charts.height / (Plot::HEIGHT_MIN + 2)).clamp(1, 2);
+        let n_columns = (charts.width / CHART_WIDTH_MIN).clamp(1, CHARTS.len() as u16 / n_rows);
+        for (measure, cell) in CHARTS.into_iter().zip(grid(charts, n_columns, n_rows)) {
+            let chart = MeasureChart::new(measure, filled_span(world));
+            MeasureChart { only: Some(self.id), ..chart }.draw(world, buffer, cell);
         }
     }
 }

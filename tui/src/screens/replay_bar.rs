@@ -4,8 +4,6 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use quorate_cluster::timeline::Weight;
-
 use crate::app::{Playing, World};
 use crate::keymap::Action;
 use crate::style::{Align, Area};
@@ -29,23 +27,19 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     let mut events: Vec<_> = world.timeline.events().filter(|event| event.at >= first).collect();
     events.sort_by_key(|event| event.weight);
     for event in events {
-        let (sign, style) = match event.weight {
-            Weight::Good => (symbols.good, theme.good),
-            Weight::Info => (symbols.info, theme.info),
-            Weight::Warning => (symbols.warning, theme.warning),
-            Weight::Critical => (symbols.critical, theme.critical),
-        };
+        let (sign, style) = world.look.event_sign(event.weight);
         area.cell(10 + column(event.at), 1, Align::Left, sign, style);
     }
     area.cell(10 + column(world.now), 1, Align::Left, symbols.cursor, theme.key);
     area.skip();
     let key = |action| world.keymap.label(action, false);
-    let state = if playing.is_running { "playing" } else { "paused" };
+    let (state, toggle) =
+        if playing.is_running { ("playing", "pause") } else { ("paused", "play") };
     let hints = [
+        (key(Action::Freeze), toggle),
         (key(Action::Earlier), "earlier"),
         (key(Action::Later), "later"),
         (key(Action::NextPoint), "next event"),
-        (key(Action::Freeze), "play"),
         (key(Action::Faster), "faster"),
     ];
     let mut spans = vec![
@@ -53,6 +47,10 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
         Span::styled(format!("   {state} {}x   ", playing.speed), theme.text),
     ];
     for (key, word) in hints {
+        let used: usize = spans.iter().map(Span::width).sum();
+        if used + key.len() + word.len() + 1 > area.width() {
+            break;
+        }
         spans.push(Span::styled(key, theme.key));
         spans.push(Span::styled(format!(" {word}   "), theme.quiet));
     }

@@ -7,12 +7,12 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Hint, Location, Request, Screen, World};
-use crate::commands::quoted;
+use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Change, Query, Reply, WatchUpdate, reason};
 use crate::style::{Align, Area, bytes, count, printable, several};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const CHANGES_MAX: usize = 2000;
 
@@ -240,7 +240,7 @@ impl Screen for Watch {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         let change = self.selected(world)?;
-        let word = quoted(std::str::from_utf8(&change.key).ok()?);
+        let word = quoted_key(&change.key);
         let entries = vec![
             MenuEntry::new("show value and history", "", format!("key {word}")),
             MenuEntry::new("watch only this key", "", format!("watch {word}")),
@@ -261,6 +261,7 @@ impl Screen for Watch {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect = Panel::new("WATCH", look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let name =
             if self.prefix.is_empty() { "all keys".to_owned() } else { printable(&self.prefix) };
@@ -282,11 +283,10 @@ impl Screen for Watch {
         };
         let is_blind = self.error.is_some() || !self.is_running;
         let style = if is_blind { theme.warning } else { theme.quiet };
-        area.line(&Line::from(vec![
-            Span::styled(" WATCH  ", theme.quiet),
-            Span::styled(name, theme.strong),
-            Span::styled(state, style),
-        ]));
+        area.message(
+            1,
+            &Line::from(vec![Span::styled(name, theme.strong), Span::styled(state, style)]),
+        );
         let rows = self.rows(world);
         if rows.is_empty() {
             area.skip();

@@ -1,5 +1,8 @@
 //! The appearance for one terminal: a theme and a symbol set.
 
+use quorate_cluster::timeline::Weight;
+use ratatui::style::Style;
+
 use super::{Colours, Symbols, Theme, ThemeName};
 
 /// Everything that drawing needs besides the data.
@@ -15,6 +18,16 @@ impl Appearance {
     pub fn new(name: ThemeName, colours: Colours, is_utf8: bool) -> Self {
         let symbols = if is_utf8 { Symbols::UTF8 } else { Symbols::ASCII };
         Self { name, colours, theme: Theme::new(name, colours), symbols }
+    }
+
+    /// The symbol of an event, and its style.
+    pub fn event_sign(&self, weight: Weight) -> (&'static str, Style) {
+        match weight {
+            Weight::Good => (self.symbols.good, self.theme.good),
+            Weight::Info => (self.symbols.info, self.theme.info),
+            Weight::Warning => (self.symbols.warning, self.theme.warning),
+            Weight::Critical => (self.symbols.critical, self.theme.critical),
+        }
     }
 
     /// Switches the theme and keeps the symbols.

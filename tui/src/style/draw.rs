@@ -3,10 +3,10 @@
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use ratatui::text::Line;
+use ratatui::text::{Line, Span};
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 
-use super::Symbols;
+use super::{Appearance, Symbols};
 
 /// Horizontal alignment within a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -76,6 +76,14 @@ impl<'a> Area<'a> {
         }
     }
 
+    /// Writes a message from column `x`, on as many lines as it needs, and advances past them.
+    pub fn message(&mut self, x: usize, line: &Line<'_>) {
+        for part in wrap_line(line, self.width().saturating_sub(x + 1)) {
+            self.spans(x, &part);
+            self.skip();
+        }
+    }
+
     /// The screen position of the start of the current line.
     pub fn position(&self) -> (u16, u16) {
         (self.rect.x, self.rect.y.saturating_add(self.line))
@@ -141,6 +149,46 @@ pub fn wrap(text: &str, width: usize) -> Vec<String> {
     lines
 }
 
+/// Like [`wrap`], for a line with several styles.
+pub fn wrap_line<'a>(line: &Line<'a>, width: usize) -> Vec<Line<'a>> {
+    if line.width() <= width {
+        return vec![line.clone()];
+    }
+    let mut styled = line
+        .spans
+        .iter()
+        .flat_map(|span| span.content.chars().map(|letter| (letter, line.style.patch(span.style))));
+    // Wrapping only removes white space, so each character is found further along the original.
+    let restyled = |part: String| {
+        let letters: Vec<(char, Style)> = part
+            .chars()
+            .filter_map(|letter| styled.find(|(original, _)| *original == letter))
+            .collect();
+        let span = |run: &[(char, Style)]| {
+            Span::styled(run.iter().map(|(letter, _)| letter).collect::<String>(), run[0].1)
+        };
+        letters.chunk_by(|left, right| left.1 == right.1).map(span).collect()
+    };
+    wrap(&line.to_string(), width).into_iter().map(restyled).collect()
+}
+
+/// Joins items with dots. Those that do not fit in `width` are dropped whole.
+pub fn joined(
+    items: impl IntoIterator<Item = Span<'static>>,
+    width: usize,
+    look: &Appearance,
+) -> Line<'static> {
+    let dot = Span::styled(format!(" {} ", look.symbols.dot), look.theme.quiet);
+    let mut line = Line::default();
+    for item in items.into_iter().filter(|item| item.width() > 0) {
+        let separator = (!line.spans.is_empty()).then(|| dot.clone());
+        if line.width() + separator.as_ref().map_or(0, Span::width) + item.width() <= width {
+            line.extend(separator.into_iter().chain([item]));
+        }
+    }
+    line
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -152,6 +200,15 @@ mod tests {
         assert_eq!(clip("etcd-0", 4, "…"), "etc…");
         assert_eq!(clip("日本語", 5, "…"), "日本…");
         assert_eq!(clip("etcd", 0, "…"), "");
+    }
+
+    #[test]
+    fn wrapped_spans_keep_their_styles() {
+        let (bold, dim) = (Style::new().bold(), Style::new().dim());
+        let line = Line::from(vec![Span::styled("one two", bold), Span::styled(" a three", dim)]);
+        let second = Line::from(vec![Span::styled("two", bold), Span::styled(" a", dim)]);
+        let whole = |text, style| Line::from(Span::styled(text, style));
+        assert_eq!(wrap_line(&line, 6), [whole("one", bold), second, whole("three", dim)]);
     }
 
     /// Words stay whole if they fit, long ones are broken, and nothing is lost.

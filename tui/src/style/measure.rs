@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use quorate_cluster::model::Measure;
 
-use super::{bytes, count, milliseconds, rate};
+use super::{Unit, bytes, count, milliseconds, rate};
 
 /// The metric's title, which is also its CSV header.
 pub fn measure_title(measure: Measure) -> &'static str {
@@ -22,14 +22,21 @@ pub fn measure_title(measure: Measure) -> &'static str {
     }
 }
 
-pub fn measure_text(measure: Measure, figure: f64) -> String {
+pub fn measure_unit(measure: Measure) -> Unit {
     match measure {
-        Measure::DbSize | Measure::DbInUse | Measure::Memory => bytes(figure as u64),
-        Measure::Puts => format!("{}/s", rate(figure)),
-        Measure::Lag | Measure::OpenFiles => count(figure as u64),
-        Measure::Fsync | Measure::Commit | Measure::Read | Measure::RoundTrip => {
-            milliseconds(Duration::try_from_secs_f64(figure).unwrap_or_default())
-        }
+        Measure::DbSize | Measure::DbInUse | Measure::Memory => Unit::Bytes,
+        Measure::Puts => Unit::PerSecond,
+        Measure::Lag | Measure::OpenFiles => Unit::Count,
+        Measure::Fsync | Measure::Commit | Measure::Read | Measure::RoundTrip => Unit::Seconds,
+    }
+}
+
+pub fn measure_text(measure: Measure, figure: f64) -> String {
+    match measure_unit(measure) {
+        Unit::Bytes => bytes(figure as u64),
+        Unit::PerSecond => format!("{}/s", rate(figure)),
+        Unit::Count => count(figure as u64),
+        Unit::Seconds => milliseconds(Duration::try_from_secs_f64(figure).unwrap_or_default()),
     }
 }
 

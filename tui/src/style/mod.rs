@@ -6,16 +6,18 @@ mod heading;
 mod measure;
 mod names;
 mod quantity;
+mod scale;
 mod symbols;
 mod theme;
 
 pub use quorate_cluster::text::{is_drawn, printable};
 
 pub use appearance::Appearance;
-pub use draw::{Align, Area, clip, wrap};
+pub use draw::{Align, Area, clip, joined, wrap, wrap_line};
 pub use heading::heading;
-pub use measure::{measure_of, measure_text, measure_title};
+pub use measure::{measure_of, measure_text, measure_title, measure_unit};
 pub use names::distinct;
 pub use quantity::{ago, bytes, count, milliseconds, percent, rate, several};
+pub use scale::Unit;
 pub use symbols::Symbols;
 pub use theme::{Colours, Theme, ThemeName};

@@ -45,6 +45,10 @@ pub struct Symbols {
     pub bar_rest: &'static str,
     /// Chart levels, lowest first.
     pub levels: [&'static str; 8],
+    /// A labelled point on a chart's vertical axis.
+    pub tick: &'static str,
+    /// The corner where a chart's axes meet.
+    pub origin: &'static str,
     /// Names of the arrow keys.
     pub arrows: &'static str,
     pub border: border::Set<'static>,
@@ -85,10 +89,12 @@ impl Symbols {
         cut: "…",
         rule: "─",
         dot: "·",
-        bar_used: "█",
-        bar_free: "▒",
-        bar_rest: "░",
+        bar_used: "■",
+        bar_free: "□",
+        bar_rest: "·",
         levels: ["▁", "▂", "▃", "▄", "▅", "▆", "▇", "█"],
+        tick: "┤",
+        origin: "└",
         arrows: "↑↓",
         border: BorderType::Rounded.to_border_set(),
     };
@@ -119,6 +125,8 @@ impl Symbols {
         bar_free: "+",
         bar_rest: ".",
         levels: ["_", ".", ":", "-", "=", "+", "*", "#"],
+        tick: "+",
+        origin: "+",
         arrows: "up/down",
         border: ASCII_BORDER,
     };

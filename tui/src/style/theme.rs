@@ -56,7 +56,7 @@ pub struct Theme {
     pub info: Style,
     pub selected: Style,
     pub key: Style,
-    /// The badges `WRITE` and `REPLAY`, and nothing else.
+    /// Reversed text, for the badges `WRITE` and `REPLAY` and for the cluster status.
     pub badge: Style,
     /// Added lines of a diff.
     pub added: Style,
@@ -64,6 +64,8 @@ pub struct Theme {
     pub removed: Style,
     /// The screen behind a dialog.
     pub behind: Style,
+    /// The lines of a chart, by the member's position in the list.
+    series: [Style; 9],
 }
 
 /// Title, good, warning, critical, info.
@@ -87,18 +89,34 @@ const DARK_SIXTEEN: Shades =
     [Color::Cyan, Color::Green, Color::Yellow, Color::LightRed, Color::LightBlue];
 const LIGHT_SIXTEEN: Shades = [Color::Blue, Color::Green, Color::Magenta, Color::Red, Color::Blue];
 
+// The first colours of each list are the easiest to tell apart, and none is that of a warning.
+const DARK_SERIES: [u8; 9] = [75, 213, 79, 216, 141, 150, 117, 218, 187];
+const LIGHT_SERIES: [u8; 9] = [26, 127, 29, 94, 91, 64, 24, 161, 60];
+const SIXTEEN_SERIES: [Color; 4] = [Color::Blue, Color::Magenta, Color::Cyan, Color::Green];
+
 impl Theme {
     pub fn new(name: ThemeName, colours: Colours) -> Self {
+        let sixteen = std::array::from_fn(|at| SIXTEEN_SERIES[at % SIXTEEN_SERIES.len()]);
         match (name, colours) {
-            (ThemeName::Dark, Colours::Many) => Self::coloured(DARK),
-            (ThemeName::Dark, Colours::Sixteen) => Self::coloured(DARK_SIXTEEN),
-            (ThemeName::Light, Colours::Many) => Self::coloured(LIGHT),
-            (ThemeName::Light, Colours::Sixteen) => Self::coloured(LIGHT_SIXTEEN),
+            (ThemeName::Dark, Colours::Many) => {
+                Self::coloured(DARK, DARK_SERIES.map(Color::Indexed))
+            }
+            (ThemeName::Dark, Colours::Sixteen) => Self::coloured(DARK_SIXTEEN, sixteen),
+            (ThemeName::Light, Colours::Many) => {
+                Self::coloured(LIGHT, LIGHT_SERIES.map(Color::Indexed))
+            }
+            (ThemeName::Light, Colours::Sixteen) => Self::coloured(LIGHT_SIXTEEN, sixteen),
             (ThemeName::Plain, _) => Self::plain(),
         }
     }
 
-    fn coloured([title, good, warning, critical, info]: Shades) -> Self {
+    /// The style of a chart's line. Without colour, all but the selected one are dim.
+    pub fn series(&self, index: usize, is_selected: bool) -> Style {
+        let style = self.series[index % self.series.len()];
+        if is_selected { style.remove_modifier(Modifier::DIM) } else { style }
+    }
+
+    fn coloured([title, good, warning, critical, info]: Shades, series: [Color; 9]) -> Self {
         let base = Style::new();
         Self {
             title: base.fg(title).add_modifier(Modifier::BOLD),
@@ -109,6 +127,7 @@ impl Theme {
             key: base.fg(title),
             added: base.fg(good),
             removed: base.fg(critical),
+            series: series.map(|colour| base.fg(colour)),
             ..Self::plain()
         }
     }
@@ -134,7 +153,8 @@ impl Theme {
             badge: bold.add_modifier(Modifier::REVERSED),
             added: bold,
             removed: dim,
-            behind: dim.remove_modifier(Modifier::BOLD),
+            behind: dim.remove_modifier(Modifier::BOLD | Modifier::REVERSED),
+            series: [dim; 9],
         }
     }
 }

@@ -5,8 +5,10 @@ mod hex;
 mod json;
 mod kubernetes;
 mod protobuf;
+mod secret;
 mod view;
 
 pub use diff::{Change, difference};
 pub use kubernetes::{Kind, kind_of};
+pub use secret::is_secret;
 pub use view::{View, views};

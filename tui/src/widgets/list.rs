@@ -5,6 +5,8 @@ use std::cmp::Ordering;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use ratatui::layout::Rect;
+
 use super::{Filter, Row, Scroll};
 use crate::keymap::Action;
 
@@ -25,6 +27,8 @@ pub struct Drawn {
     pub headings: (u16, Vec<(Range<u16>, usize)>),
     /// The horizontal range of the whole list.
     pub columns: Range<u16>,
+    /// The area of each item, if the list was drawn as panels instead of rows.
+    pub panels: Vec<(Rect, String)>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -152,16 +156,16 @@ impl List {
     /// Handles a click: the first selects a row, the second opens it, and one on a heading sorts.
     pub fn click(&mut self, x: u16, y: u16) -> Option<Clicked> {
         let drawn = self.drawn.borrow();
-        if !drawn.columns.contains(&x) {
-            return None;
-        }
-        if drawn.headings.0 == y {
+        let is_in_table = drawn.columns.contains(&x);
+        if is_in_table && drawn.headings.0 == y {
             let column = drawn.headings.1.iter().find(|(columns, _)| columns.contains(&x))?.1;
             let is_reversed = self.order.column == Some(column) && !self.order.is_reversed;
             self.order = Order { column: Some(column), is_reversed };
             return Some(Clicked::Selected);
         }
-        let id = drawn.rows.iter().find(|(line, _)| *line == y)?.1.clone();
+        let row = drawn.rows.iter().find(|(line, _)| is_in_table && *line == y).map(|(_, id)| id);
+        let panel = drawn.panels.iter().find(|(rect, _)| rect.contains((x, y).into()));
+        let id = row.or(panel.map(|(_, id)| id))?.clone();
         let is_again = self.selected.as_ref() == Some(&id);
         drop(drawn);
         self.selected = Some(id);

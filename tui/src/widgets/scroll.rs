@@ -13,6 +13,8 @@ pub struct Scroll {
     top: Cell<usize>,
     /// The viewport height. A page is one line less.
     room: Cell<usize>,
+    /// The length of the text as it was last drawn, after wrapping.
+    n_drawn: Cell<usize>,
 }
 
 /// The page size before the first draw.
@@ -63,12 +65,19 @@ impl Scroll {
     /// The visible range for text without a selection, where the position is the first visible line.
     pub fn text_window(&self, n_lines: usize, room: usize) -> Range<usize> {
         self.room.set(room);
+        self.n_drawn.set(n_lines);
         let top = self.at.min(n_lines.saturating_sub(room));
         top..(top + room).min(n_lines)
     }
 
+    /// Scrolls the text that was last drawn.
+    pub fn scroll_drawn_text(&mut self, action: Action) -> bool {
+        self.scroll_text(action, 0)
+    }
+
     /// Scrolls text. Unlike a list, text stops scrolling once its last line is visible.
     pub fn scroll_text(&mut self, action: Action, n_lines: usize) -> bool {
+        let n_lines = n_lines.max(self.n_drawn.get());
         let n_positions = (n_lines + 1).saturating_sub(self.room.get()).max(1);
         // The viewport may have grown since the position was set.
         self.at = self.at.min(n_positions - 1);

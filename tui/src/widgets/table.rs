@@ -51,9 +51,9 @@ pub fn draw_table(
     let placed = place_columns(columns, area.width());
     let (left, top) = area.position();
     let mut drawn = Drawn {
-        rows: Vec::new(),
         headings: (top, placed.iter().map(|&(at, x, width)| (span(left, x, width), at)).collect()),
         columns: span(left, 0, area.width()),
+        ..Drawn::default()
     };
     for &(at, x, width) in &placed {
         let column = columns[at];

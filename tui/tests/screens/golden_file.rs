@@ -1,5 +1,5 @@
 //! Renders a screen as text with style annotations, and compares it with its file in `golden/`, with the other themes,
-//! and with ASCII mode.
+//! and with ASCII mode. It also saves each screen as a colour image.
 
 use std::path::Path;
 
@@ -13,9 +13,11 @@ use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use sha2::{Digest, Sha256};
 
+use super::picture::svg;
+
 /// The first line of every file.
 const LEGEND: &str = "After ┃, the column at which each style starts: . text, q quiet, T title, S strong or selected, g good, w warning, \
-    C critical, i info, k key, B badge, + added, - removed, b behind a dialog";
+    C critical, i info, k key, B badge, s chart line, + added, - removed, b behind a dialog";
 
 /// Draws the whole screen into an in-memory terminal.
 pub fn draw(app: &App, width: u16, height: u16) -> Buffer {
@@ -49,8 +51,8 @@ fn lines(buffer: &Buffer) -> impl Iterator<Item = Vec<&Cell>> {
 }
 
 /// Each semantic style with its letter in the golden files.
-fn meanings(theme: &Theme) -> [(char, Style); 13] {
-    [
+fn meanings(theme: &Theme) -> Vec<(char, Style)> {
+    let named = [
         ('.', theme.text),
         ('q', theme.quiet),
         ('T', theme.title),
@@ -64,7 +66,10 @@ fn meanings(theme: &Theme) -> [(char, Style); 13] {
         ('S', theme.selected),
         ('+', theme.added),
         ('-', theme.removed),
-    ]
+    ];
+    let badges = named.map(|(_, style)| ('B', style.patch(theme.badge)));
+    let series = (0..9).flat_map(|index| [false, true].map(|it| ('s', theme.series(index, it))));
+    named.into_iter().chain(badges).chain(series).collect()
 }
 
 /// A cell's colours and modifiers.
@@ -78,7 +83,7 @@ fn drawn(cell: &Cell) -> Drawn {
 fn renderings(theme: &Theme) -> Vec<(char, Drawn)> {
     let over = [(None, Style::new()), (None, theme.selected), (Some('b'), theme.behind)];
     let renderings = over.into_iter().flat_map(|(letter, above)| {
-        meanings(theme).map(|(own, style)| {
+        meanings(theme).into_iter().map(move |(own, style)| {
             let mut cell = Cell::default();
             cell.set_style(style).set_style(above);
             (letter.unwrap_or(own), drawn(&cell))
@@ -88,8 +93,7 @@ fn renderings(theme: &Theme) -> Vec<(char, Drawn)> {
 }
 
 /// Where each style starts in a line. `3T 15q` means title from column 3 and quiet from column 15.
-fn styles(row: &[&Cell], theme: &Theme) -> String {
-    let renderings = renderings(theme);
+fn styles(row: &[&Cell], renderings: &[(char, Drawn)]) -> String {
     let mut last = None;
     let mut line = Vec::new();
     for (x, cell) in row.iter().enumerate().filter(|(_, cell)| cell.symbol() != " ") {
@@ -115,6 +119,7 @@ pub struct GoldenFile {
     kept: String,
     /// The full text at every size.
     whole: String,
+    buffers: Vec<Buffer>,
 }
 
 impl GoldenFile {
@@ -126,7 +131,9 @@ impl GoldenFile {
     /// Adds a rendered buffer, annotating each line with its styles.
     pub fn add_drawn(&mut self, buffer: &Buffer, theme: &Theme) {
         let size = format!("=== {}x{}", buffer.area.width, buffer.area.height);
-        let line = |row: Vec<&Cell>| match styles(&row, theme) {
+        self.buffers.push(buffer.clone());
+        let renderings = renderings(theme);
+        let line = |row: Vec<&Cell>| match styles(&row, &renderings) {
             styles if styles.is_empty() => "\n".to_owned(),
             styles => {
                 row.iter().map(|cell| cell.symbol()).collect::<String>() + "┃" + &styles + "\n"
@@ -142,9 +149,20 @@ impl GoldenFile {
         };
     }
 
+    /// Writes `screens/NAME-WIDTHxHEIGHT.svg` for each size, under the target directory.
+    fn save_images(&self, name: &str) {
+        let directory = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screens");
+        std::fs::create_dir_all(&directory).expect("the target directory is writable");
+        for buffer in &self.buffers {
+            let file = format!("{name}-{}x{}.svg", buffer.area.width, buffer.area.height);
+            std::fs::write(directory.join(file), svg(buffer, name)).expect("a writable directory");
+        }
+    }
+
     /// Compares with the golden file. The last passing output is saved in full under the target directory, so that a
     /// later failure can show the difference.
     pub fn compare(self, name: &str) {
+        self.save_images(name);
         let file = format!("{name}.txt");
         let golden = Path::new("tests/screens/golden").join(&file);
         let last = Path::new(env!("CARGO_TARGET_TMPDIR")).join("screens").join(&file);
@@ -154,7 +172,6 @@ impl GoldenFile {
             std::fs::write(&golden, &kept).expect("the golden directory is writable");
         }
         if is_update || std::fs::read_to_string(&golden).is_ok_and(|expected| expected == kept) {
-            std::fs::create_dir_all(last.parent().expect("a directory")).expect("a directory");
             std::fs::write(&last, &self.whole).expect("the target directory is writable");
             return;
         }

@@ -1,11 +1,17 @@
 //! Compares screens with the files in `golden/`. These hold each line and where its styles start, so a lost highlight
 //! is caught too. Larger terminals are stored as a digest. To regenerate them, run `QUORATE_UPDATE_SCREENS=1 cargo test
 //! --workspace --test screens` and review the diff before committing.
+//!
+//! Every run also writes each screen as a colour image to `target/tmp/screens/`.
 
 mod golden_file;
 mod keys;
 mod many_keys;
+mod messages;
+mod overview;
+mod picture;
 mod readme_picture;
+mod released;
 mod scenes;
 mod session;
 
@@ -20,10 +26,10 @@ use ratatui::style::Color;
 
 use golden_file::{GoldenFile, check_other_appearances, draw, draw_alone, rows};
 use scenes::{BY_KEYS, by_events};
-use session::Session;
+use session::{Session, healthy_with};
 
 /// The usual sizes of terminals.
-const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (200, 60)];
+const SIZES: [(u16, u16); 3] = [(80, 24), (120, 40), (160, 45)];
 
 fn appearance(name: ThemeName, is_utf8: bool) -> Appearance {
     Appearance::new(name, Colours::Many, is_utf8)
@@ -95,7 +101,7 @@ fn every_state() {
     ];
     for (name, cluster) in states {
         let mut golden = GoldenFile::default();
-        for (width, height) in [(80, 24), (120, 40)] {
+        for (width, height) in SIZES {
             golden.add(&Session::of(cluster.clone(), width, height).app);
         }
         golden.compare(&format!("state_{name}"));
@@ -104,17 +110,11 @@ fn every_state() {
 
 /// Nine members whose long names differ only in the middle.
 fn nine_members() -> ClusterSnapshot {
-    let mut cluster = samples::healthy();
-    let model = cluster.members[1].clone();
-    cluster.members = (1..=9)
-        .map(|number| {
-            let mut member = model.clone();
-            member.id = quorate_cluster::model::MemberId(0x1000_0000_0000_0000 * number);
-            member.name =
-                format!("etcd-prod-eu-central-1-rack-{number}01-control-plane-example.internal");
-            member
-        })
-        .collect();
+    let mut cluster = healthy_with(9);
+    for (number, member) in (1..).zip(&mut cluster.members) {
+        member.name =
+            format!("etcd-prod-eu-central-1-rack-{number}01-control-plane-example.internal");
+    }
     cluster
 }
 
@@ -210,7 +210,7 @@ fn table_layout_is_stable() {
     let headings = |cluster: ClusterSnapshot| {
         let buffer = draw(&Session::of(cluster, 80, 24).app, 80, 24);
         let mut rows = rows(&buffer);
-        rows.find(|row| row.contains("MEMBER")).unwrap()
+        rows.find(|row| row.contains("MEMBER ")).unwrap()
     };
     let mut changed = samples::no_quorum();
     changed.members[2].lag = Value::Known(123_456);

@@ -102,6 +102,10 @@ pub fn by_events(width: u16, height: u16) -> Vec<(&'static str, Session)> {
         ),
         ("replay", replay),
         ("note", note),
+        ("not_checked", Session::of(samples::etcd_3_4(), width, height).press("u")),
+        ("finding_with_chart", Session::of(samples::nospace(), width, height).press("2")),
+        ("table", healthy().press("ss")),
+        ("long_error", healthy().press(":edit /binary\n")),
     ]
 }
 

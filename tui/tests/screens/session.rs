@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
-use quorate_cluster::model::{ClusterSnapshot, samples};
+use quorate_cluster::model::{ClusterSnapshot, MemberId, Quorum, Value, samples};
 use quorate_cluster::plan::Progress;
 use quorate_keyspace::usage::{Breakdown, LargeKey, Node, Part, Size, Usage, VersionedKey};
 use quorate_tui::app::{App, Effect, Message, Settings, World, update};
@@ -16,9 +16,24 @@ use quorate_tui::query::{
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::workers::BackupSource;
 
+use super::golden_file::{draw, rows};
+
+/// A key that holds a Kubernetes Secret, under OpenShift's prefix.
+pub const SECRET_KEY: &str = "/kubernetes.io/secrets/default/token";
+
 pub struct Session {
     pub app: App,
     pub copied: Vec<String>,
+    /// The name and content of each exported file.
+    pub written: Vec<(String, String)>,
+    /// If set, every query fails with this error.
+    pub error: Option<String>,
+}
+
+impl From<App> for Session {
+    fn from(app: App) -> Self {
+        Self { app, copied: Vec::new(), written: Vec::new(), error: None }
+    }
 }
 
 /// Rounds before the displayed snapshot, so that the charts have history.
@@ -52,7 +67,7 @@ impl Session {
             for round in 1..=rounds {
                 app.world.now += Duration::from_secs(1);
                 let at = app.world.now;
-                let snapshot = ClusterSnapshot { at, ..past(round) };
+                let snapshot = ClusterSnapshot { at, ..past(round, &cluster) };
                 update(&mut app, Message::Snapshot(Arc::new(snapshot)));
             }
         }
@@ -64,7 +79,14 @@ impl Session {
             &mut app,
             Message::Snapshot(Arc::new(ClusterSnapshot { round, at: end, ..cluster })),
         );
-        Self { app, copied: Vec::new() }
+        app.into()
+    }
+
+    /// The words on the screen, without borders and line breaks.
+    pub fn text(&self) -> String {
+        let (width, height) = self.app.world.size;
+        let rows: Vec<String> = rows(&draw(&self.app, width, height)).collect();
+        rows.join(" ").replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     /// Presses keys, with a newline as Enter. Queries are answered immediately.
@@ -100,7 +122,7 @@ impl Session {
     /// Draws the screen, as the real loop does between keys, and presses more keys.
     pub fn see_and_press(self, keys: &str) -> Self {
         let (width, height) = self.app.world.size;
-        super::golden_file::draw(&self.app, width, height);
+        draw(&self.app, width, height);
         self.press(keys)
     }
 
@@ -110,10 +132,16 @@ impl Session {
             for effect in update(&mut self.app, message) {
                 match effect {
                     Effect::Ask { ticket, question, .. } => {
-                        let replies = answer(&question).into_iter().map(Ok);
+                        let replies = answer(&question).into_iter();
+                        let replies =
+                            replies.map(|reply| self.error.clone().map_or(Ok(reply), Err));
                         waiting.extend(replies.map(|reply| Message::Answer { ticket, reply }));
                     }
                     Effect::Copy(text) => self.copied.push(text),
+                    Effect::Write { path, content } => {
+                        let content = String::from_utf8_lossy(&content).into_owned();
+                        self.written.push((path.display().to_string(), content));
+                    }
                     _ => {}
                 }
             }
@@ -121,18 +149,38 @@ impl Session {
     }
 }
 
-/// A healthy snapshot with slightly varying values.
-fn past(round: u64) -> ClusterSnapshot {
-    let mut cluster = ClusterSnapshot { round, ..samples::healthy() };
-    let wave = (round * 37 % 23) as f64 / 23.0;
-    cluster.puts_per_second = quorate_cluster::model::Value::Known(900.0 + 600.0 * wave);
-    for (at, member) in cluster.members.iter_mut().enumerate() {
-        let ms = 2.0 + 3.0 * wave + at as f64 + if round == 60 { 25.0 } else { 0.0 };
-        let took = Duration::from_secs_f64(ms / 1e3);
-        member.fsync_p99 = quorate_cluster::model::Value::Known(took);
-        member.puts_per_second = quorate_cluster::model::Value::Known(900.0 + 600.0 * wave);
-        let size = (400 << 20) + round * (150 << 10);
-        member.db_size = quorate_cluster::model::Value::Known(size);
+/// A healthy cluster with members `n1`, `n2` and so on.
+pub fn healthy_with(n_members: usize) -> ClusterSnapshot {
+    let member = |at: usize| {
+        let mut member = samples::member(if at < 3 { at } else { 1 });
+        if at >= 3 {
+            member.id = MemberId(member.id.0.rotate_left(4 * at as u32));
+            member.name = format!("n{}", at + 1);
+            member.endpoint = Some(format!("http://127.0.0.1:{}", 23790 + at * 10));
+        }
+        member
+    };
+    ClusterSnapshot {
+        members: (0..n_members).map(member).collect(),
+        quorum: Value::Known(Quorum { voters: n_members, up: n_members }),
+        ..samples::healthy()
+    }
+}
+
+/// A healthy snapshot of the members of `now`, with values that vary from round to round.
+fn past(round: u64, now: &ClusterSnapshot) -> ClusterSnapshot {
+    let mut cluster = ClusterSnapshot { round, ..healthy_with(now.members.len()) };
+    let wave = |period: u64| (round % period).abs_diff(period / 2) as f64 / (period / 2) as f64;
+    let puts = 700.0 + 600.0 * wave(46) + 150.0 * wave(8);
+    cluster.puts_per_second = Value::Known(puts);
+    for (at, (member, now)) in cluster.members.iter_mut().zip(&now.members).enumerate() {
+        let ms = |ms: f64| Value::Known(Duration::from_secs_f64(ms / 1e3));
+        let spike = if (58..62).contains(&round) && at == 0 { 14.0 } else { 0.0 };
+        member.name.clone_from(&now.name);
+        member.fsync_p99 = ms(1.5 + 2.0 * wave(46) + 2.0 * (at % 3) as f64 + spike);
+        member.linearizable_read = ms(0.8 + 0.5 * at as f64 + wave(14 + 6 * at as u64));
+        member.puts_per_second = Value::Known(puts);
+        member.db_size = Value::Known((400 << 20) + round * (150 << 10));
     }
     cluster
 }
@@ -154,21 +202,27 @@ fn answer(question: &Query) -> Vec<Reply> {
             key(b"compact_rev_key", 1_204_331),
         ])],
         Query::Folder { prefix, .. } => vec![Reply::Folder(branch(prefix))],
-        Query::Value { key, revision: 0 } if key == b"/gone" => {
+        Query::Value { key, revision: 0 } if key.starts_with(b"/gone") => {
             vec![Reply::Value(Found::Nothing)]
         }
-        Query::Value { key, .. } if key == b"/gone" => {
+        Query::Value { key, .. } if key.starts_with(b"/gone") => {
             vec![Reply::Value(value(key, 1_204_000))]
         }
         Query::Value { key, .. } if key == b"/nowhere" => vec![Reply::Value(Found::Nothing)],
         Query::Deleted { key } => vec![Reply::Deleted(match value(key, 1_204_000) {
-            Found::Value(value) if key == b"/gone" => {
+            Found::Value(value) if key.starts_with(b"/gone") => {
                 Some(Deleted { value, at: 1_203_007, is_last: true })
             }
             _ => None,
         })],
         Query::Value { key, revision } => vec![Reply::Value(value(key, *revision))],
         Query::Usage { .. } => vec![Reply::Usage(Box::new(usage()))],
+        Query::Watch { prefix, .. } if prefix == SECRET_KEY.as_bytes() => {
+            let key = prefix.clone();
+            let change =
+                Change { revision: 1_204_000, key, is_delete: false, size: 64, version: 6 };
+            vec![Reply::Watch(WatchUpdate::Changes(vec![change]))]
+        }
         Query::Watch { .. } => vec![Reply::Watch(WatchUpdate::Begun), Reply::Watch(changes())],
         Query::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
         Query::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
@@ -241,10 +295,17 @@ fn value(key: &[u8], revision: i64) -> Found {
         1_204_000 => (1_190_771, 6, "Corefile: |\n  .:53 {\n    forward . 10.20.0.2\n  }\n"),
         _ => return Found::Compacted,
     };
+    let secret =
+        format!(r#"{{"apiVersion":"v1","kind":"Secret","data":{{"a":"hunter{version}"}}}}"#);
+    let value: Vec<u8> = match key {
+        b"/binary" => vec![0xff],
+        _ if key == SECRET_KEY.as_bytes() => secret.into(),
+        _ => text.into(),
+    };
     Found::Value(KeyValue {
         key: key.into(),
-        value: text.into(),
-        size: text.len() as u64,
+        size: value.len() as u64,
+        value,
         create_revision: 812,
         mod_revision,
         version,

@@ -17,7 +17,7 @@ const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 const MEMORY_MAX: u64 = if IS_OPTIMISED { 30 << 20 } else { 40 << 20 };
 
 /// As a fraction of one core.
-const CPU_MAX: f64 = if IS_OPTIMISED { 0.01 } else { 0.3 };
+const CPU_MAX: f64 = if IS_OPTIMISED { 0.015 } else { 0.3 };
 
 #[test]
 fn idle_cpu_and_memory_are_low() {

@@ -16,7 +16,10 @@ fn mouse_capture_is_enabled_and_released() {
     start_in(&terminal, home.path(), &format!("--endpoints {}", cluster.endpoints().join(",")));
     let screen = terminal.wait_for("3 of 3 alive");
     assert!(!terminal.has_mouse(), "the mouse is captured at startup");
-    let line = screen.lines().position(|line| line.contains("● n3 ")).expect("the row of n3");
+    let line = screen
+        .lines()
+        .position(|line| line.contains(" n3 ") && line.contains("3.7.4"))
+        .expect("the row of n3");
     terminal.press("m");
     terminal.wait_for("mouse on: click to select rows");
     assert!(terminal.has_mouse());

@@ -305,6 +305,6 @@ fn space_is_exact_and_can_be_navigated() {
     terminal.press("G");
     terminal.press("Up");
     terminal.press("Enter");
-    terminal.wait_for("SPACE  largest keys");
+    terminal.wait_for("│ largest keys");
     quit(&terminal);
 }

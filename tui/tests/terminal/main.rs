@@ -67,7 +67,7 @@ fn member_failure_is_shown_live() {
     terminal.resize(40, 10);
     terminal.wait_for("60x14 needed");
     terminal.resize(140, 40);
-    terminal.wait_for("IN USE");
+    terminal.wait_for("commit p99");
     cluster.restart(2);
     terminal.wait_for("3 of 3 alive, can lose 1");
     terminal.press("9");
@@ -115,7 +115,7 @@ fn quorate_cluster() {
 /// The number of the member whose row says "leader".
 fn leader(screen: &str) -> Option<usize> {
     let mut rows = screen.lines().filter(|line| line.contains(" leader "));
-    let row = rows.find(|line| line.contains(['●', '▲']))?;
+    let row = rows.find(|line| line.contains(['●', '◆', '▲']))?;
     row.split_whitespace().find_map(|word| word.strip_prefix('n')?.parse::<usize>().ok())
 }
 

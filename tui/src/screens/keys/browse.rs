@@ -13,7 +13,7 @@ const LINES_KEPT: usize = 600;
 const SLACK: usize = 4;
 
 /// Screen rows not available to the tree.
-const LINES_AROUND: u16 = 8;
+const LINES_AROUND: u16 = 10;
 
 fn kept(world: &World) -> usize {
     LINES_KEPT.max(2 * usize::from(world.size.1))

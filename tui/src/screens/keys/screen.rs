@@ -10,12 +10,12 @@ use ratatui::text::{Line, Span};
 use super::space::{Item, Space};
 use super::tree::{self, Folder, Node};
 use crate::app::{Hint, Location, Request, Screen, World};
-use crate::commands::quoted;
+use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Reply, reason};
 use crate::style::{Align, Area, ago, count, printable, several};
-use crate::widgets::{Cell, Column, List, Listing, Row, draw_table};
+use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// From this width on, the tree and the space pane are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 130;
@@ -120,6 +120,8 @@ impl Keys {
 
     fn draw_tree(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect =
+            Panel::new("TREE", look).focused(!self.is_in_space, look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let prefix = &self.root.prefix;
         let name = if prefix.is_empty() { "all keys".to_owned() } else { printable(prefix) };
@@ -136,13 +138,15 @@ impl Keys {
         // The rows do not refresh automatically, so show their age.
         let age = world.age(self.read);
         let age = if age < OLD { String::new() } else { format!("   read {} ago", ago(age)) };
-        area.line(&Line::from(vec![
-            Span::styled(" TREE  ", theme.quiet),
-            Span::styled(name, theme.strong),
-            Span::styled(n_keys + &age, theme.quiet),
-            Span::styled(old, theme.warning),
-            Span::styled(filter, theme.key),
-        ]));
+        area.message(
+            1,
+            &Line::from(vec![
+                Span::styled(name, theme.strong),
+                Span::styled(n_keys + &age, theme.quiet),
+                Span::styled(old, theme.warning),
+                Span::styled(filter, theme.key),
+            ]),
+        );
         if self.root.is_empty() {
             area.skip();
             area.cell(5, 60, Align::Left, "no keys with this prefix", theme.text);
@@ -314,8 +318,7 @@ impl Screen for Keys {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         let key = self.selected_key(world)?;
-        let name = String::from_utf8(key).ok()?;
-        let word = quoted(&name);
+        let word = quoted_key(&key);
         let is_key = match self.is_in_space {
             true => matches!(self.space.selected(world)?, Item::Key(_)),
             false => matches!(self.selected(world)?.node, Node::Key(_)),
@@ -323,7 +326,7 @@ impl Screen for Keys {
         let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {word}"))];
         let del = if is_key { "delete the key" } else { "delete all keys with this prefix" };
         let line = if is_key { format!("del {word}") } else { format!("del {word} --prefix") };
-        let asks = if is_key && !name.starts_with("/registry/") { "y" } else { "typed" };
+        let asks = if is_key && !key.starts_with(b"/registry/") { "y" } else { "typed" };
         entries.push(MenuEntry::new(del, asks, line));
         if is_key {
             let open = MenuEntry::new("show value and history", "", format!("key {word}"));
@@ -333,7 +336,7 @@ impl Screen for Keys {
             entries
                 .insert(0, MenuEntry::new("browse only this prefix", "", format!("keys {word}")));
         }
-        Some(Menu::new(printable(name.as_bytes()), entries))
+        Some(Menu::new(printable(&key), entries))
     }
 
     fn listing(&self, world: &World) -> Listing {
@@ -351,9 +354,14 @@ impl Screen for Keys {
         }
     }
 
+    fn export(&self, world: &World) -> Option<Vec<Request>> {
+        let listing = self.is_in_space.then(|| self.space.exported(self.listing(world), world))?;
+        Some(crate::export::file(listing, world))
+    }
+
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         if rect.width >= SIDE_BY_SIDE_WIDTH {
-            let left = rect.width * 55 / 100;
+            let left = rect.width / 2;
             self.draw_tree(world, buffer, Rect { width: left, ..rect });
             let right = Rect { x: rect.x + left, width: rect.width - left, ..rect };
             self.space.draw(self.is_in_space, world, buffer, right);

@@ -9,7 +9,7 @@ use super::space::{Item, Space};
 use crate::app::World;
 use crate::query::reason;
 use crate::style::{Area, bytes, count, percent, printable, rate, several, wrap};
-use crate::widgets::{Cell, Column, Row, draw_table};
+use crate::widgets::{Cell, Column, Listing, Panel, Row, draw_table};
 
 /// The width of a bar.
 const BAR_CELLS: usize = 10;
@@ -86,6 +86,22 @@ impl Space {
         }
     }
 
+    /// The open page as it is exported: with whole prefixes, and without links and bars.
+    pub fn exported(&self, mut listing: Listing, world: &World) -> Listing {
+        let items = self.items(world);
+        listing.headings.pop_if(|heading| heading == "GRAPH");
+        listing.rows.retain_mut(|row| {
+            row.cells.truncate(listing.headings.len());
+            match items.iter().find(|(_, other)| other.id == row.id).map(|(item, _)| item) {
+                Some(Item::Prefix(name) | Item::Key(name)) => row.cells[0].text = printable(name),
+                Some(Item::LargestKeys | Item::MostWritten) => return false,
+                _ => {}
+            }
+            true
+        });
+        listing
+    }
+
     fn cells(&self, share: &Share, total: u64, world: &World) -> Vec<Cell> {
         let theme = &world.look.theme;
         let part = share.bytes as f64 / total.max(1) as f64;
@@ -142,11 +158,9 @@ impl Space {
 
     pub fn draw(&self, has_focus: bool, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
+        let rect = Panel::new("SPACE", look).focused(has_focus, look).around(look, buffer, rect);
         let mut area = Area::new(buffer, rect, &look.symbols);
-        area.line(&Line::from(vec![
-            Span::styled(" SPACE  ", theme.quiet),
-            Span::styled(self.status(world), theme.text),
-        ]));
+        area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
         let mut summary: Vec<_> = usage.breakdown.iter().flat_map(|it| parts(it, world)).collect();
         let notes = usage.notes.iter().flat_map(|note| wrap(note, area.width().saturating_sub(6)));

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use ratatui::style::Style;
 
-use quorate_cluster::model::{MemberSnapshot, MemberState, Role, Value};
+use quorate_cluster::model::{Contact, MemberSnapshot, MemberState, Role, Value};
 
 use super::columns::{Column, STATE_WIDTH};
+use super::rating::{mark, severity};
+use super::severity_style;
+use crate::app::World;
 use crate::style::{Appearance, ago, bytes, count, milliseconds, percent};
 
 /// The STATE cell: the role of a healthy member, otherwise the problem and its duration.
@@ -25,34 +28,38 @@ pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
     }
 }
 
-/// The symbol before a member's name.
-pub fn mark(member: &MemberSnapshot, look: &Appearance) -> (&'static str, Style) {
-    let (symbols, theme) = (&look.symbols, &look.theme);
+/// Why a member is unhealthy.
+pub fn problem(member: &MemberSnapshot) -> Option<String> {
     match &member.state {
-        MemberState::Well => (symbols.good, theme.good),
-        MemberState::Impaired { .. } | MemberState::RefusesUs { .. } => {
-            (symbols.warning, theme.warning)
+        MemberState::Well | MemberState::NotAsked => None,
+        MemberState::NeverStarted => Some("added but never started".into()),
+        MemberState::Impaired { fault } => Some(fault.word().to_owned()),
+        MemberState::RefusesUs { refusal, .. } => Some(refusal.word().to_owned()),
+        state => {
+            let failed = member.addresses.iter().find_map(|address| match &address.contact {
+                Contact::Fails { reason, .. } => Some(reason.clone()),
+                Contact::Answers | Contact::NotAsked => None,
+            });
+            failed.or_else(|| Some(state.word().to_owned()))
         }
-        MemberState::Dead { .. } | MemberState::Hung { .. } | MemberState::Lost { .. } => {
-            (symbols.critical, theme.critical)
-        }
-        MemberState::Unreachable { .. } => (symbols.unsure, theme.info),
-        // Undecided until a peer has been polled.
-        MemberState::Silent { .. } => (symbols.stale, theme.quiet),
-        MemberState::NeverStarted | MemberState::NotAsked => (symbols.waiting, theme.quiet),
     }
 }
 
-/// The text of any cell except the database bar.
-pub fn text(column: Column, member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
-    let theme = &look.theme;
+/// The text of any cell except the database gauge.
+pub fn text(column: Column, member: &MemberSnapshot, world: &World) -> (String, Style) {
+    let (look, theme) = (&world.look, &world.look.theme);
     let is_down = !member.state.is_reached();
     let plain = if is_down { theme.quiet } else { theme.text };
-    let slow =
-        |value: &Value<Duration>, limit_ms| latency(value, Duration::from_millis(limit_ms), look);
+    // Only fresh values are shown. A latency from before a member went down is of no use.
+    let rated = |text: Option<String>| {
+        let severity = column.measure().and_then(|measure| severity(measure, member, world));
+        let style = severity.map_or(theme.text, |severity| severity_style(severity, look));
+        text.map_or_else(|| (look.symbols.unknown.into(), theme.quiet), |text| (text, style))
+    };
+    let latency = |value: &Value<Duration>| rated(value.known().copied().map(milliseconds));
     match column {
         Column::Name => (member.label(), if is_down { theme.quiet } else { theme.strong }),
-        Column::State => (state_word(member, STATE_WIDTH), state_style(member, look)),
+        Column::State => (state_word(member, STATE_WIDTH), state_style(member, world)),
         Column::Id => (member.id.to_string(), theme.quiet),
         Column::Version => (figure(&member.version, look, String::clone), plain),
         Column::Term => (figure(&member.term, look, |n| n.to_string()), plain),
@@ -60,21 +67,21 @@ pub fn text(column: Column, member: &MemberSnapshot, look: &Appearance) -> (Stri
             let index = member.applied_index.clone().or(|| member.commit_index.clone());
             (figure(&index, look, |n| count(*n)), plain)
         }
-        Column::Lag => lag(&member.lag, look),
+        Column::Lag => rated(member.lag.known().copied().map(lag)),
         Column::InUse => (figure(&member.db_in_use, look, |n| bytes(*n)), plain),
         Column::Size => (figure(&member.db_size, look, |n| bytes(*n)), plain),
         Column::Quota => (figure(&member.db_quota, look, |n| bytes(*n)), plain),
         Column::Alarms => alarms(member, look),
-        Column::Fsync => slow(&member.fsync_p99, 500),
-        Column::RoundTrip => slow(&member.round_trip, 500),
-        Column::Read => slow(&member.linearizable_read, 500),
+        Column::Fsync => latency(&member.fsync_p99),
+        Column::RoundTrip => latency(&member.round_trip),
+        Column::Read => latency(&member.linearizable_read),
         Column::Endpoint => (member.endpoint.clone().unwrap_or_default(), theme.quiet),
-        Column::Database => (share(member).map_or_else(String::new, percent), plain),
+        Column::Database => (quota_share(member).map_or_else(String::new, percent), plain),
     }
 }
 
 /// The database size as a fraction of the quota.
-fn share(member: &MemberSnapshot) -> Option<f64> {
+pub fn quota_share(member: &MemberSnapshot) -> Option<f64> {
     let (size, quota) = (*member.db_size.last()?, *member.db_quota.last()?);
     (quota > 0).then(|| size as f64 / quota as f64)
 }
@@ -87,7 +94,7 @@ pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
         Column::Term => size(&member.term),
         Column::Index => size(&member.applied_index).or_else(|| size(&member.commit_index)),
         Column::Lag => size(&member.lag),
-        Column::Database => share(member),
+        Column::Database => quota_share(member),
         Column::InUse => size(&member.db_in_use),
         Column::Size => size(&member.db_size),
         Column::Quota => size(&member.db_quota),
@@ -112,29 +119,19 @@ pub fn figure<T>(value: &Value<T>, look: &Appearance, text: impl Fn(&T) -> Strin
     }
 }
 
-fn state_style(member: &MemberSnapshot, look: &Appearance) -> Style {
+pub fn state_style(member: &MemberSnapshot, world: &World) -> Style {
     match (&member.state, member.role.known()) {
-        (MemberState::Well, Some(Role::Leader)) => look.theme.strong,
-        (MemberState::Well, _) => look.theme.text,
-        _ => mark(member, look).1,
+        (MemberState::Well, Some(Role::Leader)) => world.look.theme.title,
+        (MemberState::Well, _) => world.look.theme.text,
+        _ => mark(member, world).1,
     }
 }
 
-fn lag(lag: &Value<u64>, look: &Appearance) -> (String, Style) {
-    match lag.known() {
-        Some(entries @ 0..10_000) => (count(*entries), look.theme.text),
-        Some(entries @ 10_000..1_000_000) => (format!("{}k", entries / 1000), look.theme.warning),
-        Some(_) => (">999k".into(), look.theme.warning),
-        None => (look.symbols.unknown.into(), look.theme.quiet),
-    }
-}
-
-/// Shows only fresh latencies. A latency from before a member went down is of no use.
-fn latency(value: &Value<Duration>, limit: Duration, look: &Appearance) -> (String, Style) {
-    match value.known() {
-        Some(took) if *took > limit => (milliseconds(*took), look.theme.warning),
-        Some(took) => (milliseconds(*took), look.theme.text),
-        None => (look.symbols.unknown.into(), look.theme.quiet),
+fn lag(entries: u64) -> String {
+    match entries {
+        0..10_000 => count(entries),
+        10_000..1_000_000 => format!("{}k", entries / 1000),
+        _ => ">999k".into(),
     }
 }
 

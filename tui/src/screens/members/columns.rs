@@ -1,7 +1,7 @@
 //! The column layout of the member table. It depends only on names and the terminal width, not on rapidly changing
 //! values, so the table does not jitter.
 
-use quorate_cluster::model::MemberSnapshot;
+use quorate_cluster::model::{Measure, MemberSnapshot};
 use unicode_width::UnicodeWidthStr;
 
 use crate::style::{Align, count};
@@ -51,8 +51,8 @@ const BY_IMPORTANCE: [Column; 16] = [
     Column::Lag,
     Column::RoundTrip,
     Column::Fsync,
-    Column::Index,
     Column::Version,
+    Column::Index,
     Column::Term,
     Column::Alarms,
     Column::Size,
@@ -113,6 +113,16 @@ impl Column {
         }
     }
 
+    /// The metric of a column whose values are rated.
+    pub fn measure(self) -> Option<Measure> {
+        match self {
+            Self::Lag => Some(Measure::Lag),
+            Self::Fsync => Some(Measure::Fsync),
+            Self::Read => Some(Measure::Read),
+            _ => None,
+        }
+    }
+
     /// Text is left-aligned and numbers are right-aligned.
     pub fn align(self) -> Align {
         match self {
@@ -143,14 +153,15 @@ impl Column {
         match self {
             // At most a quarter of the screen. Longer names are shortened so that they stay distinct.
             Self::Name => longest(MemberSnapshot::label, 6, (screen / 4).max(12)),
-            Self::State if screen < 100 => STATE_WIDTH - 2,
+            Self::State if screen < 99 => STATE_WIDTH - 2,
             Self::State => STATE_WIDTH,
             Self::Id => 16,
             Self::Version => longest(|m| m.version.last().cloned().unwrap_or_default(), 7, 14),
             Self::Term => 5,
             Self::Index => longest(index, 10, 14),
             Self::Lag => 5,
-            Self::Database => 9,
+            Self::Database if screen < 99 => 9,
+            Self::Database => 15,
             Self::Alarms => 8,
             Self::InUse | Self::Size | Self::Quota => 8,
             Self::Fsync | Self::RoundTrip | Self::Read => 6,

@@ -1,4 +1,5 @@
-//! The findings panel of the overview. It collapses findings to one line when space is short.
+//! The findings panel of the overview. The worst finding always shows its fix. The others collapse to one line when
+//! space is short.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -6,95 +7,190 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use quorate_cluster::model::{Finding, Report, Severity};
+use quorate_cluster::findings::{Finding, Severity};
 
 use crate::app::World;
-use crate::style::{Align, Appearance, Area, wrap};
+use crate::keymap::Action;
+use crate::style::{Appearance, Area, clip, joined, several, wrap};
+use crate::widgets::{Panel, split_top};
 
+/// The columns before a finding's text: the border, the selection marker and the symbol.
 const INDENT: usize = 5;
+const BORDER_ROWS: usize = 2;
 
-/// The rows needed with every finding expanded.
-pub fn lines_needed(world: &World, width: usize) -> usize {
-    let width = width.saturating_sub(INDENT + 1).max(1);
-    let findings = world.report.findings.iter();
-    1 + findings.map(|finding| 1 + body(finding, width, &world.look).len()).sum::<usize>().max(1)
+/// The heights that the panel needs, including its borders.
+pub struct Heights {
+    /// For the worst finding's title and fix.
+    pub worst_fix: u16,
+    /// For every finding in full.
+    pub all: u16,
 }
 
-/// Draws the panel into all of `rect`. `selected` is the highlighted finding.
+pub fn heights(world: &World, width: u16) -> Heights {
+    let entries = entries(world, width, None);
+    let height = |n_lines: usize| u16::try_from(n_lines.max(1) + BORDER_ROWS).unwrap_or(u16::MAX);
+    let n_lines = entries.iter().map(Entry::height).sum::<usize>() + remarks(world, width).len();
+    Heights {
+        worst_fix: height(entries.first().map_or(0, |entry| entry.title.len() + entry.fix.len())),
+        all: height(n_lines),
+    }
+}
+
+/// Draws the panel. `selected` is the highlighted finding.
 pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usize>) {
-    let look = &world.look;
-    let mut area = Area::new(buffer, rect, &look.symbols);
-    if world.cluster.round == 0 {
-        return;
+    let (look, theme) = (&world.look, &world.look.theme);
+    let n_hidden = draw_list(world, buffer, Panel::rows(rect), selected);
+    let mut panel = Panel::new("FINDINGS", look).focused(selected.is_some(), look);
+    panel.note = summary(world, Panel::text_width(rect.width).saturating_sub(11));
+    if n_hidden > 0 {
+        let key = world.keymap.label(Action::Screen(2), false);
+        panel.footer = Span::styled(format!("{n_hidden} more: press {key}"), theme.strong).into();
     }
-    heading(&world.report, look, &mut area);
-    let findings = &world.report.findings;
-    if findings.is_empty() {
-        let answers = world.cluster.cluster_id.reason().is_none();
-        if answers && area.lines_left() > 0 {
-            area.cell(3, 1, Align::Left, look.symbols.good, look.theme.good);
-            let width = area.width() - INDENT;
-            area.cell(INDENT, width, Align::Left, "no problems found", look.theme.text);
-        }
-        return;
-    }
-    let width = area.width().saturating_sub(INDENT + 1).max(1);
-    let full: Vec<Vec<(String, Style)>> =
-        findings.iter().map(|finding| body(finding, width, look)).collect();
-    let is_expanded = expanded(&full, area.lines_left());
-    let room = area.lines_left().max(1);
-    let is_all_shown = findings.len() <= room;
-    let first = if is_all_shown { 0 } else { selected.unwrap_or(0).saturating_sub(room - 1) };
-    for (at, finding) in findings.iter().enumerate().skip(first) {
-        let is_selected = selected == Some(at);
-        let n_hidden = findings.len() - at;
-        if area.lines_left() == 1 && n_hidden > 1 && at > first {
-            let text = format!("and {n_hidden} more: press Tab and scroll");
-            area.cell(INDENT, width, Align::Left, &text, look.theme.quiet);
-            return;
-        }
-        title(finding, is_selected, is_expanded[at], look, &mut area);
-        for (text, style) in full[at].iter().filter(|_| is_expanded[at]) {
-            area.cell(INDENT, width, Align::Left, text, *style);
-            area.skip();
-        }
-    }
+    panel.draw(look, buffer, rect);
 }
 
-/// Which findings to expand: the most severe ones, as long as every title still gets a row.
-fn expanded(bodies: &[Vec<(String, Style)>], room: usize) -> Vec<bool> {
-    let mut spare = room.saturating_sub(bodies.len());
-    let mut is_tight = false;
-    bodies
-        .iter()
-        .map(|body| {
-            // Once one does not fit, collapse all later ones, so the expanded findings stay at the top.
-            is_tight |= body.len() > spare;
-            spare -= if is_tight { 0 } else { body.len() };
-            !is_tight
-        })
-        .collect()
+/// Draws the findings under a heading, without a border.
+pub fn draw_plain(world: &World, buffer: &mut Buffer, rect: Rect) {
+    let (heading, rest) = split_top(rect, 1);
+    let mut area = Area::new(buffer, heading, &world.look.symbols);
+    area.spans(1, &Line::styled("FINDINGS", world.look.theme.quiet));
+    area.spans(12, &summary(world, area.width()));
+    draw_list(world, buffer, rest, None);
 }
 
-fn heading(report: &Report, look: &Appearance, area: &mut Area<'_>) {
-    let n = |severity| report.findings.iter().filter(|f| f.severity == severity).count();
-    let mut spans = vec![Span::styled(" FINDINGS", look.theme.quiet)];
-    for severity in [Severity::Critical, Severity::Warning, Severity::Info] {
-        let found = n(severity);
-        if found > 0 {
-            let plural = if found > 1 && severity == Severity::Warning { "s" } else { "" };
-            let text = format!("   {found} {}{plural}", severity.word());
-            spans.push(Span::styled(text, severity_style(severity, look)));
-        }
-    }
-    let width = area.width();
-    let checks = match report.not_checked.len() {
-        0 => format!("{} checks", report.n_checked),
-        unknown => format!("{} checks, {unknown} skipped", report.n_checked),
+/// The number of findings of each severity, and of the checks that passed.
+fn summary(world: &World, width: usize) -> Line<'static> {
+    let (report, look) = (&world.report, &world.look);
+    let counted = |severity| {
+        let found = report.findings.iter().filter(|f| f.severity == severity).count();
+        let plural = if found > 1 && severity == Severity::Warning { "s" } else { "" };
+        let text = format!("{found} {}{plural}", severity.word());
+        (found > 0).then(|| Span::styled(text, severity_style(severity, look)))
     };
-    let x = width.saturating_sub(checks.width() + 1);
-    area.cell(x, checks.width(), Align::Left, &checks, look.theme.quiet);
-    area.line(&Line::from(spans));
+    let counts = [Severity::Critical, Severity::Warning, Severity::Info].map(counted);
+    let checks = format!("{} passed", several(report.passed.len() as u64, "check"));
+    let checks = (world.cluster.round > 0).then(|| Span::styled(checks, look.theme.quiet));
+    joined(counts.into_iter().flatten().chain(checks), width, look)
+}
+
+/// Draws as many findings as fit, and returns the number of those that are missing or cut off.
+fn draw_list(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<usize>) -> usize {
+    let mut area = Area::new(buffer, rect, &world.look.symbols);
+    let room = area.lines_left();
+    let entries = entries(world, rect.width, selected);
+    let blocks = fitted(entries, selected.unwrap_or(0), room);
+    // Scroll as little as is needed to show the selected finding.
+    let through_selected = &blocks[..blocks.len().min(selected.unwrap_or(0) + 1)];
+    let first = (0..through_selected.len())
+        .find(|first| through_selected[*first..].iter().map(Vec::len).sum::<usize>() <= room)
+        .unwrap_or(through_selected.len().saturating_sub(1));
+    let mut n_hidden = first;
+    for block in &blocks[first..] {
+        n_hidden += usize::from(area.lines_left() < block.len());
+        block.iter().for_each(|line| area.line(line));
+    }
+    remarks(world, rect.width).iter().for_each(|line| area.line(line));
+    n_hidden
+}
+
+/// The lines of each finding. The one at `focus` is expanded, and the others from the top while every title keeps a
+/// row.
+fn fitted(entries: Vec<Entry>, focus: usize, room: usize) -> Vec<Vec<Line<'static>>> {
+    let focus_height = entries.get(focus).map_or(0, Entry::height);
+    let mut spare = room.saturating_sub(focus_height + entries.len().saturating_sub(1));
+    let mut is_tight = false;
+    let lines = |(at, entry): (usize, Entry)| {
+        if at == focus {
+            let evidence = if focus_height <= room { entry.evidence } else { Vec::new() };
+            return [entry.title, evidence, entry.fix].concat();
+        }
+        // Once one does not fit, collapse all later ones, so the expanded findings stay at the top.
+        is_tight |= entry.height() - 1 > spare;
+        if is_tight {
+            return vec![entry.collapsed];
+        }
+        spare -= entry.height() - 1;
+        [entry.title, entry.evidence, entry.fix].concat()
+    };
+    entries.into_iter().enumerate().map(lines).collect()
+}
+
+/// One finding, wrapped to the panel's width.
+struct Entry {
+    collapsed: Line<'static>,
+    title: Vec<Line<'static>>,
+    evidence: Vec<Line<'static>>,
+    fix: Vec<Line<'static>>,
+}
+
+impl Entry {
+    fn new(finding: &Finding, is_selected: bool, width: usize, look: &Appearance) -> Self {
+        let (symbols, theme) = (&look.symbols, &look.theme);
+        let severity = finding.severity;
+        let sign = Span::styled(severity_symbol(severity, look), severity_style(severity, look));
+        let marker = Span::styled(if is_selected { symbols.selected } else { " " }, theme.title);
+        let start = [Span::raw(" "), marker, Span::raw(" "), sign, Span::raw(" ")];
+        let indent = Span::raw(" ".repeat(INDENT));
+        let arrow = Span::styled(format!("{} ", symbols.advice), theme.key);
+        let short_title = clip(&finding.title, width, symbols.cut);
+        let fix_width = width.saturating_sub(arrow.width());
+        Self {
+            collapsed: hanging(&start, &short_title, width, theme.strong).remove(0),
+            title: hanging(&start, &finding.title, width, theme.strong),
+            evidence: hanging(std::slice::from_ref(&indent), &finding.evidence, width, theme.quiet),
+            fix: hanging(&[indent, arrow], &finding.advice, fix_width, theme.text),
+        }
+    }
+
+    fn height(&self) -> usize {
+        self.title.len() + self.evidence.len() + self.fix.len()
+    }
+}
+
+fn entries(world: &World, width: u16, selected: Option<usize>) -> Vec<Entry> {
+    let findings = world.report.findings.iter().filter(|_| world.cluster.round > 0).enumerate();
+    let entry =
+        |(at, finding)| Entry::new(finding, selected == Some(at), text_width(width), &world.look);
+    findings.map(entry).collect()
+}
+
+/// The lines after the findings: that there are none, and what could not be checked.
+fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
+    let (symbols, theme) = (&world.look.symbols, &world.look.theme);
+    if world.cluster.cluster_id.last().is_none() {
+        return Vec::new();
+    }
+    let remark = |sign: &str, style, text: &str| {
+        let start = [Span::raw("   "), Span::styled(format!("{sign} "), style)];
+        hanging(&start, text, text_width(width), theme.text)
+    };
+    let groups = world.report.not_checked_by_cause();
+    let mut lines = match (world.report.findings.is_empty(), groups.is_empty()) {
+        (false, _) => Vec::new(),
+        (true, true) => remark(symbols.good, theme.good, "no problems found"),
+        (true, false) => {
+            remark(symbols.good, theme.good, "no problems found by the checks that ran")
+        }
+    };
+    for (rules, first) in groups {
+        let text = format!("not checked: {} ({})", rules.join(", "), first.reason);
+        lines.extend(remark(symbols.unsure, theme.info, &text));
+    }
+    lines
+}
+
+fn text_width(panel_width: u16) -> usize {
+    usize::from(panel_width).saturating_sub(INDENT + 2).max(1)
+}
+
+/// Wraps text after `start`, and indents the following lines by the width of `start`.
+fn hanging(start: &[Span<'static>], text: &str, width: usize, style: Style) -> Vec<Line<'static>> {
+    let indent = [Span::raw(" ".repeat(start.iter().map(|span| span.content.width()).sum()))];
+    let line = |(at, part): (usize, String)| {
+        let start = if at == 0 { start } else { &indent };
+        start.iter().cloned().chain([Span::styled(part, style)]).collect()
+    };
+    wrap(text, width).into_iter().enumerate().map(line).collect()
 }
 
 /// The symbol of a severity.
@@ -113,39 +209,4 @@ pub fn severity_style(severity: Severity, look: &Appearance) -> Style {
         Severity::Warning => look.theme.warning,
         Severity::Info => look.theme.info,
     }
-}
-
-fn title(
-    finding: &Finding,
-    is_selected: bool,
-    is_expanded: bool,
-    look: &Appearance,
-    area: &mut Area<'_>,
-) {
-    let severity = finding.severity;
-    if is_selected {
-        area.cell(1, 1, Align::Left, look.symbols.selected, look.theme.title);
-    }
-    area.cell(3, 1, Align::Left, severity_symbol(severity, look), severity_style(severity, look));
-    let width = area.width().saturating_sub(INDENT + 1);
-    area.cell(INDENT, width, Align::Left, &finding.title, look.theme.strong);
-    let used = finding.title.width() + 2;
-    if !is_expanded && used < width {
-        let x = INDENT + used;
-        area.cell(x, width - used, Align::Left, &finding.evidence, look.theme.quiet);
-    }
-    area.skip();
-}
-
-fn body(finding: &Finding, width: usize, look: &Appearance) -> Vec<(String, Style)> {
-    let mut lines: Vec<_> =
-        wrap(&finding.evidence, width).into_iter().map(|line| (line, look.theme.quiet)).collect();
-    let arrow = format!("{} ", look.symbols.advice);
-    let indent = " ".repeat(arrow.width());
-    let advice = wrap(&finding.advice, width.saturating_sub(arrow.width()));
-    lines.extend(advice.into_iter().enumerate().map(|(at, line)| {
-        let start = if at == 0 { &arrow } else { &indent };
-        (format!("{start}{line}"), look.theme.text)
-    }));
-    lines
 }

@@ -1,101 +1,161 @@
-//! The key cluster metrics at the top of the overview, in fixed positions. The header also shows the voter count.
+//! The cluster status and key metrics at the top of the overview, in fixed positions.
 
 use std::time::Duration;
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
-use unicode_width::UnicodeWidthStr;
+use ratatui::text::{Line, Span};
 
-use quorate_cluster::model::{ClusterSnapshot, MemberId, Value};
+use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
 
 use super::cells::figure;
-use crate::app::World;
-use crate::style::{Align, Appearance, Area, ago, count, rate};
+use super::rating::mark;
+use crate::app::{World, verdict, votes};
+use crate::style::{Align, Appearance, Area, ago, count, distinct, rate};
+use crate::widgets::Panel;
 
-/// On shorter terminals, labels and values share one row.
-const HEIGHT_FOR_TWO_LINES: u16 = 26;
+/// On shorter screens, labels and values share one row.
+const HEIGHT_FOR_PANEL: u16 = 28;
+
+const LEADER_WIDTH: usize = 12;
 
 /// The default maximum age of the backup agent's `check` command.
 const BACKUP_AGE_MAX: Duration = Duration::from_hours(26);
 
-/// Draws the metrics and returns the area below them.
-pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
+/// The rows that the headline takes on a screen of this height.
+pub fn height(screen_height: u16) -> u16 {
+    match screen_height {
+        HEIGHT_FOR_PANEL.. => 4,
+        12.. => 1,
+        _ => 0,
+    }
+}
+
+pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     let look = &world.look;
-    let mut area = Area::new(buffer, rect, &look.symbols);
-    let mut tiles = tiles(world);
-    if rect.height < HEIGHT_FOR_TWO_LINES {
-        let mut x = 1;
-        // The revision is dropped first. The quorum is omitted, because the header shows it.
-        let by_weight = ["LEADER", "WRITES", "ALARMS", "BACKUP", "TERM", "REVISION"];
-        let tiles = by_weight.iter().filter_map(|label| tiles.iter().find(|t| t.label == *label));
-        for tile in tiles {
-            let label = tile.label.width() + 1;
-            // Show a label and its value together or not at all.
-            if x + label + tile.width > area.width() {
-                break;
-            }
-            area.cell(x, label, Align::Left, tile.label, look.theme.quiet);
-            area.cell(x + label, tile.width, Align::Left, &tile.value, tile.style);
-            x += label + tile.width + 1;
+    if rect.height <= 1 {
+        return draw_row(world, &mut Area::new(buffer, rect, &look.symbols));
+    }
+    let mut panel = Panel::new("CLUSTER", look);
+    if let Some(id) = world.cluster.cluster_id.last() {
+        panel.note = Span::styled(format!("id {id}"), look.theme.quiet).into();
+    }
+    panel.draw(look, buffer, rect);
+    draw_tiles(world, true, buffer, Rect { x: rect.x + 1, ..Panel::inner(rect) });
+}
+
+/// Draws labels and values on one row. The header already shows the status and the quorum.
+fn draw_row(world: &World, area: &mut Area<'_>) {
+    let mut tiles = metric_tiles(world);
+    tiles.sort_by_key(|tile| tile.rank);
+    let mut x = 1;
+    for tile in tiles {
+        let label = tile.label.len() + 1;
+        if x + label + tile.width > area.width() + 1 {
+            break;
         }
-        return super::page::below(rect, 2);
+        area.cell(x, label, Align::Left, tile.label, world.look.theme.quiet);
+        tile.draw_value(x + label, tile.width - 1, area);
+        x += label + tile.width;
+    }
+}
+
+/// Draws a row of labels and a row of values. On narrow terminals, the least important tiles are dropped.
+pub fn draw_tiles(world: &World, has_status: bool, buffer: &mut Buffer, rect: Rect) {
+    let mut area = Area::new(buffer, rect, &world.look.symbols);
+    let mut tiles = vec![quorum(world)];
+    tiles.extend(metric_tiles(world));
+    if has_status {
+        tiles.insert(0, status(world));
     }
     let width_of = |tiles: &[Tile]| tiles.iter().map(|tile| tile.width).sum::<usize>();
-    // On narrow terminals, drop whole tiles whose values are also in the table or the details.
-    for label in ["TERM", "REVISION"] {
-        if width_of(&tiles) >= area.width() {
-            tiles.retain(|tile| tile.label != label);
-        }
+    while width_of(&tiles) > area.width() {
+        let last = tiles.iter().map(|tile| tile.rank).max();
+        tiles.retain(|tile| Some(tile.rank) != last);
     }
     // Spare width goes into the gaps. It depends only on the terminal, so nothing moves when values change.
-    let spare = area.width().saturating_sub(width_of(&tiles) + 1) / tiles.len();
-    let gap = spare.min(6);
+    let gap = (area.width() - width_of(&tiles)) / tiles.len().max(1);
     for is_value in [false, true] {
         let mut x = 1;
         for tile in &tiles {
-            let (text, style) =
-                if is_value { (&*tile.value, tile.style) } else { (tile.label, look.theme.quiet) };
-            area.cell(x, tile.width + gap - 1, Align::Left, text, style);
+            match is_value {
+                true => tile.draw_value(x, tile.width + gap - 1, &mut area),
+                false => area.cell(x, tile.width, Align::Left, tile.label, world.look.theme.quiet),
+            }
             x += tile.width + gap;
         }
         area.skip();
     }
-    super::page::below(rect, 3)
 }
 
 struct Tile {
     label: &'static str,
+    /// Includes the space before the next tile.
     width: usize,
-    value: String,
-    style: Style,
+    /// Tiles with a higher rank are dropped first.
+    rank: u8,
+    value: Line<'static>,
 }
 
-fn tiles(world: &World) -> Vec<Tile> {
+impl Tile {
+    fn new(label: &'static str, width: usize, rank: u8, (text, style): (String, Style)) -> Self {
+        Self { label, width, rank, value: Span::styled(text, style).into() }
+    }
+
+    fn draw_value(&self, x: usize, width: usize, area: &mut Area<'_>) {
+        let mut used = 0;
+        for span in &self.value.spans {
+            area.cell(x + used, width.saturating_sub(used), Align::Left, &span.content, span.style);
+            used += span.width();
+        }
+    }
+}
+
+fn metric_tiles(world: &World) -> Vec<Tile> {
     let (cluster, look) = (&*world.cluster, &world.look);
-    let theme = &look.theme;
-    let (quorum, quorum_style) = quorum(cluster, look);
-    let (leader, leader_style) = leader(cluster, look);
-    let (alarms, alarms_style) = alarms(cluster, look);
-    let tile = |label, width, value, style| Tile { label, width, value, style };
+    let text = |text| (text, look.theme.text);
+    let revision = figure(&cluster.revision, look, |n| count(n.unsigned_abs()));
     let mut tiles = vec![
-        tile("QUORUM", 26, quorum, quorum_style),
-        tile("LEADER", 11, leader, leader_style),
-        tile("TERM", 6, figure(&cluster.term, look, |n| count(*n)), theme.text),
-        tile(
-            "REVISION",
-            13,
-            figure(&cluster.revision, look, |n| count(n.unsigned_abs())),
-            theme.text,
-        ),
-        tile("WRITES", 15, writes(cluster, look), theme.text),
-        tile("ALARMS", 9, alarms, alarms_style),
+        Tile::new("LEADER", LEADER_WIDTH, 1, leader(cluster, look)),
+        Tile::new("TERM", 7, 6, text(figure(&cluster.term, look, |n| count(*n)))),
+        Tile::new("REVISION", 15, 7, text(revision)),
+        Tile::new("WRITES", 15, 2, text(writes(cluster, look))),
+        Tile::new("ALARMS", 11, 3, alarms(cluster, look)),
     ];
     if world.settings.backup_source.is_some() {
-        let (text, style) = backup(world);
-        tiles.push(tile("BACKUP", 9, text, style));
+        tiles.push(Tile::new("BACKUP", 10, 4, backup(world)));
     }
     tiles
+}
+
+fn status(world: &World) -> Tile {
+    let verdict = verdict(world);
+    let text = format!(" {} {} ", verdict.sign, verdict.word.to_uppercase());
+    Tile::new("STATUS", 22, 0, (text, verdict.style.patch(world.look.theme.badge)))
+}
+
+/// A symbol for each voter that says whether its vote counts, and how many more can fail.
+fn quorum(world: &World) -> Tile {
+    let (cluster, look) = (&*world.cluster, &world.look);
+    let style = match cluster.quorum.last().map(|quorum| (quorum.margin(), quorum.voters)) {
+        Some((None, _)) => look.theme.critical,
+        Some((Some(0), 2..)) => look.theme.warning,
+        _ => look.theme.text,
+    };
+    let voters = cluster.members.iter().filter(|member| !member.is_learner);
+    let sign = |member: &MemberSnapshot| match member.state.is_alive() {
+        true => (look.symbols.good, look.theme.good),
+        false => mark(member, world),
+    };
+    let mut value: Line<'static> =
+        voters.map(sign).map(|(sign, style)| Span::styled(format!("{sign} "), style)).collect();
+    let width = value.width() + 27;
+    value.push_span(Span::styled(
+        votes(cluster).unwrap_or_else(|| look.symbols.unknown.into()),
+        style,
+    ));
+    Tile { label: "QUORUM", width, rank: 5, value }
 }
 
 /// The age of the last backup, highlighted after about a day.
@@ -106,21 +166,11 @@ fn backup(world: &World) -> (String, Style) {
         Some(Ok(None)) => ("none".into(), theme.warning),
         Some(Ok(Some(at))) => {
             let age = world.now.duration_since(*at).unsigned_abs();
-            let style = if age > BACKUP_AGE_MAX { theme.warning } else { theme.text };
-            (format!("{} old", ago(age)), style)
+            match age > BACKUP_AGE_MAX {
+                true => (format!("{} {} old", symbols.warning, ago(age)), theme.warning),
+                false => (format!("{} old", ago(age)), theme.text),
+            }
         }
-    }
-}
-
-fn quorum(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
-    let Some(quorum) = cluster.quorum.last() else {
-        return (look.symbols.unknown.into(), look.theme.text);
-    };
-    let up = format!("{} of {} {}", quorum.up, quorum.voters, cluster.votes_word());
-    match quorum.margin() {
-        None => (format!("{up}, {} needed", quorum.needed()), look.theme.critical),
-        Some(0) if quorum.voters > 1 => (format!("{up}, can lose 0"), look.theme.warning),
-        Some(margin) => (format!("{up}, can lose {margin}"), look.theme.strong),
     }
 }
 
@@ -130,16 +180,19 @@ fn leader(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
         Value::Stale { value: None, .. } | Value::Unknown(_) => {
             (look.symbols.unknown.into(), look.theme.text)
         }
-        Value::Known(Some(id)) => (name(cluster, *id), look.theme.strong),
+        Value::Known(Some(id)) => (name(cluster, *id, look), look.theme.strong),
         Value::Stale { value: Some(id), age } => (
-            format!("{}{} {}", look.symbols.stale, name(cluster, *id), ago(*age)),
+            format!("{}{} {}", look.symbols.stale, name(cluster, *id, look), ago(*age)),
             look.theme.quiet,
         ),
     }
 }
 
-fn name(cluster: &ClusterSnapshot, id: MemberId) -> String {
-    cluster.member(id).map_or_else(|| id.to_string(), |member| member.label())
+/// The member's name, shortened so that it stays distinct from the others.
+fn name(cluster: &ClusterSnapshot, id: MemberId, look: &Appearance) -> String {
+    let names: Vec<_> = cluster.members.iter().map(|m| (m.label(), m.id.to_string())).collect();
+    let mut named = cluster.members.iter().zip(distinct(&names, LEADER_WIDTH - 1, &look.symbols));
+    named.find(|(member, _)| member.id == id).map_or_else(|| id.to_string(), |(_, name)| name)
 }
 
 /// Puts per second, or revisions per second if metrics are unavailable. The unit says which.

@@ -1,15 +1,19 @@
-//! The overview screen: cluster metrics, the member table, the selected member's details, findings and trends.
+//! The overview screen: the cluster's status, its members, charts, findings and recent events.
 
 mod cells;
 mod columns;
+mod events;
 mod findings;
+mod gauge;
 mod headline;
 mod page;
+mod panels;
+mod rating;
 mod screen;
-mod strip;
 mod table;
-mod trend;
+mod trends;
 
 pub use findings::{severity_style, severity_symbol};
 pub use page::draw_plain;
+pub use rating::{mark, percentile_window, rated, severity};
 pub use screen::{Members, member_menu};

@@ -1,41 +1,76 @@
-//! The layout of the overview. Each section takes the rows it needs and leaves the rest to the next.
+//! The layout of the overview. When rows are short, the members and the worst finding with its fix come first, then
+//! the other findings, then the charts.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
+use super::panels::PanelGrid;
 use super::screen::Members;
-use super::{findings, headline, strip, table, trend};
+use super::{events, findings, headline, table, trends};
 use crate::app::World;
+use crate::widgets::{Plot, split_left, split_top};
+
+/// From this width on, the events are shown beside the findings.
+const EVENTS_WIDTH_MIN: u16 = 110;
+/// From this width on, the members are shown as panels.
+const PANELS_WIDTH_MIN: u16 = 132;
+/// The rows that the member panels must leave for the charts and findings.
+const ROWS_BELOW_PANELS: u16 = 19;
+/// The findings may take this many rows even if no chart fits afterwards.
+const FINDINGS_ROWS_GRANTED: u16 = 11;
+/// From this height on, the worst finding's fix has priority over the member rows.
+const FIX_HEIGHT_MIN: u16 = 16;
 
 /// Draws the interactive overview.
 pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
-    let below = headline::draw(world, buffer, rect);
-    let below = table::draw(screen, world, buffer, below, true);
-    let below = strip::draw(world, buffer, below);
-    // Findings take priority, and the trend only gets the rows that they leave.
-    let wanted = findings::lines_needed(world, usize::from(below.width));
-    let has_trend = rect.height >= trend::SCREEN_HEIGHT_MIN
-        && usize::from(below.height) >= wanted.min(12) + usize::from(trend::LINES);
-    let trend_lines = if has_trend && world.cluster.round > 0 { trend::LINES } else { 0 };
-    let upper = Rect { height: below.height.saturating_sub(trend_lines), ..below };
-    let selected = screen.is_in_findings.then_some(screen.finding.at);
-    findings::draw(world, buffer, upper, selected);
-    if trend_lines > 0 {
-        // Leave a blank row above the trend.
-        let lower = Rect { y: upper.bottom() + 1, height: trend_lines - 1, ..below };
-        trend::draw(world, buffer, lower);
+    let (top, rest) = split_top(rect, headline::height(rect.height));
+    headline::draw(world, buffer, top);
+    let has_events = rect.width >= EVENTS_WIDTH_MIN;
+    let findings_width = if has_events { rect.width / 5 * 3 } else { rect.width };
+    let needs = findings::heights(world, findings_width);
+    let rest = match panel_grid(world, rect).filter(|_| screen.prefers_panels()) {
+        Some(grid) => {
+            let (members, rest) = split_top(rest, grid.height());
+            grid.draw(screen, world, buffer, members);
+            rest
+        }
+        None => {
+            let reserved = if rest.height >= FIX_HEIGHT_MIN { needs.worst_fix } else { 3 };
+            let room = rest.height.saturating_sub(reserved).max(rest.height / 3).max(4);
+            let (members, rest) = split_top(rest, table::height(world).min(room));
+            table::draw(screen, world, buffer, members);
+            rest
+        }
+    };
+    let least = if has_events { rest.height / 3 } else { 0 };
+    let wanted = needs.all.clamp(least, FINDINGS_ROWS_GRANTED.max(rest.height / 2));
+    let chart_rows = Some(rest.height.saturating_sub(wanted))
+        .filter(|rows| *rows >= Plot::HEIGHT_MIN && !world.cluster.members.is_empty());
+    let (charts, bottom) = split_top(rest, chart_rows.unwrap_or(0));
+    if !charts.is_empty() {
+        trends::draw(world, buffer, charts);
+    }
+    let (left, right) = split_left(bottom, findings_width);
+    findings::draw(world, buffer, left, screen.is_in_findings.then_some(screen.finding.at));
+    if has_events {
+        events::draw(world, buffer, right);
     }
 }
 
-/// Draws the overview for `--once`, without a selection.
-pub fn draw_plain(world: &World, buffer: &mut Buffer, rect: Rect) {
-    let below = headline::draw(world, buffer, rect);
-    let below = table::draw(&Members::default(), world, buffer, below, false);
-    findings::draw(world, buffer, below, None);
+/// The arrangement of the member panels, if they fit on a screen of this size. Only the table has rows for endpoints
+/// that match no member.
+pub(super) fn panel_grid(world: &World, screen: Rect) -> Option<PanelGrid> {
+    let grid = PanelGrid::new(world.cluster.members.len(), screen.width)?;
+    let room = screen.height.saturating_sub(headline::height(screen.height) + ROWS_BELOW_PANELS);
+    let fits = screen.width >= PANELS_WIDTH_MIN && grid.height() <= room;
+    (fits && world.cluster.strangers.is_empty()).then_some(grid)
 }
 
-/// The part of `rect` below the first `used` rows.
-pub(super) fn below(rect: Rect, used: usize) -> Rect {
-    let used = u16::try_from(used).unwrap_or(u16::MAX).min(rect.height);
-    Rect { y: rect.y + used, height: rect.height - used, ..rect }
+/// Draws the overview for `--once`, without borders, charts or a selection.
+pub fn draw_plain(world: &World, buffer: &mut Buffer, rect: Rect) {
+    let (top, rest) = split_top(rect, 3);
+    headline::draw_tiles(world, false, buffer, top);
+    let (members, rest) = split_top(rest, table::height(world) - 1);
+    table::draw_rows(None, world, buffer, members);
+    findings::draw_plain(world, buffer, rest);
 }

@@ -7,7 +7,7 @@ use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 
 use super::cells::{self, state_word};
 use super::columns::Column;
-use super::page;
+use super::{page, rating};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
@@ -20,13 +20,15 @@ pub struct Members {
     pub(super) finding: Scroll,
     /// Whether the findings panel has the focus.
     pub(super) is_in_findings: bool,
+    /// Whether the table is shown even where the panels fit.
+    is_table: bool,
 }
 
 /// The rows of the table, as text.
 pub(super) fn rows(world: &World) -> Vec<Row> {
     let row = |member: &MemberSnapshot| Row {
         id: member.id.to_string(),
-        sign: Some(cells::mark(member, &world.look)),
+        sign: Some(rating::mark(member, world)),
         cells: Column::DISPLAY_ORDER
             .into_iter()
             .map(|column| cell(column, member, world))
@@ -36,7 +38,7 @@ pub(super) fn rows(world: &World) -> Vec<Row> {
 }
 
 fn cell(column: Column, member: &MemberSnapshot, world: &World) -> Cell {
-    let (text, style) = cells::text(column, member, &world.look);
+    let (text, style) = cells::text(column, member, world);
     Cell { text, style, number: cells::number(column, member) }
 }
 
@@ -44,7 +46,17 @@ fn id_of(row: &Row) -> Option<MemberId> {
     u64::from_str_radix(&row.id, 16).ok().map(MemberId)
 }
 
+/// Whether the terminal is large enough for the member panels.
+fn has_room_for_panels(world: &World) -> bool {
+    page::panel_grid(world, crate::screens::frame::screen_area(world)).is_some()
+}
+
 impl Members {
+    /// Only the table shows an active filter.
+    pub(super) fn prefers_panels(&self) -> bool {
+        !self.is_table && self.list.filter.is_empty()
+    }
+
     fn follow(&mut self, world: &World) {
         self.list.selected = world.member.map(|id| id.to_string());
     }
@@ -70,6 +82,9 @@ impl Screen for Members {
         }
         if !self.is_in_findings {
             hints.push((Action::Filter, "filter"));
+        }
+        if has_room_for_panels(world) && self.list.filter.is_empty() {
+            hints.push((Action::View, if self.is_table { "panels" } else { "table" }));
         }
         hints.extend([
             (Action::Screen(2), "findings"),
@@ -105,10 +120,18 @@ impl Screen for Members {
                 let row = self.list.row(&rows(world)).and_then(id_of);
                 return row.map(|id| Request::Go(Location::Member(id))).into_iter().collect();
             }
+            Action::View => self.is_table = !self.is_table && has_room_for_panels(world),
             action if self.is_in_findings => {
                 self.finding.handle_action(action, n_findings);
             }
             action => {
+                // The panels are side by side, and have no column headings to sort by.
+                self.is_table |= action == Action::Sort;
+                let action = match action {
+                    Action::Left => Action::Up,
+                    Action::Right => Action::Down,
+                    action => action,
+                };
                 let rows = rows(world);
                 if self.list.handle_action(action, &rows) {
                     world.member = self.list.row(&rows).and_then(id_of);

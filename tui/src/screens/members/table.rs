@@ -2,82 +2,123 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::text::{Line, Span};
+use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
-use super::cells::{mark, state_word, text};
+use super::cells::{figure, problem, state_word, text};
 use super::columns::{Column, LEFT, Placed, location};
+use super::rating::{mark, percentile_window, severity};
 use super::screen::{Members, rows};
+use super::{gauge, severity_symbol};
 use crate::app::World;
-use crate::style::{Align, Appearance, Area, bytes, distinct, percent};
-use crate::widgets::Drawn;
+use crate::style::{Align, Appearance, Area, bytes, distinct, heading, joined};
+use crate::widgets::{Drawn, Panel};
 
-/// Rows reserved below a long table: a blank row, the findings heading and one finding.
-const LINES_BELOW: usize = 3;
+/// The height with every row visible, including the borders.
+pub fn height(world: &World) -> u16 {
+    let (members, strangers) = (&world.cluster.members, &world.cluster.strangers);
+    let n_lines = usize::from(!members.is_empty()) + members.len() + strangers.len();
+    u16::try_from(n_lines.max(1) + 2).unwrap_or(u16::MAX)
+}
 
-/// Draws the table and returns the area below it. The selection is shown only if `is_live`.
-pub fn draw(
-    screen: &Members,
+/// Draws the table in a panel. Its bottom border has the selected member's details.
+pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
+    let (look, theme) = (&world.look, &world.look.theme);
+    let n_hidden = draw_rows(Some(screen), world, buffer, Panel::rows(rect));
+    let mut notes = Vec::new();
+    if n_hidden > 0 {
+        notes.push(Span::styled(format!("{n_hidden} not shown"), theme.strong));
+    }
+    if !screen.list.filter.is_empty() {
+        notes.push(Span::styled(format!("filter: {}", screen.list.filter.text()), theme.key));
+    }
+    if let Some(column) = screen.list.order.column.and_then(|at| Column::DISPLAY_ORDER.get(at)) {
+        notes.push(Span::styled(format!("sorted by {}", heading(column.heading())), theme.key));
+    }
+    let window = percentile_window(world.cluster.members.iter());
+    notes.extend(window.map(|window| Span::styled(format!("fsync: p99 {window}"), theme.quiet)));
+    let width = Panel::text_width(rect.width);
+    let mut panel = Panel::new("MEMBERS", look);
+    panel.note = joined(notes, width.saturating_sub(10), look);
+    panel.footer = world.selected().map(|member| details(member, world, width)).unwrap_or_default();
+    panel.draw(look, buffer, rect);
+}
+
+/// The member's values that a narrow table has no column for.
+fn details(member: &MemberSnapshot, world: &World, width: usize) -> Line<'static> {
+    let (look, theme) = (&world.look, &world.look.theme);
+    let size = |value| figure(value, look, |n: &u64| bytes(*n));
+    let address = match problem(member) {
+        Some(problem) => Span::styled(problem, mark(member, world).1),
+        None => Span::styled(member.endpoint.clone().unwrap_or_default(), theme.quiet),
+    };
+    let space = format!("{} in use of {}", size(&member.db_in_use), size(&member.db_size));
+    let items = [
+        Span::styled(member.label(), theme.strong),
+        address,
+        Span::styled(space, theme.quiet),
+        Span::styled(format!("quota {}", size(&member.db_quota)), theme.quiet),
+        Span::styled(format!("id {}", member.id), theme.quiet),
+    ];
+    joined(items, width, look)
+}
+
+/// Draws the headings and rows, and returns the number of rows that do not fit. Without a `screen` there is no
+/// selection.
+pub fn draw_rows(
+    screen: Option<&Members>,
     world: &World,
     buffer: &mut Buffer,
     rect: Rect,
-    is_live: bool,
-) -> Rect {
+) -> usize {
     let look = &world.look;
+    let unselected = Members::default();
+    let has_focus = screen.is_some_and(|screen| !screen.is_in_findings);
+    let list = &screen.unwrap_or(&unselected).list;
     let mut area = Area::new(buffer, rect, &look.symbols);
-    let members = &world.cluster.members;
-    let columns = location(members, area.width());
+    let (members, strangers) = (&world.cluster.members, &world.cluster.strangers);
+    // Keep one more column free, for the border.
+    let columns = location(members, area.width().saturating_sub(1));
     let mut drawn = places(&columns, rect.width, area.position());
     if !members.is_empty() {
-        for placed in &columns {
-            let align = placed.column.align();
-            let heading = crate::style::heading(placed.column.heading());
-            area.cell(placed.x, placed.width, align, heading, look.theme.quiet);
+        for Placed { column, x, width } in &columns {
+            area.cell(*x, *width, column.align(), heading(column.heading()), look.theme.quiet);
         }
         area.skip();
+    } else if strangers.is_empty() {
+        area.cell(LEFT, 40, Align::Left, "waiting for the first response", look.theme.quiet);
     }
     let name_width =
         columns.iter().find(|placed| placed.column == Column::Name).map_or(0, |p| p.width);
-    let names: Vec<(String, String)> =
-        members.iter().map(|member| (member.label(), member.id.to_string())).collect();
+    let names: Vec<_> = members.iter().map(|m| (m.label(), m.id.to_string())).collect();
     let names = distinct(&names, name_width, &look.symbols);
     let rows = rows(world);
-    let shown = screen.list.shown(&rows);
-    let room = area.lines_left().saturating_sub(LINES_BELOW).max(1);
-    // If the members do not all fit, keep the selected one visible.
-    let selected = screen.list.at(&shown);
-    let window = screen.list.scroll.window_at(selected, shown.len(), room);
-    let mut n_lines = usize::from(!members.is_empty());
-    for (at, shown) in shown.iter().enumerate().skip(window.start).take(window.len()) {
-        let Some((member, name)) =
-            members.iter().zip(&names).find(|(member, _)| member.id.to_string() == shown.id)
-        else {
+    let shown = list.shown(&rows);
+    let n_hidden = (shown.len() + strangers.len()).saturating_sub(area.lines_left());
+    let selected = list.at(&shown);
+    for at in list.scroll.window_at(selected, shown.len(), area.lines_left()) {
+        let id = &shown[at].id;
+        let mut named = members.iter().zip(&names);
+        let Some((member, name)) = named.find(|(member, _)| member.id.to_string() == *id) else {
             continue;
         };
-        let is_selected = is_live && !screen.is_in_findings && at == selected;
-        if screen.list.marks.contains(&shown.id) {
+        if list.marks.contains(id) {
             area.cell(2, 1, Align::Left, look.symbols.marked, look.theme.key);
         }
-        drawn.rows.push((area.position().1, shown.id.clone()));
-        row(member, name, is_selected, &columns, look, &mut area);
-        n_lines += 1;
+        drawn.rows.push((area.position().1, id.clone()));
+        row(member, name, has_focus && at == selected, &columns, world, &mut area);
     }
-    screen.list.drawn.replace(drawn);
+    list.drawn.replace(drawn);
     if shown.is_empty() && !members.is_empty() {
-        let text = format!("no member matches {:?}", screen.list.filter.text());
-        area.cell(LEFT, 60, Align::Left, &text, look.theme.quiet);
+        area.cell(LEFT, 40, Align::Left, "no member matches the filter", look.theme.quiet);
         area.skip();
-        n_lines += 1;
     }
-    for endpoint in world.cluster.strangers.iter().take(room) {
+    for endpoint in strangers {
         unmatched(endpoint, look, &mut area);
-        n_lines += 1;
     }
-    if n_lines == 0 {
-        area.cell(LEFT, 60, Align::Left, "waiting for the first response", look.theme.quiet);
-        n_lines = 1;
-    }
-    super::page::below(rect, n_lines + 1)
+    n_hidden
 }
 
 /// The positions of the headings, for mouse clicks.
@@ -88,13 +129,13 @@ fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
         (x..x + placed.width as u16, at.unwrap_or(0))
     };
     Drawn {
-        rows: Vec::new(),
         headings: (top, columns.iter().map(heading).collect()),
         columns: left..left + width,
+        ..Drawn::default()
     }
 }
 
-/// Draws an endpoint that matches no member.
+/// Draws an endpoint that matches no member. Its finding has the full text.
 fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'_>) {
     let state = match &unmatched.state {
         UnmatchedState::Silent { reason } => reason.clone(),
@@ -106,7 +147,7 @@ fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'
             format!("member {member_id} is not in the member list")
         }
     };
-    let width = area.width().saturating_sub(LEFT);
+    let width = area.width().saturating_sub(LEFT + 2);
     area.cell(3, 1, Align::Left, look.symbols.critical, look.theme.critical);
     let text = format!("{}  {state}", unmatched.endpoint);
     area.cell(LEFT, width, Align::Left, &text, look.theme.text);
@@ -118,64 +159,33 @@ fn row(
     name: &str,
     is_selected: bool,
     columns: &[Placed],
-    look: &Appearance,
+    world: &World,
     area: &mut Area<'_>,
 ) {
+    let look = &world.look;
     if is_selected {
         area.cell(1, 1, Align::Left, look.symbols.selected, look.theme.title);
     }
-    let (symbol, style) = mark(member, look);
+    let (symbol, style) = mark(member, world);
     area.cell(3, 1, Align::Left, symbol, style);
-    for placed in columns {
-        if placed.column == Column::Database {
-            bar(member, placed, look, area);
+    for &Placed { column, x, width } in columns {
+        if column == Column::Database {
+            gauge::draw(member, x, width, world, area);
             continue;
         }
-        let (text, style) = text(placed.column, member, look);
+        let (text, style) = text(column, member, world);
         let style = if is_selected { style.patch(look.theme.selected) } else { style };
-        let text = match placed.column {
+        let text = match column {
             Column::Name => name.to_owned(),
-            Column::State => state_word(member, placed.width),
+            Column::State => state_word(member, width),
             _ => text,
         };
-        area.cell(placed.x, placed.width, placed.column.align(), &text, style);
+        area.cell(x, width, column.align(), &text, style);
+        // The symbol is not part of the text, which is exported. It may use the gap before the column.
+        if let Some(severity) = column.measure().and_then(|it| severity(it, member, world)) {
+            let x = x + width - text.width().min(width) - 1;
+            area.cell(x, 1, Align::Left, severity_symbol(severity, look), style);
+        }
     }
     area.skip();
-}
-
-/// Used, free and remaining space as a bar, and the share of the quota as a number.
-fn bar(member: &MemberSnapshot, placed: &Placed, look: &Appearance, area: &mut Area<'_>) {
-    let theme = &look.theme;
-    let is_fresh = member.db_size.known().is_some();
-    let base = if is_fresh { theme.text } else { theme.quiet };
-    let Some(&size) = member.db_size.last() else {
-        return area.cell(placed.x, placed.width, Align::Left, look.symbols.unknown, theme.quiet);
-    };
-    let stale = if is_fresh { "" } else { look.symbols.stale };
-    let Some(&quota) = member.db_quota.last() else {
-        // Without a quota there is no percentage, so show the size.
-        let text = format!("{stale}{}", bytes(size));
-        return area.cell(placed.x, placed.width, Align::Left, &text, base);
-    };
-    let width = placed.width - 5;
-    let cells = |part: u64| {
-        let share = part as f64 / quota.max(1) as f64;
-        ((share * width as f64).round() as usize).min(width)
-    };
-    let share = size as f64 / quota.max(1) as f64;
-    let style = match share {
-        share if share >= 0.95 => theme.critical,
-        share if share >= 0.80 => theme.warning,
-        _ => base,
-    };
-    let taken = cells(size);
-    let used = member.db_in_use.last().map_or(taken, |in_use| cells(*in_use)).min(taken);
-    let symbols = &look.symbols;
-    area.cell(placed.x, used, Align::Left, &symbols.bar_used.repeat(used), style);
-    let free = symbols.bar_free.repeat(taken - used);
-    area.cell(placed.x + used, taken - used, Align::Left, &free, style);
-    let rest = symbols.bar_rest.repeat(width - taken);
-    area.cell(placed.x + taken, width - taken, Align::Left, &rest, theme.quiet);
-    let text = format!("{stale}{}", percent(share));
-    area.cell(placed.x + width, 5, Align::Right, &text, style);
 }

@@ -1,0 +1,89 @@
+//! Rates members and their values. A rating is the severity of the finding about it, so a colour always agrees with
+//! the rules and their thresholds.
+
+use ratatui::style::Style;
+use ratatui::text::Span;
+
+use quorate_cluster::findings::{Finding, Severity};
+use quorate_cluster::model::{Measure, MemberSnapshot, MemberState};
+
+use super::{severity_style, severity_symbol};
+use crate::app::World;
+use crate::style::{ago, measure_text};
+
+/// The rule that judges each metric.
+const RULES: [(Measure, &str); 5] = [
+    (Measure::Fsync, "fsync"),
+    (Measure::Commit, "commit"),
+    (Measure::Read, "read-latency"),
+    (Measure::Lag, "member-lag"),
+    (Measure::OpenFiles, "files"),
+];
+
+fn worst(
+    member: &MemberSnapshot,
+    world: &World,
+    is_relevant: impl Fn(&Finding) -> bool,
+) -> Option<Severity> {
+    let findings = world.report.findings.iter();
+    let about_it = findings.filter(|finding| finding.members.contains(&member.id));
+    about_it.filter(|finding| is_relevant(finding)).map(|finding| finding.severity).min()
+}
+
+/// The severity of one of the member's values, or `None` if no rule objects to it.
+pub fn severity(measure: Measure, member: &MemberSnapshot, world: &World) -> Option<Severity> {
+    // A finding may rest on older measurements while the current value is unknown.
+    measure.of(member)?;
+    worst(member, world, |finding| RULES.contains(&(measure, finding.rule)))
+}
+
+/// The member's current value, preceded by a symbol if a rule objects to it.
+pub fn rated(measure: Measure, member: &MemberSnapshot, world: &World) -> Span<'static> {
+    let look = &world.look;
+    let Some(value) = measure.of(member) else {
+        return Span::styled(look.symbols.unknown, look.theme.quiet);
+    };
+    let text = measure_text(measure, value);
+    match severity(measure, member, world) {
+        Some(severity) => {
+            let text = format!("{} {text}", severity_symbol(severity, look));
+            Span::styled(text, severity_style(severity, look))
+        }
+        None => Span::styled(text, look.theme.text),
+    }
+}
+
+/// The symbol before a member's name. A responding member is green only if no warning or rated value concerns it.
+pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
+    let (look, symbols, theme) = (&world.look, &world.look.symbols, &world.look.theme);
+    let is_relevant = |finding: &Finding| {
+        finding.severity < Severity::Info || RULES.iter().any(|(_, rule)| *rule == finding.rule)
+    };
+    match &member.state {
+        MemberState::Well => match worst(member, world, is_relevant) {
+            Some(severity) => (severity_symbol(severity, look), severity_style(severity, look)),
+            None => (symbols.good, theme.good),
+        },
+        MemberState::Impaired { .. } | MemberState::RefusesUs { .. } => {
+            (symbols.warning, theme.warning)
+        }
+        MemberState::Dead { .. } | MemberState::Hung { .. } | MemberState::Lost { .. } => {
+            (symbols.critical, theme.critical)
+        }
+        MemberState::Unreachable { .. } => (symbols.unsure, theme.info),
+        // Undecided until a peer has been polled.
+        MemberState::Silent { .. } => (symbols.stale, theme.quiet),
+        MemberState::NeverStarted | MemberState::NotAsked => (symbols.waiting, theme.quiet),
+    }
+}
+
+/// Names the period that these members' percentiles cover. `None` if they have no percentiles.
+pub fn percentile_window<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> Option<String> {
+    let measured = members.filter(|it| it.fsync_p99.known().or(it.commit_p99.known()).is_some());
+    let windows: Vec<_> = measured.map(|member| member.latency_window).collect();
+    let (shortest, longest) = (ago(*windows.iter().min()?), ago(*windows.iter().max()?));
+    Some(match shortest == longest {
+        true => format!("over {longest}"),
+        false => format!("over {shortest} to {longest}"),
+    })
+}

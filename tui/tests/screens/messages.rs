@@ -1,0 +1,80 @@
+//! What must always be readable, and what must not be: long messages, keys that are not text, and secrets.
+
+use quorate_cluster::model::samples;
+use quorate_tui::app::{Location, Message};
+
+use super::session::{SECRET_KEY, Session};
+
+fn small() -> Session {
+    Session::new(samples::healthy(), 60, 20)
+}
+
+#[test]
+fn long_messages_are_not_cut_off() {
+    let message = format!("{}and this is the end", "a very long explanation, ".repeat(8));
+    let text = small().on_reply(Message::Notice(message.clone())).text();
+    assert!(text.contains(&message), "{text}");
+    for keys in [":key /a\n", "5", "6", "7", ":del /a\n"] {
+        let mut session = small();
+        session.error = Some(message.clone());
+        let text = session.press(keys).text();
+        assert!(text.contains(&message), "{keys:?}: {text}");
+    }
+    let text = small().press(":write\n:edit /binary\n").text();
+    assert!(text.contains("cannot edit a binary value") && text.contains("KEY <FILE"), "{text}");
+}
+
+/// On the smallest terminal, scrolling reveals every word of a finding.
+#[test]
+fn a_finding_can_be_read_to_its_end() {
+    let mut session = Session::new(samples::nospace(), 60, 14).press("2\t");
+    let finding = session.app.world.report.findings[0].clone();
+    let mut seen = String::new();
+    for _ in 0..30 {
+        seen += &session.text();
+        session = session.press("j");
+    }
+    for word in [finding.title, finding.evidence, finding.advice].join(" ").split_whitespace() {
+        assert!(seen.contains(word), "{word:?} is missing: {seen}");
+    }
+}
+
+#[test]
+fn a_deleted_key_that_is_not_text_can_be_opened_and_restored() {
+    let session = Session::new(samples::healthy(), 120, 40).press(":key $'/gone\\xff'\n");
+    assert_eq!(session.app.screen().location(), Location::Key(b"/gone\xff".into()));
+    assert!(session.text().contains("DELETED at revision"), "{}", session.text());
+    let text = session.press("a\n").text();
+    assert!(text.contains("Plan: create /gone\\xff"), "{text}");
+}
+
+#[test]
+fn a_secret_is_hidden_under_any_prefix() {
+    let open = format!(":key {SECRET_KEY}\n");
+    let ways = [
+        open.clone(),
+        format!("{open}v"),
+        format!("{open}vvv"),
+        format!("{open}\t"),
+        format!("{open}Ce"),
+        format!("{open}["),
+        // The plan that restores the previous version, and its commands.
+        format!("{open}[a\nc"),
+        // From the watch screen.
+        format!(":watch {SECRET_KEY}\n\n"),
+    ];
+    for keys in ways {
+        let session = Session::new(samples::healthy(), 160, 45).press(&keys);
+        let all = format!("{} {:?} {:?}", session.text(), session.copied, session.written);
+        assert!(all.contains("hidden") && !all.contains("hunter"), "{keys:?}: {all}");
+    }
+    let session = Session::new(samples::healthy(), 160, 45).press(&open).press("xe");
+    assert!(session.text().contains("hunter7") && session.written[0].1.contains("hunter7"));
+}
+
+#[test]
+fn a_plan_starts_with_its_impact() {
+    let text = Session::new(samples::healthy(), 160, 45).press(":defrag\n").text();
+    let sections = ["IMPACT", "CHECKS", "STEPS", "ROLLBACK"].map(|label| text.find(label));
+    assert!(sections[0].is_some() && sections.is_sorted(), "{text}");
+}

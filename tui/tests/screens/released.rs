@@ -1,0 +1,123 @@
+//! Holds the exports and the `--check` status to the wording of release f015747, which scripts match.
+
+use std::time::Duration;
+
+use quorate_cluster::model::{ClusterSnapshot, Fault, MemberState, Refusal, Role, Value, samples};
+use quorate_tui::{export, once};
+
+use super::session::Session;
+
+/// The name and content of the file that `e` writes after these keys.
+fn exported(cluster: ClusterSnapshot, keys: &str) -> (String, String) {
+    Session::of(cluster, 120, 40).press(keys).press("e").written.pop().expect("a file")
+}
+
+fn assert_has_rows(csv: &str, rows: &[&str]) {
+    for row in rows {
+        assert!(csv.lines().any(|line| line == *row), "{row:?} is missing:\n{csv}");
+    }
+}
+
+#[test]
+fn file_names_and_headers() {
+    let members = "MEMBER,STATE,ID,VERSION,TERM,INDEX,LAG,DATABASE,IN USE,SIZE,QUOTA,ALARMS,FSYNC,TRIP,READ,ENDPOINT";
+    let charts = "MEMBER,DATABASE,WRITES,FSYNC P99,COMMIT P99,READ,TRIP,LAG,MEMORY,FILES";
+    let screens = [
+        ("", "members", members),
+        ("\n", "member", "VALUE,FIGURE"),
+        ("2", "findings", "TITLE,SEVERITY,RULE,EVIDENCE,ADVICE"),
+        ("3", "charts", charts),
+        ("4", "keys", "KEY,KEYS,VERSION,REVISION"),
+        ("4\t\n", "keys", "PREFIX,KEYS,SIZE,SHARE,WRITES"),
+        ("5", "watch", "REVISION,WHAT,KEY,SIZE,VERSION"),
+        ("6", "leases", "LEASE,LEFT,OF,KEYS,FIRST KEY"),
+        ("7", "who-may-what", "USER,ROLE,KEYS,MAY"),
+        ("7\t", "users", "USER,ROLES"),
+        ("7\t\t", "roles", "ROLE,KEYS,MAY"),
+        ("8", "alarms", "ALARM,MEMBER,ID"),
+        ("9", "events", "TIME,FROM,EVENT"),
+    ];
+    for (keys, name, header) in screens {
+        let (file, csv) = exported(samples::nospace(), keys);
+        assert_eq!(file, format!("quorate-{name}-20260314T031207Z.csv"));
+        assert_eq!(csv.lines().next(), Some(header));
+    }
+}
+
+#[test]
+fn member_states() {
+    let since = Duration::from_secs(3);
+    let states = [
+        (MemberState::Well, "follower"),
+        (MemberState::NotAsked, "not asked"),
+        (MemberState::NeverStarted, "never started"),
+        (MemberState::Impaired { fault: Fault::NoLeader }, "no leader"),
+        (MemberState::RefusesUs { refusal: Refusal::PeerPort, reason: "x".into() }, "refuses us"),
+        (MemberState::Silent { since }, "silent 3s"),
+        (MemberState::Dead { since }, "dead 3s"),
+        (MemberState::Hung { since }, "hung 3s"),
+        (MemberState::Lost { since }, "lost 3s"),
+        (MemberState::Unreachable { since, is_heard: true }, "unreachable"),
+    ];
+    for (state, word) in states {
+        let mut cluster = samples::healthy();
+        cluster.members[2].state = state;
+        cluster.members[1].role = Value::<Role>::unknown("not reported");
+        let session = Session::new(cluster, 80, 24).press("e");
+        let csv = &session.written[0].1;
+        assert!(csv.contains(&format!("\nn3,{word},")) && csv.contains("\nn2,answers,"), "{csv}");
+        assert_eq!(*csv, export::csv(&once::members(&session.app.world)), "--output csv");
+    }
+}
+
+#[test]
+fn cells() {
+    let mut slow = samples::healthy();
+    slow.members[0].fsync_p99 = Value::Known(Duration::from_millis(620));
+    let row = "n1,leader,8211f1d0f64f3269,3.7.4,4,\"1,310,022\",0,20%,298 MiB,412 MiB,2.0 GiB,none,620 ms,<1 ms,1 ms,\
+               http://127.0.0.1:23790";
+    assert_has_rows(&exported(slow, "").1, &[row]);
+    assert_has_rows(&exported(samples::healthy(), "7").1, &["old-ci,–,–,nothing: no role"]);
+    assert!(exported(samples::one_down(), "9").1.contains(",seen,"));
+    let space = exported(samples::healthy(), "4\t\n").1;
+    assert!(space.contains("\n/registry/pods/,"), "prefixes are whole: {space}");
+    let details = [
+        "\"answers, reads get through\",state",
+        "http://127.0.0.1:23790 (advertised): answers,address",
+        "yes,votes",
+        "ends in 200d,certificate",
+        "\"nobody, it leads\",follows",
+        "1.9 ms,log fsync p99",
+        "1.3 ms,majority read",
+    ];
+    assert_has_rows(&exported(samples::healthy(), "\n").1, &details);
+    let details = ["n1: lost it 12s ago,peer", "not known: member not responding,lag"];
+    assert_has_rows(&exported(samples::one_down(), "G\n").1, &details);
+}
+
+#[test]
+fn check_status() {
+    let since = Duration::from_secs(30);
+    let mut cut_off = samples::no_quorum();
+    for member in &mut cut_off.members[..2] {
+        member.state = MemberState::Unreachable { since, is_heard: false };
+    }
+    let mut denied = samples::no_quorum();
+    for member in &mut denied.members {
+        member.state = MemberState::RefusesUs { refusal: Refusal::LoginNeeded, reason: "x".into() };
+    }
+    let clusters = [
+        (ClusterSnapshot::empty(), "asking"),
+        (samples::healthy(), "healthy; 3 of 3 alive, can lose 1"),
+        (samples::one_down(), "degraded; 2 of 3 alive, can lose 0"),
+        (samples::nospace(), "critical; 3 of 3 alive, can lose 1"),
+        (samples::no_quorum(), "no quorum; 1 of 3 alive, 2 needed"),
+        (cut_off, "no leader in sight"),
+        (denied, "refuses us"),
+        (samples::nobody(), "out of sight"),
+    ];
+    for (cluster, status) in clusters {
+        let (line, _) = once::check(&Session::new(cluster, 80, 24).app.world);
+        assert!(line.starts_with(&format!("prod-eu: {status}")), "{line}");
+    }
+}
