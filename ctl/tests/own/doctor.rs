@@ -200,10 +200,15 @@ fn bundle_has_no_keys_values_or_secrets() {
         &format!("--endpoints={}", url.replace("//", "//eve:planted-url@")),
         "--user=root:planted-password",
     ];
-    ctl_ok(&[&login[..], &["put", "/planted-prefix/planted-key", "planted-value"]].concat());
     let path = dir.path().join("support.tar.gz");
     let arguments = [&login[..], &["--bundle", path.to_str().unwrap()]].concat();
-    let report = doctor(&arguments);
+    // The operator's own report names the busiest prefixes. The archive of that same run must not.
+    let attempt = |_| {
+        ctl_ok(&[&login[..], &["put", "/planted-prefix/planted-key", "planted-value"]].concat());
+        let _ = std::fs::remove_file(&path);
+        Some(doctor(&arguments)).filter(|report| report.to_string().contains("planted-prefix"))
+    };
+    let report = (0..10).find_map(attempt).expect("the prefix is reported");
     assert!(entry(&report, "passed", "anonymous-access").is_some(), "{report:#}");
     assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     let unpacked = Command::new("tar").arg("-xzOf").arg(&path).output().unwrap();

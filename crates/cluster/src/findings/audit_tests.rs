@@ -192,6 +192,7 @@ fn stalled_members() {
     assert_eq!(with(0, apply(4)), ["critical stall"]);
     assert_eq!(with(0, pending), ["critical stall"]);
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
+    assert_eq!(with(1, Progress { is_disk_stalled: true, ..apply(0) }), ["warning stall"]);
     let deposed = found(|s| {
         s.members[1].progress = Value::Known(apply(4));
         s.members[1].leader = Value::Known(Some(IDS[1]));

@@ -10,11 +10,14 @@ use crate::plan::Operation;
 pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
 
 pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let Some(leader) = cluster.leader_member() else {
-        return Verdict::NotKnown("there is no leader".into());
-    };
     let stalled = cluster.members.iter().filter(|member| is_stalled(member));
     let mut findings: Vec<Finding> = stalled.filter_map(|m| not_applying(cluster, m)).collect();
+    let Some(leader) = cluster.leader_member() else {
+        return match findings.is_empty() {
+            true => Verdict::NotKnown("there is no leader".into()),
+            false => Verdict::Checked(findings),
+        };
+    };
     // Followers' proposals wait for the leader, so only the leader's point to a cause.
     if findings.is_empty() && !cluster.is_quorum_lost() {
         findings.extend(not_committing(leader));
@@ -22,24 +25,33 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(findings)
 }
 
-/// Whether a voter has stopped applying entries although it believes that there is a leader.
+/// Whether a member reports a stalled disk, or is a voter that applies nothing although it believes it has a leader.
 ///
 /// A partitioned member notices within an election timeout that it has no leader. One that is blocked on its disk
 /// notices nothing. A new learner may just be waiting for its snapshot.
 pub(super) fn is_stalled(member: &MemberSnapshot) -> bool {
-    matches!(member.role.known(), Some(Role::Leader | Role::Follower))
-        && member.progress.known().is_some_and(|progress| progress.apply_stalled >= STALL_AFTER)
+    let has_leader = matches!(member.role.known(), Some(Role::Leader | Role::Follower));
+    let progress = member.progress.known();
+    progress.is_some_and(|it| it.is_disk_stalled || (has_leader && it.apply_stalled >= STALL_AFTER))
 }
 
 fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
-    let stalled = member.progress.known()?.apply_stalled;
-    let name = member.label();
-    let evidence = format!(
-        "its applied index has stayed at {} for at least {} s, with {} committed entries waiting",
-        member.applied_index.known()?,
-        stalled.as_secs(),
-        member.lag.known()?
-    );
+    let (name, progress) = (member.label(), member.progress.known()?);
+    let (title, evidence) = match progress.is_disk_stalled {
+        true => (
+            format!("the disk of {name} is stalled"),
+            "the member reports it in its status".to_owned(),
+        ),
+        false => (
+            format!("{name} has stopped applying writes: its disk may be stalled"),
+            format!(
+                "its applied index has stayed at {} for at least {} s, with {} committed entries waiting",
+                member.applied_index.known()?,
+                progress.apply_stalled.as_secs(),
+                member.lag.known()?
+            ),
+        ),
+    };
     if member.is_defragmenting.known() == Some(&true) {
         let title = format!("{name} is paused by a defragmentation");
         let finding = Finding::new("stall", Severity::Info, title).about([member.id]);
@@ -47,7 +59,6 @@ fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Fi
     }
     let is_leader = cluster.leader.known() == Some(&Some(member.id));
     let severity = if is_leader { Severity::Critical } else { Severity::Warning };
-    let title = format!("{name} has stopped applying writes: its disk may be stalled");
     let finding = stalled_disk(severity, title, member).evidence(evidence);
     let is_keeping_up =
         |other: &&MemberSnapshot| other.role.known() == Some(&Role::Follower) && !is_stalled(other);

@@ -40,6 +40,7 @@ pub(super) fn status(id: u64) -> StatusReply {
         db_quota: Some(1000),
         is_learner: false,
         alarms: vec![],
+        is_disk_stalled: false,
     }
 }
 

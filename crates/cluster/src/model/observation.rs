@@ -90,6 +90,9 @@ pub(super) struct StatusReply {
     pub db_quota: Option<u64>,
     pub is_learner: bool,
     pub alarms: Vec<Alarm>,
+    /// Only Quorate reports this.
+    #[serde(default)]
+    pub is_disk_stalled: bool,
 }
 
 impl From<pb::StatusResponse> for StatusReply {
@@ -113,6 +116,7 @@ impl From<pb::StatusResponse> for StatusReply {
             db_quota: bytes(wire.db_size_quota),
             is_learner: wire.is_learner,
             alarms: wire.errors.iter().filter_map(|text| alarm(text)).collect(),
+            is_disk_stalled: wire.errors.iter().any(|text| text.starts_with("disk is stalled")),
         }
     }
 }
@@ -189,6 +193,14 @@ mod tests {
         let corrupt = Alarm { member: MemberId(0), kind: AlarmKind::Corrupt };
         assert_eq!(alarm("alarm:CORRUPT"), Some(corrupt));
         assert_eq!(alarm("etcdserver: no leader"), None);
+    }
+
+    #[test]
+    fn a_stall_is_read_from_the_errors_of_status() {
+        let errors = vec!["etcdserver: no leader".into(), "disk is stalled (WAL)".into()];
+        assert!(
+            StatusReply::from(pb::StatusResponse { errors, ..Default::default() }).is_disk_stalled
+        );
     }
 
     /// A field that an older server does not send is absent, not 0.

@@ -20,6 +20,8 @@ pub struct Progress {
     /// Whether it had nothing to apply between the last two polls. Only then do its applied index and its revision
     /// describe the same instant, because Status reads them one after the other.
     pub is_at_rest: bool,
+    /// Whether the member itself reports a stalled disk. Only Quorate does.
+    pub is_disk_stalled: bool,
     /// How long it has applied nothing although entries were committed. A lower bound.
     #[serde(rename = "apply_stalled_seconds", with = "span")]
     pub apply_stalled: Duration,
@@ -36,6 +38,7 @@ pub(super) struct ProgressTracker {
     polled_at: Duration,
     applied_since: Duration,
     is_at_rest: bool,
+    is_disk_stalled: bool,
     pending: Option<Pending>,
 }
 
@@ -72,6 +75,7 @@ impl ProgressTracker {
             self.commits.pop_front();
         }
         self.is_at_rest = self.last == Some(now) && applied == committed;
+        self.is_disk_stalled = status.is_disk_stalled;
         (self.last, self.polled_at) = (Some(now), at);
     }
 
@@ -93,6 +97,7 @@ impl ProgressTracker {
         let behind_since = cluster.filter_map(first_ahead).min();
         Progress {
             is_at_rest: self.is_at_rest,
+            is_disk_stalled: self.is_disk_stalled,
             apply_stalled: behind_since.map_or(Duration::ZERO, |at| waited(at, self.polled_at)),
             proposals_stalled: self.pending.map_or(Duration::ZERO, |it| waited(it.from, it.to)),
         }

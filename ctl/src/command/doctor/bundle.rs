@@ -10,7 +10,7 @@ use flate2::write::GzEncoder;
 use futures::future::join_all;
 use quorate_client::{Config, http_get};
 use quorate_cluster::findings::Thresholds;
-use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
+use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot, Value};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -44,6 +44,7 @@ impl Bundle {
         thresholds: &Thresholds,
         config: &Config,
     ) -> Outcome<PathBuf> {
+        let cluster = &without_key_names(cluster);
         let diagnosis = Diagnosis::of(cluster, thresholds);
         let json = serde_json::to_string_pretty(&diagnosis);
         let json = json.map_err(|error| failure(&self.path, &error.into()))?;
@@ -60,6 +61,20 @@ impl Bundle {
         written.map_err(|error| failure(&path, &error))?;
         Ok(path)
     }
+}
+
+/// Removes Quorate's request statistics, which name prefixes, keys and users. The findings are derived from the result,
+/// so they cannot quote them either.
+fn without_key_names(cluster: &ClusterSnapshot) -> ClusterSnapshot {
+    let mut cluster = cluster.clone();
+    for member in &mut cluster.members {
+        if let Value::Known(load) | Value::Stale { value: load, .. } = &mut member.load
+            && let Some(top) = &mut load.top
+        {
+            *top = Value::unknown("left out of the support archive");
+        }
+    }
+    cluster
 }
 
 /// The file name and contents of a member's metrics, if they can be read and are its own.
