@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Version, output, thorough};
+use testbed::{Version, output, thorough, wait_for};
 
 use super::operator::{
     NONE, STORE, WAIT, bring_back, confirm_once, etcd, fails, kill_at, power_off, replicated_keys,
@@ -176,7 +176,10 @@ fn check(layout: Layout, server: PathBuf, disaster: Disaster) -> Result<()> {
         assert!(Some(informer.lists()) > n_lists, "the informer has not listed again");
     }
     if is_kubeadm {
-        lab.hosts[0].run("pgrep kube-scheduler; pgrep kube-controller; test ! -e /etc/kubernetes/quorate-stopped")?;
+        lab.hosts[0].run("test ! -e /etc/kubernetes/quorate-stopped")?;
+        wait_for("the controllers", || {
+            lab.hosts[0].run("pgrep kube-scheduler; pgrep kube-controller")
+        })?;
     }
     Ok(())
 }
