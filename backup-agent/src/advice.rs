@@ -6,10 +6,22 @@ use std::sync::OnceLock;
 const PROGRAM: &str = "quorate-backup-agent";
 
 static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
+static CLUSTER_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
 
 /// Call once, after parsing the command line. The arguments name files, never secrets.
 pub fn set_store_arguments(arguments: Vec<String>) {
     STORE_ARGUMENTS.get_or_init(|| arguments);
+}
+
+/// The same for the flags that reach the cluster.
+pub fn set_cluster_arguments(arguments: Vec<String>) {
+    CLUSTER_ARGUMENTS.get_or_init(|| arguments);
+}
+
+/// Like [`command`], for a subcommand that also takes the cluster flags.
+pub fn cluster_command<S: Into<String>>(arguments: impl IntoIterator<Item = S>) -> String {
+    let cluster = CLUSTER_ARGUMENTS.get().into_iter().flatten().cloned();
+    command(arguments.into_iter().map(Into::into).chain(cluster))
 }
 
 /// A shell command for a subcommand that takes the store flags.

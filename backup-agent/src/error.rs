@@ -53,6 +53,9 @@ pub enum AgentError {
     /// A precondition does not hold, so nothing was done.
     #[error("{what}")]
     Refused { what: String, hint: String },
+    /// A change to the cluster was made only in part.
+    #[error("{what}")]
+    Incomplete { what: String, hint: String },
     /// A server started by the agent (replay, drill, recovery) did not come up or died.
     #[error("{what}")]
     Server {
@@ -114,6 +117,7 @@ impl AgentError {
             Self::Refused { .. } => 7,
             Self::Server { .. } | Self::Host { .. } => 8,
             Self::TooOld { .. } => 9,
+            Self::Incomplete { .. } => 10,
             Self::Cancelled => 130,
         }
     }
@@ -124,6 +128,7 @@ impl AgentError {
             Self::Configuration { hint, .. }
             | Self::Integrity { hint, .. }
             | Self::Host { hint, .. }
+            | Self::Incomplete { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
             Self::NotFound { .. } => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
@@ -209,8 +214,33 @@ impl AgentError {
             | Self::TooOld { .. }
             | Self::Refused { .. }
             | Self::Host { .. }
+            | Self::Incomplete { .. }
             | Self::Io { .. }
             | Self::Cancelled => false,
+        }
+    }
+}
+
+impl From<quorate_keyspace::Error> for AgentError {
+    fn from(error: quorate_keyspace::Error) -> Self {
+        use quorate_keyspace::Error;
+        let (what, hint) = (error.to_string(), error.hint());
+        match (error, hint) {
+            (Error::File(quorate_etcd_files::Error::Io { action, path, source }), _) => {
+                Self::Io { action, path, source }
+            }
+            (Error::Journal { path, source }, _) => {
+                Self::Io { action: "cannot use the undo file", path, source }
+            }
+            (Error::Scratch(source), _) => {
+                Self::Io { action: "write a temporary file in", path: "--spool-dir".into(), source }
+            }
+            (Error::Compacted(_) | Error::FutureRevision { .. }, _) => Self::NotFound { what },
+            (Error::Cluster(_), None) => Self::Cluster { what },
+            (Error::File(_) | Error::Member(_) | Error::Inconsistent(_), hint) => {
+                Self::Integrity { what, hint: hint.unwrap_or("Use another source.").into() }
+            }
+            (_, hint) => Self::refused(what, hint.unwrap_or_default()),
         }
     }
 }

@@ -11,7 +11,7 @@
 //! retention   prunes backups and merges deltas
 //! backup      takes a backup or imports a snapshot file
 //! timeline    decides which history a backup or delta belongs to
-//! resolve     turns a restore target into a plan, and the plan into a snapshot file
+//! resolve     turns a restore target into a plan, and the plan into a snapshot file or a view of keys
 //! catalogue   what a store contains, including pins and quarantined backups
 //! snapshot    downloads, verifies and reads snapshot files
 //! store       directory and S3 backends

@@ -19,4 +19,10 @@ for shape in ${SHAPES:-102:2000 1024:2000 102:40 1024:40}; do
     rm -rf "${work:?}"/*
     "$bin/examples/sample_snapshot" "$work/snapshot.db" "${shape%:*}" "${shape#*:}"
     measure du "$bin/quoratectl" du --depth 3 --file "$work/snapshot.db"
+    agent=$bin/quorate-backup-agent
+    measure "keys of one namespace, from the file" "$agent" keys /registry/pods/ns-7/ --from-file "$work/snapshot.db"
+    "$agent" import "$work/snapshot.db" --store "file://$work/store" --log-level error > /dev/null
+    for prefix in /registry/pods/ns-7/ /registry/pods/; do
+        measure "keys $prefix, from a compressed backup" "$agent" keys $prefix --from-backup latest --store "file://$work/store" --log-level error
+    done
 done

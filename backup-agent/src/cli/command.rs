@@ -14,13 +14,14 @@ use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
 use super::flags::{LogFormat, Output};
 use super::import::ImportCommand;
+use super::keys::{DiffCommand, GetCommand, HistoryCommand, KeysCommand, RestoreKeysCommand};
 use super::list::ListCommand;
 use super::pin::{PinCommand, UnpinCommand};
 use super::prune::PruneCommand;
 use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
-use super::settings::{print_settings, store_arguments, with_settings};
+use super::settings::{cluster_arguments, print_settings, store_arguments, with_settings};
 use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
 use crate::advice;
@@ -39,6 +40,7 @@ Exit codes:
   7    a precondition failed; nothing was changed
   8    a server or a host failed during a drill or a recovery
   9    the newest backup is too old
+  10   restore-keys did not write every key of its plan
   130  stopped by a signal or by the operator
 Any other code is a failure.
 
@@ -139,6 +141,42 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent restore latest --data-dir /var/lib/etcd-restored --store s3://backups/etcd"
     )]
     Restore(RestoreCommand),
+    /// List the keys in a backup, a snapshot file, a stopped member or the live cluster
+    ///
+    /// Reads the newest state in the store, unless a flag names another.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent keys /app/ --time \"10 minutes ago\" --store s3://backups/etcd"
+    )]
+    Keys(KeysCommand),
+    /// Print a key's value from a backup, a snapshot file, a stopped member or the live cluster
+    ///
+    /// Reads the newest state in the store, unless a flag names another.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent get /app/config --from-file snapshot.db"
+    )]
+    Get(GetCommand),
+    /// Show when keys were changed or deleted, and the command that undoes each change
+    ///
+    /// The list ends at the newest state in the store, unless a flag names another.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent history /app/ --deletions --store s3://backups/etcd"
+    )]
+    History(HistoryCommand),
+    /// Show which keys were added, changed and deleted since an earlier state
+    ///
+    /// Compares the newest state in the store with the live cluster, unless flags name others.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent diff /app/ --time \"1 hour ago\" --values --store s3://backups/etcd"
+    )]
+    Diff(DiffCommand),
+    /// Write keys from an earlier state into the live cluster
+    ///
+    /// Shows a plan, and saves an undo file before the first write. By default it only creates missing keys. A key that
+    /// another client writes meanwhile is never overwritten.
+    #[command(
+        after_help = "Example:\n  quorate-backup-agent restore-keys /app/ --time \"10 minutes ago\" --dry-run --store s3://backups/etcd"
+    )]
+    RestoreKeys(RestoreKeysCommand),
     /// Test a restore: boot a temporary server from a backup and compare its data
     #[command(
         after_help = "Example:\n  quorate-backup-agent drill latest --server-binary etcd --store s3://backups/etcd"
@@ -193,6 +231,7 @@ pub fn read_command_line() -> Result<CommandLine> {
     }
     let matches = command.clone().get_matches_from(arguments);
     advice::set_store_arguments(store_arguments(&command, &matches));
+    advice::set_cluster_arguments(cluster_arguments(&command, &matches));
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     Ok(CommandLine { doubts, ..line })
 }
@@ -228,6 +267,11 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Prune(command) => command.run(output).await,
         Command::Run(command) => Box::pin(command.run()).await,
         Command::Restore(command) => command.run(output).await,
+        Command::Keys(command) => Box::pin(command.run(output)).await,
+        Command::Get(command) => Box::pin(command.run(output)).await,
+        Command::History(command) => Box::pin(command.run(output)).await,
+        Command::Diff(command) => Box::pin(command.run(output)).await,
+        Command::RestoreKeys(command) => Box::pin(command.run(output)).await,
         Command::Drill(command) => command.run(output).await,
         Command::Recover(command) => Box::pin(command.run(output)).await,
         Command::Rejoin(command) => Box::pin(command.run(output)).await,

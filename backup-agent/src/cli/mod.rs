@@ -9,6 +9,7 @@ mod drill;
 mod fetch;
 mod flags;
 mod import;
+mod keys;
 mod list;
 mod notify;
 mod pin;

@@ -12,7 +12,7 @@ use clap::{Arg, ArgMatches, Args, Command};
 use quorate_input::{decode, tidy};
 use toml::{Table, Value};
 
-use super::flags::StoreFlags;
+use super::flags::{ClusterFlags, StoreFlags};
 use super::variables::{canonical, is_replaced_global};
 use crate::error::{AgentError, Result};
 
@@ -41,17 +41,29 @@ pub fn with_settings(
 
 /// The flags that another invocation needs to find and read the store. Includes values that were set by environment variables.
 pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    given_arguments(
+        command,
+        matches,
+        &StoreFlags::augment_args(Command::new("store").arg(Arg::new("config"))),
+    )
+}
+
+/// The same for reaching the cluster.
+pub fn cluster_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
+    given_arguments(command, matches, &ClusterFlags::augment_args(Command::new("cluster")))
+}
+
+/// Repeats those of the given arguments that `wanted` also has.
+fn given_arguments(command: &Command, matches: &ArgMatches, wanted: &Command) -> Vec<String> {
     let (mut leaf, mut given) = (command, matches);
     while let Some((name, below)) = given.subcommand() {
         let Some(subcommand) = leaf.find_subcommand(name) else { break };
         (leaf, given) = (subcommand, below);
     }
-    let store_flags = StoreFlags::augment_args(Command::new("store"));
-    let is_selected =
-        |arg: &&Arg| store_flags.get_arguments().any(|own| own.get_id() == arg.get_id());
+    let is_wanted = |arg: &&Arg| wanted.get_arguments().any(|own| own.get_id() == arg.get_id());
     let config = command.get_arguments().filter(|arg| arg.get_id() == "config");
     let mut arguments = Vec::new();
-    for arg in config.chain(leaf.get_arguments().filter(is_selected)) {
+    for arg in config.chain(leaf.get_arguments()).filter(is_wanted) {
         let id = arg.get_id().as_str();
         let is_given = given.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue);
         let Some(long) = arg.get_long().filter(|_| is_given) else { continue };

@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 
+use bytes::Bytes;
 use jiff::Timestamp;
 
 use super::refusal::Refusal;
@@ -42,7 +43,7 @@ pub struct Materialized {
     pub warnings: Vec<String>,
 }
 
-enum Failure {
+pub(super) enum Failure {
     Unusable { object: String, error: AgentError },
     Fatal(AgentError),
 }
@@ -53,38 +54,64 @@ impl From<AgentError> for Failure {
     }
 }
 
+/// Plans a request again and again, each time without the objects that turned out to be unusable.
+pub(super) struct Attempts<'a> {
+    pub request: &'a Request<'a>,
+    pub catalogue: Catalogue,
+    /// Empty at the start of each attempt.
+    pub scratch_dir: PathBuf,
+    skipped: Vec<(String, AgentError)>,
+}
+
+impl<'a> Attempts<'a> {
+    pub fn new(request: &'a Request<'a>, catalogue: &Catalogue) -> Self {
+        let scratch_dir = request.directory.join("restore");
+        Self { request, catalogue: catalogue.clone(), scratch_dir, skipped: Vec::new() }
+    }
+
+    pub fn plan(&mut self) -> Result<Plan> {
+        match resolve(&self.catalogue, self.request.scope, self.request.target) {
+            Ok(plan) => create_private_dir(&self.scratch_dir).map(|()| plan),
+            Err(refusal) if self.skipped.is_empty() => Err(refusal.into()),
+            Err(_) => Err(self.skipped.swap_remove(0).1),
+        }
+    }
+
+    /// Prepares the next attempt, or returns the error if no other plan can avoid it.
+    pub async fn recover_from(&mut self, failure: Failure) -> Result<()> {
+        let (object, error) = match failure {
+            Failure::Fatal(error) => return Err(error),
+            Failure::Unusable { object, error } => (object, error),
+        };
+        tracing::warn!(%object, %error, "object is not usable, planning without it");
+        std::fs::remove_dir_all(&self.scratch_dir)
+            .map_err(AgentError::io("remove", &self.scratch_dir))?;
+        // A running agent joins small deltas, so a missing object may have a successor.
+        if matches!(self.request.store.stat(&object).await, Ok(None)) {
+            self.catalogue = Catalogue::read(self.request.store).await?;
+        }
+        self.skipped.push((object, error));
+        self.skipped.iter().for_each(|(object, _)| self.catalogue.exclude(object));
+        Ok(())
+    }
+
+    pub fn warnings(&self) -> impl Iterator<Item = String> {
+        self.skipped.iter().map(|(object, error)| format!("skipped {object}: {error}"))
+    }
+}
+
 /// # Errors
 /// The resolver's refusal, or the first damage found if no plan avoids it.
 pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result<Materialized> {
-    let mut catalogue = catalogue.clone();
-    let mut skipped: Vec<(String, AgentError)> = Vec::new();
-    let scratch_dir = request.directory.join("restore");
+    let mut attempts = Attempts::new(request, catalogue);
     loop {
-        let plan = match resolve(&catalogue, request.scope, request.target) {
-            Ok(plan) => plan,
-            Err(refusal) if skipped.is_empty() => return Err(refusal.into()),
-            Err(_) => return Err(skipped.swap_remove(0).1),
-        };
-        create_private_dir(&scratch_dir)?;
-        match execute(request, &catalogue, &plan, &scratch_dir).await {
+        let plan = attempts.plan()?;
+        match execute(request, &attempts.catalogue, &plan, &attempts.scratch_dir).await {
             Ok(mut state) => {
-                let skipped =
-                    skipped.iter().map(|(object, error)| format!("skipped {object}: {error}"));
-                state.warnings.extend(skipped);
+                state.warnings.extend(attempts.warnings());
                 return Ok(state);
             }
-            Err(Failure::Fatal(error)) => return Err(error),
-            Err(Failure::Unusable { object, error }) => {
-                tracing::warn!(%object, %error, "object is not usable, planning without it");
-                std::fs::remove_dir_all(&scratch_dir)
-                    .map_err(AgentError::io("remove", &scratch_dir))?;
-                // A running agent joins small deltas, so a missing object may have a successor.
-                if matches!(request.store.stat(&object).await, Ok(None)) {
-                    catalogue = Catalogue::read(request.store).await?;
-                }
-                skipped.push((object, error));
-                skipped.iter().for_each(|(object, _)| catalogue.exclude(object));
-            }
+            Err(failure) => attempts.recover_from(failure).await?,
         }
     }
 }
@@ -106,11 +133,7 @@ async fn execute(
     let mut rows = Rows::default();
     for name in &plan.deltas {
         let unusable = |error| blame(&name.object, error, scratch_dir);
-        let parts = read_parts(request.store, name).await;
-        if matches!(parts, Err(AgentError::Integrity { .. })) {
-            quarantine_delta(request.store, name).await;
-        }
-        for part in parts.map_err(unusable)? {
+        for part in download_delta(request, name).await.map_err(unusable)? {
             let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
             let events = replay.feed(&delta).map_err(|error| rejected(name, error))?;
             rows.extend(&events, &delta.leases);
@@ -133,8 +156,17 @@ async fn execute(
     Ok(Materialized { base: base.clone(), file, content, as_of: replay.as_of(), warnings })
 }
 
+/// Returns the parts of a delta object, and quarantines it if it is damaged.
+pub(super) async fn download_delta(request: &Request<'_>, name: &DeltaName) -> Result<Vec<Bytes>> {
+    let parts = read_parts(request.store, name).await;
+    if matches!(parts, Err(AgentError::Integrity { .. })) {
+        quarantine_delta(request.store, name).await;
+    }
+    parts
+}
+
 /// Only a lasting fault of one object justifies another plan. An outage must not silently lead to older data.
-fn blame(object: &str, error: AgentError, scratch_dir: &Path) -> Failure {
+pub(super) fn blame(object: &str, error: AgentError, scratch_dir: &Path) -> Failure {
     let is_local = matches!(&error, AgentError::Io { path, .. } if path.starts_with(scratch_dir));
     match error.is_unreadable_object() && !is_local {
         true => Failure::Unusable { object: object.to_owned(), error },
@@ -142,7 +174,7 @@ fn blame(object: &str, error: AgentError, scratch_dir: &Path) -> Failure {
     }
 }
 
-fn rejected(name: &DeltaName, error: ReplayError) -> Failure {
+pub(super) fn rejected(name: &DeltaName, error: ReplayError) -> Failure {
     match error {
         ReplayError::ClockJump(time) => Failure::Fatal(Refusal::ClockJump(time).into()),
         ReplayError::OtherHistory(_) | ReplayError::Gap(_) => Failure::Unusable {
@@ -162,7 +194,12 @@ async fn write_rows(source: PathBuf, rows: Rows, revision: i64) -> Result<PathBu
     tokio::task::spawn_blocking(write).await.map_err(|_| AgentError::Cancelled)?
 }
 
-fn warnings(target: &Target, catalogue: &Catalogue, plan: &Plan, replay: &Replay) -> Vec<String> {
+pub(super) fn warnings(
+    target: &Target,
+    catalogue: &Catalogue,
+    plan: &Plan,
+    replay: &Replay,
+) -> Vec<String> {
     let (timeline, revision) = (&plan.base.cluster_id, replay.revision());
     let mut warnings = Vec::new();
     if matches!(target, Target::Latest | Target::LatestRecorded) {

@@ -1,6 +1,7 @@
 //! From a restore target to a snapshot file. Every command that chooses a backup goes through [`resolve`].
 //!
 //! `resolver` plans from the catalogue alone, `replay` decides which recorded events to apply, and `materialize` does the I/O.
+//! `view` carries out the same plans for reading keys.
 
 mod imported;
 mod materialize;
@@ -9,6 +10,7 @@ mod remnants;
 mod replay;
 mod resolver;
 mod rows;
+mod view;
 mod windows;
 
 pub use materialize::{Materialized, Request, materialize};
@@ -17,4 +19,5 @@ pub use replay::{Replay, ReplayError};
 pub use resolver::{
     Plan, Stop, Target, find_backup, resolve, restorable_revision, select_timeline,
 };
+pub use view::{Viewed, open_view};
 pub use windows::{Window, windows};

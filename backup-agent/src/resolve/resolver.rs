@@ -103,6 +103,32 @@ pub fn resolve(
     }
 }
 
+/// The same state, built on the newest backup from before `since`, or on the oldest one that deltas connect with it.
+pub(super) fn extend_back(catalogue: &Catalogue, mut plan: Plan, since: Timestamp) -> Plan {
+    let (revision, time) = match plan.stop {
+        Stop::Revision(revision) => (revision, Timestamp::MAX),
+        Stop::Time(time) => (i64::MAX, time),
+    };
+    let timeline = plan.base.cluster_id.clone();
+    // Imported files have no common history.
+    let backups = catalogue.valid_backups(Some(&timeline)).filter(|_| !is_imported(&timeline));
+    let mut older: Vec<_> =
+        backups.filter(|it| it.snapshot.revision < plan.base.snapshot.revision).collect();
+    older.sort_by_key(|backup| backup.snapshot.revision);
+    while let Some(base) = older.pop().filter(|_| plan.base.captured_at() > since) {
+        let longer = Plan {
+            base: base.clone(),
+            deltas: chain(catalogue, base, revision, time),
+            stop: plan.stop,
+        };
+        if longer.last_revision() < plan.last_revision().min(revision) {
+            break;
+        }
+        plan = longer;
+    }
+    plan
+}
+
 /// The backup that an id or `latest` means.
 pub fn find_backup(
     catalogue: &Catalogue,

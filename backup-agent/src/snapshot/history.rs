@@ -62,14 +62,19 @@ pub struct SnapshotHistory {
 
 impl SnapshotHistory {
     pub fn open(path: &Path, content: &SnapshotContent) -> Result<Self> {
+        Self::at(path, content.revision, content.compact_revision)
+    }
+
+    /// For a file whose revisions are known from its manifest.
+    pub fn at(path: &Path, revision: i64, compact_revision: i64) -> Result<Self> {
         let open = || {
             let database = SnapshotFile::open(path)?.database()?;
             let meta = database.bucket(bucket::META)?;
             let index = meta.map(|meta| meta.get(meta::CONSISTENT_INDEX)).transpose()?.flatten();
             Ok(Self {
                 database,
-                revision: content.revision,
-                compact_revision: content.compact_revision,
+                revision,
+                compact_revision,
                 raft_index: index.and_then(|bytes| meta::decode_number(&bytes)),
             })
         };

@@ -7,6 +7,7 @@ use std::time::Duration;
 use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
 
 const BYTES: &str = "{msg} [{bar:30}] {percent:>3}% {binary_bytes} of {binary_total_bytes} ({binary_bytes_per_sec}, {eta} left)";
+const ITEMS: &str = "{msg} [{bar:30}] {percent:>3}% {pos} of {len} ({eta} left)";
 const WORK: &str = "{msg} {spinner} {elapsed}";
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
@@ -20,6 +21,11 @@ impl Progress {
     /// Work that moves or reads `total` bytes.
     pub fn bytes(what: &'static str, total: u64) -> Self {
         Self::begin(what, ProgressBar::new(total), BYTES)
+    }
+
+    /// Work on `total` keys or revisions.
+    pub fn items(what: &'static str, total: u64) -> Self {
+        Self::begin(what, ProgressBar::new(total), ITEMS)
     }
 
     /// A spinner, for work of unknown length.
@@ -43,6 +49,10 @@ impl Progress {
 
     pub fn add(&self, n_bytes: u64) {
         self.0.inc(n_bytes);
+    }
+
+    pub fn set_done(&self, done: u64) {
+        self.0.set_position(done);
     }
 
     /// Sets a total that was unknown at the start.

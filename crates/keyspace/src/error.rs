@@ -25,6 +25,18 @@ pub enum Error {
     Compacted(i64),
     #[error("revision {wanted} does not exist: the newest revision is {newest}")]
     FutureRevision { wanted: i64, newest: i64 },
+    #[error("inconsistent data: {0}")]
+    Inconsistent(&'static str),
+    #[error("cannot use the undo file {}: {source}", path.display())]
+    Journal { path: PathBuf, source: io::Error },
+    #[error(
+        "the undo file is for cluster {expected:x}, but the endpoint belongs to cluster {found:x}"
+    )]
+    OtherCluster { expected: u64, found: u64 },
+    #[error(
+        "the cluster has gone back from revision {from} to {to} since the undo file was written"
+    )]
+    RolledBack { from: i64, to: i64 },
 }
 
 impl Error {
@@ -39,6 +51,11 @@ impl Error {
             Self::Cluster(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {
                 Some("Choose a prefix that this user may access, or log in as root.")
             }
+            Self::Cluster(error) if error.etcd() == Some(EtcdError::NoSpace) => Some(
+                "Free space or raise the quota, then disarm the NOSPACE alarm. `quoratectl du` shows what takes the space.",
+            ),
+            Self::OtherCluster { .. } => Some("Check that all endpoints belong to that cluster."),
+            Self::RolledBack { .. } => Some("The file no longer applies. Plan a new restore."),
             Self::Compacted(_) => Some("Use a later revision, or a backup that contains this one."),
             _ => None,
         }

@@ -1,17 +1,29 @@
-//! Reads the keys of a snapshot file, a stopped member or a live cluster, without starting a server.
+//! Reads the keys of a snapshot file, a stopped member or a live cluster without starting a server, and restores them.
 //!
-//! A [`FileView`] or a [`LiveView`] shows the keys at one revision, and a [`Selection`] says which of them are wanted.
-//! [`usage`] measures what takes the space. Values are streamed, so memory never grows with their size.
+//! A [`View`] shows the keys at one revision, and a [`Selection`] says which of them are wanted. On top of these:
+//! - [`usage`] measures what takes the space.
+//! - [`diff`] compares two views.
+//! - [`history`] lists what happened to keys.
+//! - [`restore`] writes keys from a view into a live cluster, without overwriting concurrent changes.
+//!
+//! Values are streamed or read on demand, so memory grows with the number of selected keys but not with their values.
 
+pub mod diff;
+mod entry;
 mod error;
 mod file;
+pub mod history;
 mod live;
 mod progress;
+pub mod restore;
 mod selection;
 pub mod usage;
+mod view;
 
+pub use entry::{Change, ChangeKind, Entry};
 pub use error::{Error, Result};
-pub use file::FileView;
+pub use file::{ChangeWriter, FileView};
 pub use live::{DEFAULT_RATE, LiveView};
 pub use progress::{Progress, Unit};
 pub use selection::Selection;
+pub use view::View;

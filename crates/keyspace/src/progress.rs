@@ -7,6 +7,7 @@ use std::sync::Arc;
 pub enum Unit {
     Bytes,
     Keys,
+    Revisions,
 }
 
 /// Receives the unit, the amount done and the total. The default ignores them.

@@ -12,6 +12,7 @@ const TROUBLESHOOTING: &str = include_str!("../../../docs/troubleshooting.md");
 const BACKUPS: &str = include_str!("../../../docs/backup.md");
 const RESTORE: &str = include_str!("../../../docs/restore.md");
 const RECOVERY: &str = include_str!("../../../docs/recovery-manual.md");
+const UNDO: &str = include_str!("../../../docs/undo.md");
 
 /// Timeout for one page. A page that hangs fails with its output so far.
 const TIMEOUT_SECONDS: &str = "200";
@@ -138,12 +139,17 @@ fn the_backup_manual_works() {
     let drill = first_block(BACKUPS, "Verify backups and run drills");
     let restore = first_block(RESTORE, "Restore a cluster");
     let point_in_time = first_block(RESTORE, "Restore to a point in time");
-    let one_key = first_block(RESTORE, "Restore a single key");
+    let undo = ["Find the change", "Look at the earlier state", "Restore the keys"];
+    let undo = undo.map(|title| first_block(UNDO, title)).concat();
     let recover = first_block(RECOVERY, "Run the recovery");
     let point_in_time = point_in_time
         .replace("2026-12-18T03:00:00Z", "$(cat /tmp/before)")
         .replace("123456", "$(cat /tmp/revision)");
-    let one_key = one_key.replace("KEY", "some20");
+    let undo = undo
+        .replace("/app/config", "some20")
+        .replace("restore-keys /app/", "restore-keys some --yes")
+        .replace("/app/", "some")
+        .replace("10 minutes ago", "$(cat /tmp/before)");
     assert_eq!(recover.lines().count(), 1, "{recover}");
     let recover = recover.split('#').next().unwrap().trim();
     let printed = run_in_sandbox(&format!(
@@ -154,7 +160,7 @@ fn the_backup_manual_works() {
          cat > /etc/default/quorate-backup-agent <<'SETTINGS'\n{}SETTINGS\n\
          put_keys\n{first}\n{config}\n{several}\n{encryption}\n{schedule}\n{prune}\n{check}\n{drill}\nslip\n{restore}\n\
          echo BEFORE THE SLIP\n{point_in_time}\necho AFTER IT\n\
-         {one_key}\nquoratectl get some20\n\
+         {undo}\nquoratectl get some20\n\
          kill $(cat /tmp/agent.pid)\nput_keys\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
          in_terminal '{recover}'\n\
          answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another one' ''\n\

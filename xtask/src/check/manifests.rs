@@ -27,7 +27,13 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ),
     (
         "crates/keyspace",
-        &["quorate-proto", "quorate-etcd-files", "quorate-storage", "quorate-client"],
+        &[
+            "quorate-proto",
+            "quorate-files",
+            "quorate-etcd-files",
+            "quorate-storage",
+            "quorate-client",
+        ],
     ),
     ("crates/metrics", &["quorate-proto"]),
     ("crates/tls", &["quorate-metrics", "quorate-host"]),

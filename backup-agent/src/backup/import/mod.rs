@@ -9,3 +9,4 @@ mod unpack;
 mod zip;
 
 pub use file::ExternalSnapshot;
+pub(crate) use unpack::unpack;

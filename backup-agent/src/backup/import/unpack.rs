@@ -21,13 +21,13 @@ const SECTOR_BYTES: u64 = 512;
 /// Follows the header of the first page.
 const BBOLT_MAGIC: [u8; 4] = 0xed0c_daed_u32.to_le_bytes();
 
-pub(super) struct Unpacked {
+pub(crate) struct Unpacked {
     pub size_bytes: u64,
     pub sha256: String,
     pub is_bare_database: bool,
 }
 
-pub(super) fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
+pub(crate) fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
     let _progress = Progress::work("reading the file");
     let unreadable = |error: io::Error| damaged(source, &error);
     let mut input = decompressed(open(source)?).map_err(unreadable)?;

@@ -78,7 +78,18 @@ impl Agent {
 
     /// Runs the program off the test's runtime, which may serve the S3 server.
     pub async fn run(&self, arguments: &[&str]) -> RunOutput {
-        let mut command = self.command(arguments);
+        Self::finish(self.command(arguments)).await
+    }
+
+    /// Runs a command that the agent printed, in a shell that has none of its settings.
+    pub async fn shell(line: &str) -> RunOutput {
+        let binary = std::path::Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", line]).env_clear().env("PATH", binary.parent().expect("a directory"));
+        Self::finish(command).await
+    }
+
+    async fn finish(mut command: Command) -> RunOutput {
         let output = tokio::task::spawn_blocking(move || command.output());
         let Output { status, stdout, stderr } =
             output.await.expect("a task").expect("the program starts");

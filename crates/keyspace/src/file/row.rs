@@ -15,12 +15,14 @@ pub(crate) struct Row<'a> {
     pub at: RevisionKey,
     pub key: &'a [u8],
     pub value: &'a [u8],
+    /// The whole `mvccpb.KeyValue`.
+    pub encoded: &'a Bytes,
 }
 
 impl<'a> Row<'a> {
     /// Returns `None` if the row is malformed.
     pub fn parse(revision: &[u8], encoded: &'a Bytes) -> Option<Self> {
-        let mut row = Self { at: RevisionKey::decode(revision)?, key: &[], value: &[] };
+        let mut row = Self { at: RevisionKey::decode(revision)?, key: &[], value: &[], encoded };
         let mut rest = &encoded[..];
         while !rest.is_empty() {
             match decode_key(&mut rest).ok()? {

@@ -25,7 +25,9 @@ const ROW_HEADER: u64 = 16;
 pub struct FileView {
     pub(crate) snapshot: SnapshotFile,
     pub(crate) database: Database,
-    revision: i64,
+    /// Rows that continue those of `database`, from a [`super::ChangeWriter`].
+    pub(super) appended: Option<Database>,
+    pub(crate) revision: i64,
     warnings: Vec<String>,
     /// Keeps a server from opening a bare database while it is read.
     _lock: Arc<FileLock>,
@@ -34,6 +36,9 @@ pub struct FileView {
 }
 
 impl FileView {
+    /// The warning about a file without a checksum.
+    pub const BARE_DATABASE: &str = "This is a bare database: it has no checksum, and lacks the writes that are only in the member's log.";
+
     /// Opens a snapshot, a bare database, or the data directory of a stopped etcd or Quorate member. A directory is
     /// exported, with the committed part of its log, to a temporary file in `scratch`.
     ///
@@ -51,13 +56,18 @@ impl FileView {
         if database.bucket(bucket::KEY)?.is_none() {
             return Err(FileError::unsupported(path, "not an etcd database").into());
         }
-        let warnings = Vec::from_iter(snapshot.digest().is_none().then(|| {
-            "This is a bare database: it has no checksum, and lacks the writes that are only in \
-             the member's log."
-                .to_owned()
-        }));
+        let warnings =
+            Vec::from_iter(snapshot.digest().is_none().then(|| Self::BARE_DATABASE.to_owned()));
         let revision = current_revision(&database)?;
-        Ok(Self { snapshot, database, revision, warnings, _lock: Arc::new(lock), export: None })
+        Ok(Self {
+            snapshot,
+            database,
+            appended: None,
+            revision,
+            warnings,
+            _lock: Arc::new(lock),
+            export: None,
+        })
     }
 
     fn open_member(path: &Path, scratch: &Path) -> Result<Self> {

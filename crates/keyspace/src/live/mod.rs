@@ -1,5 +1,6 @@
 //! Keys in a live cluster, read page by page at one revision.
 
+mod changes;
 mod pager;
 mod view;
 

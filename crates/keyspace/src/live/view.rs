@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use quorate_client::{Client, ClientError, Code, EtcdError, from_key_end};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -9,7 +10,7 @@ use tokio::time::Instant;
 
 use super::pager::Pager;
 use crate::selection::KeyRange;
-use crate::{Error, Progress, Result, Selection, Unit};
+use crate::{Entry, Error, Progress, Result, Selection, Unit};
 
 /// The default limit of a scan, in bytes per second.
 pub const DEFAULT_RATE: u64 = 32 << 20;
@@ -20,7 +21,8 @@ const KEY_COST: u64 = 512;
 #[derive(Clone)]
 pub struct LiveView {
     pub(crate) client: Client,
-    revision: i64,
+    pub(crate) revision: i64,
+    cluster_id: u64,
     rate: u64,
     is_best_effort: bool,
 }
@@ -38,18 +40,27 @@ impl LiveView {
     }
 
     async fn open(client: &Client, selection: &Selection, is_best_effort: bool) -> Result<Self> {
-        let mut view =
-            Self { client: client.clone(), revision: 0, rate: DEFAULT_RATE, is_best_effort };
-        view.revision = view.current_revision(selection).await?;
+        let mut view = Self {
+            client: client.clone(),
+            revision: 0,
+            cluster_id: 0,
+            rate: DEFAULT_RATE,
+            is_best_effort,
+        };
+        let header = view.header(selection).await?;
+        (view.revision, view.cluster_id) = (header.revision, header.cluster_id);
         Ok(view)
     }
 
-    async fn current_revision(&self, selection: &Selection) -> Result<i64> {
-        let key = selection.ranges().pop().map_or_else(from_key_end, |range| range.start);
+    async fn header(&self, selection: &Selection) -> Result<pb::ResponseHeader> {
+        let Some(KeyRange { start: key, .. }) = selection.ranges().pop() else {
+            // The user may have access to no other key.
+            return Ok(self.client.maintenance().status().await?.header.unwrap_or_default());
+        };
         let serializable = self.is_best_effort;
         let request =
             pb::RangeRequest { key, count_only: true, serializable, ..Default::default() };
-        Ok(self.client.kv().range(request).await?.header.unwrap_or_default().revision)
+        Ok(self.client.kv().range(request).await?.header.unwrap_or_default())
     }
 
     /// Limits scans to `rate` bytes per second. 0 removes the limit.
@@ -59,6 +70,26 @@ impl LiveView {
 
     pub fn revision(&self) -> i64 {
         self.revision
+    }
+
+    pub fn cluster_id(&self) -> u64 {
+        self.cluster_id
+    }
+
+    pub(crate) async fn entries(
+        &self,
+        selection: &Selection,
+        progress: &Progress,
+    ) -> Result<Vec<Entry>> {
+        let mut entries = Vec::new();
+        self.scan(selection, progress, |kv| entries.push(Entry::of(kv))).await?;
+        Ok(entries)
+    }
+
+    pub(crate) async fn get(&self, key: &Bytes) -> Result<Option<KeyValue>> {
+        let request =
+            pb::RangeRequest { key: key.clone(), revision: self.revision, ..Default::default() };
+        Ok(self.range(request).await?.kvs.pop())
     }
 
     /// Visits the selected keys in order. Returns the revision that the last of them was read at, which differs from
@@ -74,7 +105,7 @@ impl LiveView {
         loop {
             match view.scan_ranges(&mut ranges, &mut done, selection, progress, &mut visit).await {
                 Err(Error::Compacted(_)) if self.is_best_effort => {
-                    view.revision = view.current_revision(selection).await?;
+                    view.revision = view.header(selection).await?.revision;
                 }
                 outcome => return outcome.map(|()| view.revision),
             }

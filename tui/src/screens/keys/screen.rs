@@ -341,7 +341,7 @@ impl Screen for Keys {
 
     fn listing(&self, world: &World) -> Listing {
         let (rows, list, columns) = if self.is_in_space {
-            (self.space.rows(world), &self.space.list, self.space.columns())
+            (self.space.exported_rows(world), &self.space.list, self.space.columns())
         } else {
             (self.rows(world), &self.list, &COLUMNS[..])
         };

@@ -9,6 +9,7 @@ use quorate_keyspace::usage::{Node, Usage};
 use crate::app::{Effect, Location, Request, World};
 use crate::keymap::Action;
 use crate::query::{Query, Reply, WatchUpdate};
+use crate::style::printable;
 use crate::widgets::{List, Row};
 
 /// How long writes are counted.
@@ -181,6 +182,19 @@ impl Space {
 
     pub fn rows(&self, world: &World) -> Vec<Row> {
         self.items(world).into_iter().map(|(_, row)| row).collect()
+    }
+
+    /// The rows with whole keys and prefixes, because an export has no heading that names the open prefix.
+    pub fn exported_rows(&self, world: &World) -> Vec<Row> {
+        let exported = |(item, mut row): (Item, Row)| {
+            match item {
+                Item::Prefix(key) | Item::Key(key) => row.cells[0].text = printable(&key),
+                Item::Remainder => {}
+                Item::LargestKeys | Item::MostWritten => return None,
+            }
+            Some(row)
+        };
+        self.items(world).into_iter().filter_map(exported).collect()
     }
 
     pub fn selected(&self, world: &World) -> Option<Item> {

@@ -1,0 +1,65 @@
+//! Keys on the command line: reading the operator's argument, and writing one into a printed command.
+
+use std::ffi::OsString;
+
+use bytes::Bytes;
+use clap::Args;
+use quorate_cluster::text::is_drawn;
+use quorate_keyspace::Selection;
+
+use crate::error::{AgentError, Result};
+use crate::system::file_hash::hex;
+
+#[derive(Args, Debug)]
+pub struct KeyArgument {
+    /// Select the keys that start with this
+    #[arg(value_name = "PREFIX")]
+    pub prefix: Option<OsString>,
+    /// Select only the key that equals the argument
+    #[arg(long, requires = "prefix")]
+    exact: bool,
+    /// The argument is in hexadecimal, for a key that cannot be typed
+    #[arg(long, requires = "prefix")]
+    hex: bool,
+}
+
+impl KeyArgument {
+    /// All keys if there is no argument.
+    pub fn selection(&self) -> Result<Selection> {
+        let bytes = key_bytes(self.prefix.clone().unwrap_or_default(), self.hex)?;
+        if self.exact { exact_key(bytes) } else { Ok(Selection::Prefix(bytes)) }
+    }
+}
+
+pub fn exact_key(key: Bytes) -> Result<Selection> {
+    match key.is_empty() {
+        true => Err(AgentError::configuration("the key is empty", "Name the key to read.")),
+        false => Ok(Selection::key(key)),
+    }
+}
+
+pub fn key_bytes(argument: OsString, is_hex: bool) -> Result<Bytes> {
+    if !is_hex {
+        return Ok(argument.into_encoded_bytes().into());
+    }
+    let digit = |byte: &u8| char::from(*byte).to_digit(16);
+    let byte = |pair: &[u8]| Some((digit(pair.first()?)? << 4 | digit(pair.get(1)?)?) as u8);
+    let bytes: Option<Bytes> =
+        argument.as_encoded_bytes().trim_ascii().chunks(2).map(byte).collect();
+    bytes.ok_or_else(|| {
+        AgentError::configuration(
+            format!("{argument:?} is not hexadecimal"),
+            "With --hex, write two digits per byte, such as 2f61ff00.",
+        )
+    })
+}
+
+/// The arguments that name `key` in a printed command. No argument can hold a zero byte, and one that starts with a
+/// dash would be read as a flag.
+pub fn key_arguments(key: &[u8]) -> Vec<String> {
+    match std::str::from_utf8(key) {
+        Ok("") => vec!["--all-keys".into()],
+        Ok(text) if text.chars().all(is_drawn) && !text.starts_with('-') => vec![text.into()],
+        _ => vec!["--hex".into(), hex(key)],
+    }
+}

@@ -1,0 +1,165 @@
+//! `diff`: the keys that were added, changed and deleted between two states.
+
+use std::path::PathBuf;
+
+use bytes::Bytes;
+use clap::Args;
+use jiff::Timestamp;
+use quorate_cluster::text::printable;
+use quorate_keyspace::diff::{Change, Difference, compare, difference};
+use quorate_keyspace::{Entry, View};
+use serde_json::{Value, json};
+
+use super::argument::KeyArgument;
+use super::display::{self, JsonList, entry_json, with_key};
+use super::source::{Point, Reach, Source, SourceFlags};
+use crate::catalogue::BackupSelector;
+use crate::cli::flags::Output;
+use crate::cli::selection::parse_time;
+use crate::error::Result;
+
+/// Unchanged lines shown around a changed one.
+const CONTEXT_LINES: usize = 3;
+
+#[derive(Args, Debug)]
+pub struct DiffCommand {
+    #[command(flatten)]
+    keys: KeyArgument,
+    /// Also show how the values differ
+    #[arg(long)]
+    values: bool,
+    #[command(flatten)]
+    source: SourceFlags,
+    #[command(flatten)]
+    to: SecondPoint,
+}
+
+#[derive(Args, Debug)]
+#[command(next_help_heading = "State to compare with [default: the live cluster]")]
+#[group(multiple = false)]
+struct SecondPoint {
+    /// The state in the store at this time
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to_time: Option<Timestamp>,
+    /// This revision of the same timeline, file or cluster as the first state
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
+    to_revision: Option<i64>,
+    /// A full backup: its ID, or `latest`
+    #[arg(long, value_name = "ID")]
+    to_backup: Option<BackupSelector>,
+    /// A snapshot file
+    #[arg(long, value_name = "FILE")]
+    to_file: Option<PathBuf>,
+}
+
+impl SecondPoint {
+    fn point(self, first: &Point, opened: &Source) -> Point {
+        let in_store = Point { cluster_id: first.cluster_id.clone(), ..Point::default() };
+        match self {
+            Self { to_time: time @ Some(_), .. } => Point { time, ..in_store },
+            Self { to_backup: from_backup @ Some(_), .. } => {
+                Point { from_backup, ..Point::default() }
+            }
+            Self { to_file: from_file @ Some(_), .. } => Point { from_file, ..Point::default() },
+            Self { to_revision: revision @ Some(_), .. } => Point {
+                revision,
+                time: None,
+                cluster_id: opened.facts.timeline.clone(),
+                ..first.clone()
+            },
+            _ => Point { live: true, ..Point::default() },
+        }
+    }
+}
+
+/// A key in one of the two states. The value is read only with `--values`.
+struct Side {
+    entry: Entry,
+    value: Option<Bytes>,
+}
+
+impl Side {
+    async fn read(view: &View, entry: Option<Entry>, with_value: bool) -> Result<Option<Self>> {
+        let Some(entry) = entry else { return Ok(None) };
+        let value = if with_value { Some(view.value(&entry).await?) } else { None };
+        Ok(Some(Self { entry, value }))
+    }
+
+    fn json(&self) -> Value {
+        let mut object = entry_json(&self.entry);
+        if let Some(value) = &self.value {
+            object["value_base64"] = display::value_json(value);
+        }
+        object
+    }
+}
+
+impl DiffCommand {
+    pub async fn run(self, output: Output) -> Result<()> {
+        let (selection, flags) = (self.keys.selection()?, &self.source);
+        let from = flags.open(&flags.point, &selection, Reach::default()).await?;
+        let old = from.view.entries(&selection, &display::progress("reading keys")).await?;
+        let to =
+            flags.open(&self.to.point(&flags.point, &from), &selection, Reach::default()).await?;
+        let new = to.view.entries(&selection, &display::progress("reading keys")).await?;
+        if let Some((first, second)) = from.cluster_id.zip(to.cluster_id).filter(|(a, b)| a != b) {
+            tracing::warn!("the states belong to different clusters: {first:x} and {second:x}");
+        }
+        let head = json!({"from": from.facts, "to": to.facts});
+        let mut list = (output == Output::Json).then(|| JsonList::begin(&head, "changes"));
+        let [mut added, mut changed, mut deleted, mut unchanged] = [0_u64; 4];
+        for difference in compare(old, new) {
+            let key = difference.key().clone();
+            let (word, count, old, new) = match difference {
+                Difference::Added(new) => ("added", &mut added, None, Some(new)),
+                Difference::Changed { old, new } => ("changed", &mut changed, Some(old), Some(new)),
+                Difference::Deleted(old) => ("deleted", &mut deleted, Some(old), None),
+                Difference::Unchanged(_) => {
+                    unchanged += 1;
+                    continue;
+                }
+            };
+            *count += 1;
+            let old = Side::read(&from.view, old, self.values).await?;
+            let new = Side::read(&to.view, new, self.values).await?;
+            match &mut list {
+                Some(list) => {
+                    let [old, new] = [old, new].map(|side| side.as_ref().map(Side::json));
+                    list.push(&with_key(&key, json!({"change": word, "old": old, "new": new})));
+                }
+                None => print_change(word, &key, old.as_ref(), new.as_ref()),
+            }
+        }
+        match list {
+            Some(list) => list.end(),
+            None => eprintln!(
+                "{added} added, {changed} changed, {deleted} deleted, {unchanged} unchanged\nfrom {}\nto   {}",
+                from.facts, to.facts
+            ),
+        }
+        Ok(())
+    }
+}
+
+fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) {
+    let lease = |side: &Side| display::lease(&side.entry).unwrap_or_else(|| "none".to_owned());
+    let leases = old.map(lease).zip(new.map(lease)).filter(|(old, new)| old != new);
+    let leases = leases.map(|(old, new)| format!("  (lease {old} -> {new})")).unwrap_or_default();
+    println!("{word:<7}  {}{leases}", printable(key));
+    let lines = |side: Option<&Side>| side?.value.as_deref().map(display::value_lines);
+    let changes = difference(&lines(old).unwrap_or_default(), &lines(new).unwrap_or_default());
+    let mut is_skipping = false;
+    for (at, change) in changes.iter().enumerate() {
+        let mut nearby =
+            changes.iter().take(at + CONTEXT_LINES + 1).skip(at.saturating_sub(CONTEXT_LINES));
+        let is_shown = nearby.any(|change| !matches!(change, Change::Same(_)));
+        match change {
+            _ if !is_shown && is_skipping => {}
+            _ if !is_shown => println!("    ..."),
+            Change::Same(line) => println!("    {line}"),
+            Change::Removed(line) => println!("  - {line}"),
+            Change::Added(line) => println!("  + {line}"),
+        }
+        is_skipping = !is_shown;
+    }
+}

@@ -1,0 +1,95 @@
+//! How keys, values and progress are shown. Every value that these commands print passes through [`value_lines`] or
+//! [`value_json`].
+
+use std::sync::{Mutex, PoisonError};
+
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use quorate_cluster::text::{is_drawn, printable};
+use quorate_keyspace::{Entry, Unit};
+use serde_json::{Value, json};
+
+use crate::system::progress::Progress;
+
+/// Bytes per line of a binary value.
+const BINARY_LINE: usize = 48;
+
+/// A value as lines that are safe for a terminal: text as it is, and anything else escaped.
+pub fn value_lines(value: &[u8]) -> Vec<String> {
+    let is_safe = |letter| is_drawn(letter) || matches!(letter, '\n' | '\t');
+    match std::str::from_utf8(value) {
+        Ok(text) if text.chars().all(is_safe) => text.split('\n').map(str::to_owned).collect(),
+        _ => value.chunks(BINARY_LINE).map(printable).collect(),
+    }
+}
+
+pub fn value_json(value: &[u8]) -> Value {
+    STANDARD.encode(value).into()
+}
+
+/// Adds a key to `object` twice: escaped for people, and exactly in base64.
+pub fn with_key(key: &[u8], mut object: Value) -> Value {
+    object["key"] = printable(key).into();
+    object["key_base64"] = STANDARD.encode(key).into();
+    object
+}
+
+/// Lease IDs are hexadecimal, as `etcdctl lease` takes them. As numbers they would also be too large for `jq`.
+pub fn lease(entry: &Entry) -> Option<String> {
+    (entry.lease != 0).then(|| format!("{:x}", entry.lease))
+}
+
+pub fn entry_json(entry: &Entry) -> Value {
+    json!({
+        "size_bytes": entry.size,
+        "create_revision": entry.create_revision,
+        "mod_revision": entry.mod_revision,
+        "version": entry.version,
+        "lease": lease(entry),
+    })
+}
+
+/// `1 key`, `2 keys`.
+pub fn count_keys(count: impl TryInto<u64>) -> String {
+    match count.try_into().unwrap_or(u64::MAX) {
+        1 => "1 key".to_owned(),
+        count => format!("{count} keys"),
+    }
+}
+
+/// Prints a JSON object whose last field is a list, one element at a time, because the list can be very long.
+pub struct JsonList {
+    separator: char,
+}
+
+impl JsonList {
+    /// `head` is an object with the other fields.
+    pub fn begin(head: &Value, field: &str) -> Self {
+        let head = head.to_string();
+        println!("{},\"{field}\":[", head.strip_suffix('}').unwrap_or(&head));
+        Self { separator: ' ' }
+    }
+
+    pub fn push(&mut self, element: &Value) {
+        println!("{}{element}", std::mem::replace(&mut self.separator, ','));
+    }
+
+    pub fn end(self) {
+        println!("]}}");
+    }
+}
+
+/// A progress bar that adapts to what the scan counts. It disappears when the result is dropped.
+pub fn progress(what: &'static str) -> quorate_keyspace::Progress {
+    let shown: Mutex<Option<(Unit, Progress)>> = Mutex::new(None);
+    quorate_keyspace::Progress::new(move |unit, done, total| {
+        let mut shown = shown.lock().unwrap_or_else(PoisonError::into_inner);
+        shown.take_if(|(current, _)| *current != unit);
+        let (_, bar) = shown.get_or_insert_with(|| match unit {
+            Unit::Bytes => (unit, Progress::bytes(what, total)),
+            Unit::Keys | Unit::Revisions => (unit, Progress::items(what, total)),
+        });
+        bar.set_total(total);
+        bar.set_done(done);
+    })
+}

@@ -1,0 +1,177 @@
+//! `history`: when keys were created, changed and deleted, and the command that undoes each change.
+
+use clap::Args;
+use jiff::{SignedDuration, Timestamp};
+use quorate_cluster::text::printable;
+use quorate_keyspace::ChangeKind;
+use quorate_keyspace::history::{self, Event, History, Options};
+use serde_json::{Value, json};
+
+use super::argument::{KeyArgument, key_arguments};
+use super::display::{self, with_key};
+use super::source::{Point, Reach, Source, SourceFlags};
+use crate::advice;
+use crate::cli::flags::Output;
+use crate::cli::print;
+use crate::cli::selection::parse_time;
+use crate::error::Result;
+
+/// How far back the deltas are read without `--since`.
+const DEFAULT_REACH: SignedDuration = SignedDuration::from_hours(24);
+
+#[derive(Args, Debug)]
+#[command(mut_arg("prefix", |prefix| prefix.required(true).value_name("KEY-OR-PREFIX")))]
+pub struct HistoryCommand {
+    #[command(flatten)]
+    keys: KeyArgument,
+    /// List the recorded changes back to this time [default: at least 24 hours]
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with_all = ["from_backup", "from_file", "from_data_dir", "live"])]
+    since: Option<Timestamp>,
+    /// Show only the newest N events
+    #[arg(long, value_name = "N", default_value_t = 20)]
+    limit: usize,
+    /// Show only deletions
+    #[arg(long)]
+    deletions: bool,
+    /// Group only the deletions of one revision, not those that follow each other closely
+    #[arg(long)]
+    by_revision: bool,
+    #[command(flatten)]
+    source: SourceFlags,
+}
+
+impl HistoryCommand {
+    pub async fn run(self, output: Output) -> Result<()> {
+        let (selection, point) = (self.keys.selection()?, &self.source.point);
+        let since = match point.from_backup {
+            // The named backup stays the base.
+            Some(_) => Timestamp::MAX,
+            None => self
+                .since
+                .unwrap_or_else(|| point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH),
+        };
+        let reach = Reach { since: Some(since), until: None };
+        let mut source = self.source.open(point, &selection, reach).await?;
+        let options = Options {
+            after: self.since.map_or(0, |since| source.last_revision_before(since)),
+            limit: self.limit,
+            only_deletions: self.deletions,
+            groups_revisions: !self.by_revision,
+            times: std::mem::take(&mut source.times),
+        };
+        let progress = display::progress("reading changes");
+        let history = history::read(&source.view, &selection, options, &progress).await?;
+        drop(progress);
+        let notes = notes(&history, &source);
+        let undo = |event| undo_command(event, point, &source);
+        if output == Output::Json {
+            print::json(&json!({
+                "source": source.facts,
+                "complete_after_revision": history.complete_after,
+                "omitted": history.omitted,
+                "events": Value::from_iter(history.events.iter().map(|it| event_json(it, undo(it)))),
+                "notes": notes,
+            }));
+            return Ok(());
+        }
+        match history.events.is_empty() {
+            true => println!("No changes were found."),
+            false => println!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"),
+        }
+        for event in &history.events {
+            println!("{}\n    undo: {}", event_line(event), undo(event));
+        }
+        println!("\n{}", notes.join("\n"));
+        Ok(())
+    }
+}
+
+fn time(event: &Event) -> Option<Timestamp> {
+    Timestamp::from_millisecond(event.time_ms?).ok()
+}
+
+fn event_line(event: &Event) -> String {
+    let time = time(event).map_or_else(|| "unknown".to_owned(), print::time);
+    let revisions = match (event.first_revision, event.last_revision) {
+        (first, last) if first == last => first.to_string(),
+        (first, last) => format!("{first}-{last}"),
+    };
+    let (key, size) = (printable(&event.key), print::bytes(event.size));
+    let what = match (event.kind, event.keys) {
+        (ChangeKind::Created, _) => format!("created  {key}  ({size})"),
+        (ChangeKind::Changed, _) => format!("changed  {key}  ({size})"),
+        (ChangeKind::Deleted, 1) => format!("deleted  {key}"),
+        (ChangeKind::Deleted, keys) => format!("deleted  {key}*  ({keys} keys)"),
+    };
+    format!("{time:<20}  {revisions:<15}  {what}")
+}
+
+fn event_json(event: &Event, undo: String) -> Value {
+    let fields = json!({
+        "change": event.kind,
+        "keys": event.keys,
+        "first_revision": event.first_revision,
+        "last_revision": event.last_revision,
+        "time": time(event),
+        "size_bytes": event.size,
+        "undo": undo,
+    });
+    with_key(&event.key, fields)
+}
+
+/// The `restore-keys` command that returns the event's keys, and no others, to their state before it.
+fn undo_command(event: &Event, point: &Point, source: &Source) -> String {
+    let before = event.first_revision - 1;
+    let mut words = vec!["restore-keys".to_owned()];
+    words.extend(key_arguments(&event.key));
+    let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
+    match (event.kind, event.keys) {
+        (ChangeKind::Created, _) => add(&["--exact", "--delete-extra"]),
+        (ChangeKind::Changed, _) => add(&["--exact", "--overwrite"]),
+        (ChangeKind::Deleted, 1) => add(&["--exact"]),
+        (ChangeKind::Deleted, _) => add(&["--deleted-until", &event.last_revision.to_string()]),
+    }
+    add(&["--revision", &before.to_string()]);
+    // Only the backup itself holds the revisions before it. The resolver also rejects a revision of an imported file.
+    let is_in_base = source.base.is_some_and(|(base, _)| before <= base);
+    match (point.path(), &source.facts.backup, &source.facts.timeline) {
+        (Some(path), ..) => {
+            let flag = if point.from_file.is_some() { "--from-file" } else { "--from-data-dir" };
+            add(&[flag, &std::path::absolute(path).as_deref().unwrap_or(path).to_string_lossy()]);
+        }
+        (_, Some(backup), _) if is_in_base => add(&["--from-backup", backup.as_str()]),
+        (_, _, Some(timeline)) => add(&["--cluster-id", timeline]),
+        _ => add(&["--live"]),
+    }
+    advice::cluster_command(words)
+}
+
+/// Which parts of the past the list does not cover, and how to see them.
+fn notes(history: &History, source: &Source) -> Vec<String> {
+    let mut notes = Vec::new();
+    if history.omitted > 0 {
+        notes.push(format!(
+            "{} older events are not shown. Raise --limit to see them.",
+            history.omitted
+        ));
+    }
+    let (after, is_store) = (history.complete_after, source.facts.backup.is_some());
+    if after > 1 {
+        notes.push(match is_store {
+            true => format!("Changes up to revision {after} are not shown. If the timeline has older backups and deltas, an earlier --since reads them."),
+            false => format!("Changes up to revision {after} are not shown, because they have been compacted."),
+        });
+    }
+    if history.events.iter().any(|event| event.time_ms.is_none()) {
+        notes.push("etcd stores no times. They are known only for changes that the agent recorded in deltas.".into());
+    }
+    if source.has_late_times {
+        notes.push(
+            "Some changes happened while no agent was recording, and are dated too late.".into(),
+        );
+    }
+    let is_live = !is_store && source.facts.path.is_none();
+    let later = if is_live { "" } else { " For later changes, try --live." };
+    notes.push(format!("The list ends at {}.{later}", source.facts));
+    notes
+}

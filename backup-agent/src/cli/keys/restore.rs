@@ -1,0 +1,263 @@
+//! `restore-keys`: writes keys from an earlier state into the live cluster. It also resumes and undoes such a restore.
+
+use std::path::{Path, PathBuf};
+
+use clap::{Args, ValueEnum};
+use jiff::Timestamp;
+use quorate_client::Client;
+use quorate_keyspace::Selection;
+use quorate_keyspace::restore::{self, Journal, LeasePolicy, Options, Plan};
+use serde_json::{Value, json};
+
+use super::argument::KeyArgument;
+use super::display::{self, count_keys};
+use super::restore_report::{outcome_json, plan_json, print_outcome, print_plan};
+use super::source::{Point, Reach, Source, SourceFlags};
+use crate::advice;
+use crate::cli::flags::Output;
+use crate::cli::{print, prompt};
+use crate::error::{AgentError, Result};
+
+/// The arguments that describe a new restore.
+const NEW_RESTORE: [&str; 8] = [
+    "prefix",
+    "all_keys",
+    "overwrite",
+    "delete_extra",
+    "leases",
+    "deleted_until",
+    "origin",
+    "revision",
+];
+
+#[derive(Args, Debug)]
+#[command(mut_arg("prefix", |prefix| prefix.required_unless_present_any(["all_keys", "resume", "undo"])))]
+pub struct RestoreKeysCommand {
+    #[command(flatten)]
+    keys: KeyArgument,
+    /// Select every key, instead of a prefix
+    #[arg(long, conflicts_with = "prefix")]
+    all_keys: bool,
+    /// Select only the keys that were deleted after --revision, up to and including this revision
+    #[arg(long, value_name = "N", requires = "revision", conflicts_with_all = ["overwrite", "delete_extra"])]
+    deleted_until: Option<i64>,
+    /// Also revert keys that have another value now
+    #[arg(long)]
+    overwrite: bool,
+    /// Also delete selected keys that did not exist then
+    #[arg(long)]
+    delete_extra: bool,
+    /// What to do with keys that had a lease
+    #[arg(long, value_enum, default_value_t)]
+    leases: Leases,
+    /// Allow a backup of one cluster to be restored into another
+    #[arg(long)]
+    allow_other_cluster: bool,
+    /// Show the plan with all its keys, and change nothing
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    yes: bool,
+    /// Where to save the plan with the old and new values [default: restore-keys-TIME.undo]
+    #[arg(long, value_name = "FILE")]
+    undo_file: Option<PathBuf>,
+    /// Finish the interrupted restore that saved this undo file
+    #[arg(long, value_name = "FILE", conflicts_with_all = NEW_RESTORE, conflicts_with_all = ["undo", "undo_file"])]
+    resume: Option<PathBuf>,
+    /// Revert the restore that saved this undo file, except for keys that have changed since
+    #[arg(long, value_name = "FILE", conflicts_with_all = NEW_RESTORE)]
+    undo: Option<PathBuf>,
+    #[command(flatten)]
+    source: SourceFlags,
+}
+
+#[derive(Clone, Copy, Debug, Default, ValueEnum)]
+enum Leases {
+    /// Leave them out. They are usually locks or signs of life, which their owners create again
+    #[default]
+    Skip,
+    /// Attach them to their lease if it is still alive in the same cluster, and leave out the others
+    Keep,
+    /// Restore them without a lease. They will never expire
+    Detach,
+}
+
+impl RestoreKeysCommand {
+    pub async fn run(self, output: Output) -> Result<()> {
+        let client = self.source.cluster.connect().await?;
+        if let Some(path) = &self.resume {
+            let journal = Journal::open(path)?;
+            let document = json!({"remaining": journal.remaining()});
+            if output == Output::Table {
+                println!(
+                    "{} of the plan in {} remain.",
+                    count_keys(journal.remaining()),
+                    path.display()
+                );
+            }
+            return match self.is_confirmed(output, &document)? {
+                true => execute(journal, &client, document, output).await,
+                false => Ok(()),
+            };
+        }
+        // The source owns the temporary files that the plan reads its values from.
+        let (plan, source) = match &self.undo {
+            Some(path) => {
+                let progress = display::progress("reading keys");
+                (Box::pin(Plan::undo(Journal::open(path)?, &client, &progress)).await?, None)
+            }
+            None => {
+                Box::pin(self.plan(&client)).await.map(|(plan, source)| (plan, Some(source)))?
+            }
+        };
+        let mut document = json!({"source": source.as_ref().map(|source| &source.facts)});
+        match output {
+            Output::Json => document["plan"] = plan_json(&plan),
+            Output::Table => {
+                print_plan(&plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
+            }
+        }
+        if plan.steps.is_empty() {
+            finish_unchanged(output, &document, "There is nothing to write.");
+        } else if self.is_confirmed(output, &document)? {
+            let name =
+                || Timestamp::now().strftime("restore-keys-%Y%m%dT%H%M%S%.3fZ.undo").to_string();
+            let path = self.undo_file.clone().unwrap_or_else(|| name().into());
+            let progress = display::progress("saving the undo file");
+            let journal = Box::pin(Journal::create(&path, &plan, &progress)).await?;
+            drop((progress, plan, source));
+            execute(journal, &client, document, output).await?;
+        }
+        Ok(())
+    }
+
+    async fn plan(&self, client: &Client) -> Result<(Plan, Source)> {
+        let (mut selection, point) = (self.keys.selection()?, &self.source.point);
+        self.check_arguments(&selection, point)?;
+        let reach = Reach { since: None, until: self.deleted_until };
+        let source = self.source.open(point, &selection, reach).await?;
+        let progress = display::progress("reading keys");
+        if self.deleted_until.is_some() {
+            selection =
+                source.later.deleted_after(&selection, source.view.revision(), &progress).await?;
+        }
+        let leases = match self.leases {
+            Leases::Skip => LeasePolicy::Skip,
+            Leases::Keep => LeasePolicy::Keep,
+            Leases::Detach => LeasePolicy::Detach,
+        };
+        let (overwrite, delete_extra) = (self.overwrite, self.delete_extra);
+        let options =
+            Options { overwrite, delete_extra, leases, source_cluster: source.cluster_id };
+        let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
+        let target = plan.target.cluster_id();
+        match source.cluster_id.filter(|id| *id != target && !self.allow_other_cluster) {
+            Some(id) => Err(AgentError::refused(
+                format!(
+                    "the backup is of cluster {id:x}, but {} belongs to cluster {target:x}",
+                    client.current_endpoint()
+                ),
+                "Check --endpoints. If this is intended, or the cluster got a new ID in a restore or recovery, add --allow-other-cluster.",
+            )),
+            None => Ok((plan, source)),
+        }
+    }
+
+    fn check_arguments(&self, selection: &Selection, point: &Point) -> Result<()> {
+        // An unset shell variable must not select the whole cluster.
+        if matches!(selection, Selection::Prefix(prefix) if prefix.is_empty()) && !self.all_keys {
+            return Err(AgentError::configuration(
+                "the prefix is empty",
+                "To restore every key, use --all-keys instead of a prefix.",
+            ));
+        }
+        // The newest state usually contains the mistake.
+        if point.time.is_none()
+            && point.revision.is_none()
+            && point.from_backup.is_none()
+            && point.path().is_none()
+        {
+            return Err(AgentError::configuration(
+                "no earlier state was specified",
+                "Add --time, --revision, --from-backup, --from-file or --from-data-dir. `history` shows when the keys changed.",
+            ));
+        }
+        match self.deleted_until <= point.revision && self.deleted_until.is_some() {
+            true => Err(AgentError::configuration(
+                "--deleted-until is not later than --revision",
+                "Set --revision to the state before the deletions, and --deleted-until to the last of them.",
+            )),
+            false => Ok(()),
+        }
+    }
+
+    /// Returns false for a dry run, after finishing its output.
+    fn is_confirmed(&self, output: Output, document: &Value) -> Result<bool> {
+        if self.dry_run {
+            finish_unchanged(output, document, "This was a dry run. Nothing was changed.");
+        } else if !self.yes && (output == Output::Json || !prompt::is_interactive()) {
+            return Err(AgentError::refused(
+                "the plan was not confirmed, so nothing was changed",
+                "Review it with --dry-run, then add --yes.",
+            ));
+        } else if !self.yes {
+            prompt::confirm("\nWrite these keys to the cluster?", "yes")?;
+        }
+        Ok(!self.dry_run)
+    }
+}
+
+fn finish_unchanged(output: Output, document: &Value, text: &str) {
+    match output {
+        Output::Json => print::json(document),
+        Output::Table => println!("\n{text}"),
+    }
+}
+
+async fn execute(
+    mut journal: Journal,
+    client: &Client,
+    mut document: Value,
+    output: Output,
+) -> Result<()> {
+    let path =
+        std::path::absolute(journal.path()).map_err(AgentError::io("find", journal.path()))?;
+    let [resume, undo] = ["--resume", "--undo"].map(|flag| follow_up(flag, &path));
+    // Printed before the first write, because a killed process cannot print it.
+    eprintln!("\nThe undo file is {}. If this is interrupted, run:\n  {resume}", path.display());
+    let outcome =
+        Box::pin(restore::execute(&mut journal, client, &display::progress("writing keys"))).await;
+    let outcome = outcome.map_err(|error| match error {
+        quorate_keyspace::Error::OtherCluster { .. }
+        | quorate_keyspace::Error::RolledBack { .. } => error.into(),
+        error => AgentError::Incomplete {
+            what: format!(
+                "the restore stopped with {} to go: {error}",
+                count_keys(journal.remaining())
+            ),
+            hint: format!(
+                "{}\nTo continue, run `{resume}`.\nTo revert what was written, run `{undo}`.",
+                error.hint().unwrap_or("Fix the cause first.")
+            ),
+        },
+    })?;
+    match output {
+        Output::Json => {
+            document["result"] = outcome_json(&outcome, &path, &undo);
+            print::json(&document);
+        }
+        Output::Table => print_outcome(&outcome, &undo),
+    }
+    match outcome.skipped.len() {
+        0 => Ok(()),
+        count => Err(AgentError::Incomplete {
+            what: format!("{} of the plan could not be written", count_keys(count)),
+            hint: "All other keys were written. Use `diff --values` to see what the remaining ones hold.".into(),
+        }),
+    }
+}
+
+fn follow_up(flag: &str, undo_file: &Path) -> String {
+    advice::cluster_command(["restore-keys", flag, &undo_file.to_string_lossy()])
+}

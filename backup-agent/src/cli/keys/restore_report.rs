@@ -1,0 +1,119 @@
+//! Prints the plan and the result of `restore-keys`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use bytes::Bytes;
+use quorate_cluster::text::printable;
+use quorate_keyspace::restore::{Action, Outcome, Plan, SkipReason};
+use serde_json::{Value, json};
+
+use super::display::{count_keys, with_key};
+use super::source::Source;
+
+/// How many keys of each kind are listed before a confirmation.
+const KEYS_SHOWN: usize = 10;
+
+/// `source` is `None` for an undo.
+pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_all: bool) {
+    let limit = if shows_all { usize::MAX } else { KEYS_SHOWN };
+    match source {
+        Some(source) => println!("Restore from {}", source.facts),
+        None => println!("Undo a restore"),
+    }
+    let (cluster, revision) = (plan.target.cluster_id(), plan.target.revision());
+    println!("into cluster {cluster:x} at {endpoint}, now at revision {revision}.");
+    if source.is_some_and(|source| source.cluster_id.is_none()) {
+        println!("The source does not record its cluster. Check that this is the right one.");
+    }
+    let actions =
+        [(Action::Create, "Create"), (Action::Overwrite, "Overwrite"), (Action::Delete, "Delete")];
+    for (action, verb) in actions {
+        let steps = plan.steps.iter().filter(|step| step.action() == action);
+        let keys: Vec<_> = steps.map(|step| &step.key).collect();
+        print_keys(&format!("{verb} {}", count_keys(keys.len())), &keys, limit);
+    }
+    print_skipped("Skip", &plan.skipped, limit);
+    match (plan.unchanged, plan.steps.len() + plan.skipped.len()) {
+        (0, 0) if source.is_some() => println!("\nNo key matches, neither then nor now."),
+        (0, _) => {}
+        (count, _) => println!("\nAlready as wanted: {}.", count_keys(count)),
+    }
+}
+
+pub fn print_outcome(outcome: &Outcome, undo: &str) {
+    print_skipped("Skipped", &outcome.skipped, usize::MAX);
+    let recreated: Vec<_> = outcome.recreated.iter().collect();
+    print_keys(
+        "Restored, although another client created and deleted them moments before",
+        &recreated,
+        usize::MAX,
+    );
+    if let Some(reason) = outcome.unchecked {
+        println!(
+            "\nA key that another client created and deleted since the plan may exist again: {reason}."
+        );
+    }
+    println!("\nWrote {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
+    println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
+}
+
+fn print_skipped(verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {
+    let mut by_reason: BTreeMap<SkipReason, Vec<&Bytes>> = BTreeMap::new();
+    skipped.iter().for_each(|(key, reason)| by_reason.entry(*reason).or_default().push(key));
+    for (reason, keys) in by_reason {
+        print_keys(&format!("{verb} {} {}", count_keys(keys.len()), explain(reason)), &keys, limit);
+    }
+}
+
+fn explain(reason: SkipReason) -> &'static str {
+    match reason {
+        SkipReason::Changed => "with another value now (--overwrite reverts such keys)",
+        SkipReason::Extra => "that did not exist then (--delete-extra deletes such keys)",
+        SkipReason::HadLease => "that had a lease (see --leases)",
+        SkipReason::LeaseExpired => "whose lease has expired",
+        SkipReason::ForeignLease => "whose lease may be of another cluster (see --leases detach)",
+        SkipReason::OtherOwner => "that a running client now holds with its own lease",
+        SkipReason::Conflict => "that another client has changed meanwhile",
+        SkipReason::TooLarge => {
+            "above the server's --max-request-bytes (raise it, then use --resume)"
+        }
+    }
+}
+
+fn print_keys(heading: &str, keys: &[&Bytes], limit: usize) {
+    if keys.is_empty() {
+        return;
+    }
+    println!("\n{heading}:");
+    keys.iter().take(limit).for_each(|key| println!("  {}", printable(key)));
+    if keys.len() > limit {
+        println!("  and {} more (--dry-run lists all)", keys.len() - limit);
+    }
+}
+
+pub fn plan_json(plan: &Plan) -> Value {
+    let steps = plan.steps.iter().map(|step| with_key(&step.key, json!({"action": step.action()})));
+    json!({
+        "cluster_id": format!("{:x}", plan.target.cluster_id()),
+        "revision": plan.target.revision(),
+        "steps": Value::from_iter(steps),
+        "skipped": skipped_json(&plan.skipped),
+        "unchanged": plan.unchanged,
+    })
+}
+
+pub fn outcome_json(outcome: &Outcome, undo_file: &Path, undo: &str) -> Value {
+    json!({
+        "written": outcome.written,
+        "skipped": skipped_json(&outcome.skipped),
+        "recreated": Value::from_iter(outcome.recreated.iter().map(|key| with_key(key, json!({})))),
+        "unchecked": outcome.unchecked,
+        "undo_file": undo_file.to_string_lossy(),
+        "undo": undo,
+    })
+}
+
+fn skipped_json(skipped: &[(Bytes, SkipReason)]) -> Value {
+    skipped.iter().map(|(key, reason)| with_key(key, json!({"reason": reason}))).collect()
+}

@@ -1,0 +1,265 @@
+//! The flags that choose a state to read, and opening it: a point in a store, a file, a stopped member or the live cluster.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use jiff::Timestamp;
+use quorate_keyspace::{FileView, LiveView, Selection, View};
+use serde::Serialize;
+
+use crate::backup::import::unpack;
+use crate::catalogue::{BackupSelector, Catalogue};
+use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
+use crate::cli::print;
+use crate::cli::selection::parse_time;
+use crate::error::{AgentError, Result};
+use crate::format::backup_id::BackupId;
+use crate::format::timeline_name::{cluster_of, selector};
+use crate::resolve::{Request, Target, find_backup, open_view, resolve};
+use crate::snapshot::blocking;
+use crate::system::progress::Progress;
+use crate::system::spool::Spool;
+
+#[derive(Args, Debug)]
+pub struct SourceFlags {
+    #[command(flatten)]
+    pub point: Point,
+    /// Directory for the local copy of the snapshot
+    #[arg(long, env = "QUORATE_BACKUP_SPOOL_DIR", default_value_os_t = std::env::temp_dir())]
+    spool_dir: PathBuf,
+    #[command(flatten)]
+    store: OptionalStoreFlags,
+    #[command(flatten)]
+    pub cluster: ClusterFlags,
+}
+
+/// With nothing set, this is the newest state in the store.
+#[derive(Args, Clone, Debug, Default, PartialEq)]
+#[command(next_help_heading = "State to read")]
+pub struct Point {
+    /// The newest state that is not later than this time, such as "10 minutes ago" or 2026-12-18T03:00:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, group = "origin", conflicts_with = "revision")]
+    pub time: Option<Timestamp>,
+    /// The state right after this revision, from the store or from the source that another flag names
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(i64).range(1..))]
+    pub revision: Option<i64>,
+    /// A full backup: its ID, or `latest`
+    #[arg(long, value_name = "ID", group = "origin")]
+    pub from_backup: Option<BackupSelector>,
+    /// A snapshot file (from etcdctl, k3s or RKE2, or member/snap/db; plain, zip, gzip or zstd)
+    #[arg(long, value_name = "FILE", group = "origin")]
+    pub from_file: Option<PathBuf>,
+    /// The data directory of a stopped etcd or Quorate member, including its log. It is only read
+    #[arg(long, value_name = "DIR", group = "origin")]
+    pub from_data_dir: Option<PathBuf>,
+    /// The live cluster, which has its history back to the last compaction
+    #[arg(long, group = "origin")]
+    pub live: bool,
+    /// The cluster, if several share the store, or one of its timelines, such as 73841b4a9097c907.2
+    #[arg(long, value_name = "ID", conflicts_with_all = ["from_file", "from_data_dir", "live"])]
+    pub cluster_id: Option<String>,
+}
+
+/// History that a command needs in addition to the state itself.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Reach {
+    /// Recorded changes back to this time.
+    pub since: Option<Timestamp>,
+    /// Changes up to this later revision.
+    pub until: Option<i64>,
+}
+
+pub struct Source {
+    pub view: View,
+    /// The view at [`Reach::until`].
+    pub later: View,
+    pub facts: Facts,
+    /// The ID of the cluster that the state belongs to. Files do not record it.
+    pub cluster_id: Option<u64>,
+    /// The revision and the time of the backup that the state is built on.
+    pub base: Option<(i64, Timestamp)>,
+    pub times: BTreeMap<i64, i64>,
+    pub has_late_times: bool,
+    _spool: Option<Spool>,
+}
+
+/// What was read, for the operator.
+#[derive(Debug, Default, Serialize)]
+pub struct Facts {
+    pub revision: i64,
+    pub timeline: Option<String>,
+    pub backup: Option<BackupId>,
+    pub as_of: Option<Timestamp>,
+    pub path: Option<String>,
+    pub warnings: Vec<String>,
+}
+
+impl fmt::Display for Facts {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "revision {} of ", self.revision)?;
+        match (&self.timeline, &self.path) {
+            (Some(timeline), _) => write!(formatter, "timeline {timeline}")?,
+            (_, Some(path)) => write!(formatter, "{path}")?,
+            _ => write!(formatter, "the live cluster")?,
+        }
+        self.as_of.map_or(Ok(()), |at| write!(formatter, ", as of {}", print::time(at)))
+    }
+}
+
+impl Point {
+    pub fn path(&self) -> Option<&Path> {
+        self.from_file.as_deref().or(self.from_data_dir.as_deref())
+    }
+
+    /// What to resolve so that the result holds `self`, and the changes up to `until`.
+    fn target(&self, catalogue: &Catalogue, until: Option<i64>) -> Result<Target> {
+        let scope = self.cluster_id.as_deref();
+        let base = match (self.time, &self.from_backup, self.revision) {
+            (Some(time), ..) => return Ok(Target::Time(time)),
+            (_, None, None) => return Ok(Target::LatestRecorded),
+            (_, Some(backup), None) => return Ok(backup.clone().into()),
+            (_, None, Some(revision)) if until.is_none() => return Ok(Target::Revision(revision)),
+            (_, None, Some(revision)) => {
+                resolve(catalogue, scope, &Target::Revision(revision))?.base
+            }
+            (_, Some(backup), Some(_)) => find_backup(catalogue, scope, backup)?,
+        };
+        // A backup also holds earlier revisions, back to the last compaction.
+        Ok(match until.or(self.revision).filter(|last| *last > base.snapshot.revision) {
+            Some(last) => Target::RevisionFrom(base.id, last),
+            None => Target::Backup(base.id),
+        })
+    }
+}
+
+impl SourceFlags {
+    /// Opens `point` for the selected keys, and logs why it may be older than expected.
+    pub async fn open(&self, point: &Point, selection: &Selection, reach: Reach) -> Result<Source> {
+        let mut source = match point.path() {
+            Some(path) => self.open_path(path, point.from_data_dir.is_some()).await?,
+            None if point.live => {
+                let view = LiveView::pin(&self.cluster.connect().await?, selection).await?;
+                Source {
+                    cluster_id: Some(view.cluster_id()),
+                    ..Source::new(View::Live(view), None)
+                }
+            }
+            None => Box::pin(self.open_store(point, selection, reach)).await?,
+        };
+        if let Some(until) = reach.until {
+            source.later = source.view.at(until)?;
+        }
+        if let Some(revision) = point.revision.filter(|at| *at != source.view.revision()) {
+            source.view = source.view.at(revision)?;
+            (source.facts.revision, source.facts.as_of) = (revision, None);
+        }
+        source.facts.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+        Ok(source)
+    }
+
+    async fn open_store(
+        &self,
+        point: &Point,
+        selection: &Selection,
+        reach: Reach,
+    ) -> Result<Source> {
+        let store = self.store.open().await?.ok_or_else(|| {
+            AgentError::configuration(
+                "no store was specified",
+                "Set --store or QUORATE_BACKUP_STORE, or use --from-file, --from-data-dir or --live.",
+            )
+        })?;
+        let catalogue = Catalogue::read(store.as_ref()).await?;
+        let spool = Spool::open(&self.spool_dir)?;
+        let request = Request {
+            store: store.as_ref(),
+            keys: &self.store.keys()?,
+            scope: point.cluster_id.as_deref(),
+            target: &point.target(&catalogue, reach.until)?,
+            directory: spool.path(),
+        };
+        let mut viewed = open_view(&request, &catalogue, selection, reach.since).await?;
+        viewed.warnings.extend(viewed.base.import_warning());
+        let facts = Facts {
+            revision: viewed.view.revision(),
+            timeline: Some(selector(&viewed.base.cluster_id)),
+            backup: Some(viewed.base.id.clone()),
+            as_of: Some(viewed.as_of),
+            path: None,
+            warnings: viewed.warnings,
+        };
+        Ok(Source {
+            facts,
+            cluster_id: u64::from_str_radix(cluster_of(&viewed.base.cluster_id), 16).ok(),
+            base: Some((viewed.base.snapshot.revision, viewed.base.captured_at())),
+            times: viewed.times,
+            has_late_times: viewed.has_late_times,
+            ..Source::new(View::File(viewed.view), Some(spool))
+        })
+    }
+
+    async fn open_path(&self, path: &Path, is_data_dir: bool) -> Result<Source> {
+        if std::fs::metadata(path).map_err(AgentError::io("read", path))?.is_dir() != is_data_dir {
+            return Err(AgentError::configuration(
+                format!(
+                    "{} is {}a directory",
+                    path.display(),
+                    if is_data_dir { "not " } else { "" }
+                ),
+                "Use --from-file for a snapshot, and --from-data-dir for a member's data directory.",
+            ));
+        }
+        let spool = Spool::open(&self.spool_dir)?;
+        let (original, scratch) = (path.to_owned(), spool.path().to_owned());
+        let (view, warnings) = blocking(move || open_verified(&original, &scratch)).await?;
+        let mut source = Source::new(View::File(view), Some(spool));
+        (source.facts.path, source.facts.warnings) = (Some(path.display().to_string()), warnings);
+        Ok(source)
+    }
+}
+
+impl Source {
+    fn new(view: View, spool: Option<Spool>) -> Self {
+        Self {
+            facts: Facts { revision: view.revision(), ..Facts::default() },
+            later: view.clone(),
+            view,
+            cluster_id: None,
+            base: None,
+            times: BTreeMap::new(),
+            has_late_times: false,
+            _spool: spool,
+        }
+    }
+
+    /// A revision before which every change to the selected keys is known to be older than `time`.
+    pub fn last_revision_before(&self, time: Timestamp) -> i64 {
+        let base = self
+            .base
+            .filter(|(_, captured_at)| *captured_at <= time)
+            .map_or(0, |(revision, _)| revision);
+        let older = self.times.iter().take_while(|(_, at)| **at < time.as_millisecond());
+        older.last().map_or(base, |(revision, _)| *revision)
+    }
+}
+
+/// A plain snapshot is read in place. Any other file is unpacked into `scratch` first.
+fn open_verified(path: &Path, scratch: &Path) -> Result<(FileView, Vec<String>)> {
+    let _progress = Progress::work("opening");
+    let mut warnings = Vec::new();
+    let view = match FileView::open(path, scratch) {
+        Err(quorate_keyspace::Error::File(_)) if path.is_file() => {
+            let unpacked = scratch.join("unpacked.db");
+            if unpack(path, &unpacked)?.is_bare_database {
+                warnings.push(FileView::BARE_DATABASE.to_owned());
+            }
+            FileView::open_file(&unpacked)?
+        }
+        view => view?,
+    };
+    view.verify()?;
+    warnings.extend_from_slice(view.warnings());
+    Ok((view, warnings))
+}

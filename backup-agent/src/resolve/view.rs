@@ -1,0 +1,110 @@
+//! Opens a restore target for reading. Unlike `materialize`, this neither rewrites nor indexes the whole snapshot.
+//!
+//! The base is verified by its SHA-256, and the deltas pass the same checks as in a restore.
+
+use std::collections::BTreeMap;
+
+use jiff::Timestamp;
+use quorate_keyspace::{ChangeWriter, FileView, Selection};
+
+use super::materialize::{Attempts, Failure, Request, blame, download_delta, rejected, warnings};
+use super::replay::Replay;
+use super::resolver::{Plan, extend_back};
+use crate::catalogue::Catalogue;
+use crate::catalogue::quarantine::quarantine_if_damaged;
+use crate::error::{AgentError, Result};
+use crate::format::delta::{Delta, revision};
+use crate::format::manifest::Manifest;
+use crate::snapshot::{SnapshotHistory, fetch};
+use crate::system::progress::Progress;
+
+/// The selected keys of a target. The view is not valid for other keys.
+pub struct Viewed {
+    pub view: FileView,
+    pub base: Manifest,
+    /// When the agent saw this state.
+    pub as_of: Timestamp,
+    /// When the agent saw each revision after the base that changed a selected key, in Unix milliseconds.
+    pub times: BTreeMap<i64, i64>,
+    /// Whether some of those changes happened while no agent was connected, and so are dated too late.
+    pub has_late_times: bool,
+    /// Why the state may be older than the operator expects.
+    pub warnings: Vec<String>,
+}
+
+/// With `since`, the view starts from an older backup if that adds history back to that time, and has `times`.
+///
+/// # Errors
+/// The resolver's refusal, or the first damage found if no plan avoids it.
+pub async fn open_view(
+    request: &Request<'_>,
+    catalogue: &Catalogue,
+    selection: &Selection,
+    since: Option<Timestamp>,
+) -> Result<Viewed> {
+    let mut attempts = Attempts::new(request, catalogue);
+    loop {
+        let mut plan = attempts.plan()?;
+        if let Some(since) = since {
+            plan = extend_back(&attempts.catalogue, plan, since);
+        }
+        match read(&attempts, &plan, selection, since.is_some()).await {
+            Ok(mut viewed) => {
+                viewed.warnings.extend(attempts.warnings());
+                return Ok(viewed);
+            }
+            Err(failure) => attempts.recover_from(failure).await?,
+        }
+    }
+}
+
+async fn read(
+    attempts: &Attempts<'_>,
+    plan: &Plan,
+    selection: &Selection,
+    keeps_times: bool,
+) -> Result<Viewed, Failure> {
+    let Attempts { request, catalogue, scratch_dir, .. } = attempts;
+    let (base, file) = (&plan.base, scratch_dir.join("base.db"));
+    let fetched = fetch(request.store, &base.snapshot, &file, request.keys).await;
+    let fetched = quarantine_if_damaged(request.store, catalogue, base, fetched).await;
+    fetched.map_err(|error| blame(&base.snapshot.object, error, scratch_dir))?;
+    let (revision_of_base, compacted) = (base.snapshot.revision, base.snapshot.compact_revision);
+    let mut replay = Replay::new(plan, &SnapshotHistory::at(&file, revision_of_base, compacted)?)?;
+    let mut changes = ChangeWriter::new(scratch_dir).map_err(AgentError::from)?;
+    let (mut times, mut has_late_times) = (BTreeMap::new(), false);
+    let progress =
+        Progress::bytes("reading deltas", plan.deltas.iter().map(|name| name.size).sum());
+    for name in &plan.deltas {
+        let unusable = |error| blame(&name.object, error, scratch_dir);
+        for part in download_delta(request, name).await.map_err(unusable)? {
+            let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
+            for event in replay.feed(&delta).map_err(|error| rejected(name, error))? {
+                let Some(kv) = event.kv.as_ref().filter(|kv| selection.contains(&kv.key)) else {
+                    continue;
+                };
+                changes.push(kv).map_err(AgentError::from)?;
+                if keeps_times {
+                    let batch =
+                        delta.batches.partition_point(|batch| batch.last() < revision(event));
+                    times.insert(kv.mod_revision, delta.batches[batch].at_ms);
+                    has_late_times |= delta.batches[batch].is_late;
+                }
+            }
+        }
+        progress.add(name.size);
+        let is_done = replay.is_done(name, catalogue.latest_plausible_time());
+        if is_done.map_err(|error| rejected(name, error))? {
+            break;
+        }
+    }
+    let view = FileView::open_file(&file).and_then(|base| changes.finish(base, replay.revision()));
+    Ok(Viewed {
+        view: view.map_err(AgentError::from)?,
+        base: base.clone(),
+        as_of: replay.as_of(),
+        times,
+        has_late_times,
+        warnings: warnings(request.target, catalogue, plan, &replay),
+    })
+}

@@ -1,0 +1,373 @@
+//! `restore-keys` when things go wrong: concurrent changes, lost responses, a killed process, limits, leases and
+//! other clusters.
+
+use std::os::unix::fs::PermissionsExt;
+use std::process::Stdio;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::time::Duration;
+
+use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, prefix_end};
+use quorate_keyspace::restore::{Journal, Options, Plan, SkipReason, execute};
+use quorate_keyspace::{LiveView, Progress, Selection, View};
+use serde_json::Value;
+use tempfile::TempDir;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Notify;
+
+use crate::support::{Agent, Cluster, QUORATE, RunOutput, client, get_all, text};
+
+const ETCD: &str = "3.7.4";
+/// A key in the second of the three batches that restore [`Stage::lose_keys`].
+const TRIGGER_KEY: &str = "/k/240";
+
+/// A cluster with a store.
+struct Stage {
+    cluster: Cluster,
+    client: Client,
+    store: Agent,
+    directory: TempDir,
+}
+
+impl Stage {
+    async fn start(version: &str, flags: &[&str]) -> Self {
+        let (cluster, directory) =
+            (Cluster::start_with(version, 1, flags).await, TempDir::new().expect("a directory"));
+        let client = client(&cluster.endpoints()).await.with_timeout(None);
+        Self {
+            store: Agent::with_directory(&directory.path().join("store")),
+            cluster,
+            client,
+            directory,
+        }
+    }
+
+    fn path(&self, name: &str) -> String {
+        text(&self.directory.path().join(name)).to_owned()
+    }
+
+    /// Runs a command line, which is split at spaces, against this cluster.
+    async fn run(&self, line: &str) -> RunOutput {
+        let agent = self.store.clone().with("--endpoints", &self.cluster.endpoints());
+        agent.run(&Vec::from_iter(line.split(' '))).await
+    }
+
+    async fn put(&self, key: &str, value: &str, lease: i64) {
+        let (key, value) = (key.to_owned().into(), value.to_owned().into());
+        self.client
+            .kv()
+            .put(pb::PutRequest { key, value, lease, ..Default::default() })
+            .await
+            .expect("a put");
+    }
+
+    async fn delete(&self, prefix: &str) {
+        let (range_end, key) = (prefix_end(prefix.as_bytes()), prefix.to_owned().into());
+        self.client
+            .kv()
+            .delete(pb::DeleteRangeRequest { key, range_end, prev_kv: false })
+            .await
+            .expect("deleted");
+    }
+
+    /// All keys, as `key=value`.
+    async fn keys(&self) -> Vec<String> {
+        let keys = get_all(&self.client).await.0.into_iter();
+        keys.map(|(key, (value, _))| format!("{}={}", key.escape_ascii(), value.escape_ascii()))
+            .collect()
+    }
+
+    /// Backs up 300 keys and deletes them. Returns what they were.
+    async fn lose_keys(&self) -> Vec<String> {
+        for n in 100..400 {
+            self.put(&format!("/k/{n}"), &format!("value-{n}"), 0).await;
+        }
+        let keys = self.keys().await;
+        self.run("backup now").await.ok();
+        self.delete("/k/").await;
+        keys
+    }
+}
+
+/// The skipped keys, as `key:reason`.
+fn skipped(report: &Value) -> Vec<String> {
+    let word = |value: &Value| value.as_str().expect("text").to_owned();
+    let skipped = report["skipped"].as_array().expect("a list").iter();
+    skipped.map(|it| format!("{}:{}", word(&it["key"]), word(&it["reason"]))).collect()
+}
+
+/// A TCP proxy that forwards the first request with `trigger`, and then withholds all responses on that connection
+/// until it is told to close it.
+struct LossyProxy {
+    url: String,
+    close: Arc<Notify>,
+}
+
+impl LossyProxy {
+    async fn start(upstream: &str, trigger: &'static [u8]) -> Self {
+        let upstream = upstream.trim_start_matches("http://").to_owned();
+        let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
+        let url = format!("http://{}", listener.local_addr().expect("an address"));
+        let (close, has_fired) = (Arc::new(Notify::new()), Arc::new(AtomicBool::new(false)));
+        let closing = close.clone();
+        tokio::spawn(async move {
+            while let Ok((mut client, _)) = listener.accept().await {
+                let mut server = TcpStream::connect(&upstream).await.expect("connected");
+                let (closing, has_fired) = (closing.clone(), has_fired.clone());
+                tokio::spawn(async move {
+                    let (mut request, mut response, mut is_mute) =
+                        (vec![0; 1 << 16], vec![0; 1 << 16], false);
+                    loop {
+                        let forwarded = tokio::select! {
+                            Ok(length @ 1..) = client.read(&mut request) => {
+                                let has_trigger = request[..length].windows(trigger.len()).any(|it| it == trigger);
+                                is_mute |= has_trigger && !has_fired.swap(true, Relaxed);
+                                server.write_all(&request[..length]).await
+                            }
+                            Ok(length @ 1..) = server.read(&mut response), if !is_mute => client.write_all(&response[..length]).await,
+                            () = closing.notified(), if is_mute => return,
+                            else => return,
+                        };
+                        if forwarded.is_err() {
+                            return;
+                        }
+                    }
+                });
+            }
+        });
+        Self { url, close }
+    }
+}
+
+async fn wait_for_key(client: &Client, key: &'static str) {
+    let wait = async {
+        while client.kv().get(key).await.expect("a read").kvs.is_empty() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(Duration::from_secs(60), wait).await.expect("the key is written");
+}
+
+#[tokio::test]
+async fn only_missing_keys_are_created_unless_more_is_asked_for() {
+    let stage = Stage::start(ETCD, &[]).await;
+    for key in ["/a/changed", "/a/lost", "/a/same", "/b"] {
+        stage.put(key, "one\ntwo", 0).await;
+    }
+    stage.run("backup now").await.ok();
+    stage.delete("/a/lost").await;
+    for key in ["/a/changed", "/a/extra", "/b"] {
+        stage.put(key, "one\n2", 0).await;
+    }
+    let diff = stage.run("diff /a/ --values").await.ok().stdout;
+    assert!(
+        diff.starts_with("changed  /a/changed\n    one\n  - two\n  + 2\nadded    /a/extra\n"),
+        "{diff}"
+    );
+
+    let (before, undo) = (stage.keys().await, stage.path("undo"));
+    let restore = format!("restore-keys /a/ --from-backup latest --undo-file {undo}");
+    assert!(
+        stage
+            .run(&format!("{restore} --dry-run"))
+            .await
+            .ok()
+            .stdout
+            .contains("Create 1 key:\n  /a/lost")
+    );
+    stage.run(&restore).await.fails(7);
+    stage.run("restore-keys /a/ --yes").await.fails(2);
+    stage.run("restore-keys  --from-backup latest --delete-extra --yes").await.fails(2);
+    assert_eq!(stage.keys().await, before);
+
+    let agent = stage.store.clone().with("--endpoints", &stage.cluster.endpoints());
+    let now = ["restore-keys", "/a/", "--time", "0 seconds ago", "--undo-file", &undo];
+    agent.on_terminal(&now, &["yes"]).await.ok();
+    assert_eq!(
+        stage.keys().await,
+        [&before[..2], &[r"/a/lost=one\ntwo".to_owned()], &before[2..]].concat()
+    );
+    assert_eq!(
+        std::fs::metadata(&undo).expect("the undo file").permissions().mode() & 0o777,
+        0o600
+    );
+
+    // The undo leaves a key alone that was written after the restore, even with the same value.
+    stage.put("/a/lost", "one\ntwo", 0).await;
+    let report =
+        stage.run(&format!("restore-keys --undo {undo} --yes --output json")).await.ok().json();
+    assert_eq!(skipped(&report["plan"]), ["/a/lost:conflict"]);
+    let exists = stage.run(&format!("{restore} --overwrite --yes")).await.fails(1);
+    assert!(exists.stderr.contains("File exists"), "{}", exists.stderr);
+}
+
+#[tokio::test]
+async fn changes_after_the_plan_win() {
+    for version in ["3.5.1", ETCD, QUORATE] {
+        let stage = Stage::start(version, &[]).await;
+        let lease = stage.client.lease().grant(600, 0).await.expect("a lease").id;
+        for key in ["/created", "/flicker", "/plain", "/rewritten"] {
+            stage.put(key, "old", 0).await;
+        }
+        stage.put("/leased", "old", lease).await;
+        let (all, progress) = (Selection::Prefix("/".into()), Progress::default());
+        let source = LiveView::pin(&stage.client, &all).await.expect("a view");
+        stage.delete("/").await;
+        stage.put("/rewritten", "new", 0).await;
+        stage.put("/extra", "new", 0).await;
+
+        let (leases, source_cluster) =
+            (quorate_keyspace::restore::LeasePolicy::Keep, Some(source.cluster_id()));
+        let options = Options { overwrite: true, delete_extra: true, leases, source_cluster };
+        let plan = Plan::new(&View::Live(source), &stage.client, &all, options, &progress)
+            .await
+            .expect("a plan");
+        stage.put("/extra", "theirs", 0).await;
+        let path = stage.directory.path().join("undo");
+        let mut journal = Journal::create(&path, &plan, &progress).await.expect("a journal");
+        assert!(
+            Journal::open(&path).is_err_and(|error| error.to_string().contains("another process"))
+        );
+        for key in ["/created", "/flicker", "/rewritten"] {
+            stage.put(key, "theirs", 0).await;
+        }
+        stage.delete("/flicker").await;
+        stage.client.lease().revoke(lease).await.expect("revoked");
+
+        let outcome =
+            Box::pin(execute(&mut journal, &stage.client, &progress)).await.expect("executed");
+        assert_eq!(
+            stage.keys().await,
+            ["/created=theirs", "/extra=theirs", "/plain=old", "/rewritten=theirs"]
+        );
+        assert_eq!(
+            (outcome.written, outcome.skipped.len(), outcome.unchecked),
+            (1, 5, None),
+            "{version}"
+        );
+        assert!(
+            outcome.skipped.contains(&("/leased".into(), SkipReason::LeaseExpired)),
+            "{outcome:?}"
+        );
+    }
+}
+
+#[tokio::test]
+async fn a_lost_response_and_a_killed_process_lose_nothing() {
+    for is_killed in [false, true] {
+        let stage = Stage::start(ETCD, &[]).await;
+        let (keys, undo) = (stage.lose_keys().await, stage.path("undo"));
+        let proxy = LossyProxy::start(&stage.cluster.endpoints(), TRIGGER_KEY.as_bytes()).await;
+        let agent = stage.store.clone().with("--endpoints", &proxy.url);
+        let mut command = agent.command(&[
+            "restore-keys",
+            "/k/",
+            "--from-backup=latest",
+            "-y",
+            "--undo-file",
+            &undo,
+        ]);
+        let mut restore = command.stdout(Stdio::null()).spawn().expect("the agent starts");
+        wait_for_key(&stage.client, TRIGGER_KEY).await;
+        if is_killed {
+            restore.kill().expect("killed");
+        }
+        proxy.close.notify_one();
+        let status = tokio::task::spawn_blocking(move || restore.wait())
+            .await
+            .expect("a task")
+            .expect("it ends");
+        assert_eq!(status.success(), !is_killed);
+        if is_killed {
+            assert!(stage.keys().await.len() < keys.len());
+            // A crash can also tear the last frame.
+            let torn = [std::fs::read(&undo).expect("read"), vec![9, 0, 0, 0, 1]].concat();
+            std::fs::write(&undo, torn).expect("written");
+        }
+        let report = stage
+            .run(&format!("restore-keys --resume {undo} --yes --output json"))
+            .await
+            .ok()
+            .json();
+        assert_eq!(
+            (report["remaining"] != 0, &report["result"]["written"]),
+            (is_killed, &keys.len().into())
+        );
+        assert_eq!(stage.keys().await, keys);
+        assert_eq!(stage.client.kv().get(TRIGGER_KEY).await.expect("a read").kvs[0].version, 1);
+        stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await.ok();
+        assert_eq!(stage.keys().await, [""; 0]);
+    }
+}
+
+#[tokio::test]
+async fn leased_keys_need_an_explicit_choice() {
+    let stage = Stage::start(ETCD, &[]).await;
+    for (key, lease) in [("/alive", 1), ("/expired", 2), ("/taken", 3)] {
+        stage.client.lease().grant(600, lease).await.expect("a lease");
+        stage.put(key, "old", lease).await;
+    }
+    stage.run("backup now").await.ok();
+    stage.delete("/").await;
+    stage.client.lease().revoke(2).await.expect("revoked");
+    stage.put("/taken", "theirs", 1).await;
+    let restore = "restore-keys / --from-backup latest --overwrite --yes --output json --undo-file";
+    let run = async |policy: &str| {
+        let report =
+            stage.run(&format!("{restore} {} --leases {policy}", stage.path(policy))).await;
+        skipped(&report.ok().json()["plan"])
+    };
+    assert_eq!(run("skip").await, ["/alive:had_lease", "/expired:had_lease", "/taken:other_owner"]);
+    assert_eq!(run("keep").await, ["/expired:lease_expired", "/taken:other_owner"]);
+    assert_eq!(run("detach").await, ["/taken:other_owner"]);
+    stage.client.lease().revoke(1).await.expect("revoked");
+    assert_eq!(stage.keys().await, ["/expired=old"]);
+}
+
+#[tokio::test]
+async fn another_cluster_with_lower_limits_is_handled_explicitly() {
+    let origin = Stage::start(ETCD, &[]).await;
+    for (key, size) in
+        [("/big/1", 40_000), ("/big/2", 40_000), ("/big/huge", 700_000), ("/small", 1)]
+    {
+        origin.put(key, &"x".repeat(size), 0).await;
+    }
+    origin.run("backup now").await.ok();
+    let restore = "restore-keys / --from-backup latest --yes --undo-file";
+    for version in [ETCD, QUORATE] {
+        let target = Stage {
+            store: origin.store.clone(),
+            ..Stage::start(version, &["--max-request-bytes=60000"]).await
+        };
+        let undo = target.path("undo");
+        assert!(
+            target
+                .run(&format!("{restore} {undo}"))
+                .await
+                .fails(7)
+                .stderr
+                .contains("--allow-other-cluster")
+        );
+        let report =
+            target.run(&format!("{restore} {undo} --allow-other-cluster --output json")).await;
+        assert_eq!(skipped(&report.fails(10).json()["result"]), ["/big/huge:too_large"]);
+        assert_eq!(target.keys().await.len(), 3);
+        origin.run(&format!("restore-keys --undo {undo} --yes")).await.fails(7);
+        origin.run(&format!("restore-keys --resume {undo} --yes")).await.fails(7);
+    }
+    let full = Stage {
+        store: origin.store.clone(),
+        ..Stage::start(ETCD, &["--quota-backend-bytes=500000"]).await
+    };
+    let error = full
+        .run(&format!("{restore} {} --allow-other-cluster", full.path("undo")))
+        .await
+        .fails(10)
+        .stderr;
+    assert!(
+        error.contains("space exceeded") && error.contains("disarm") && error.contains("--resume"),
+        "{error}"
+    );
+}

@@ -1,0 +1,90 @@
+//! Lists the keys and changes of a file. Rows are ordered by revision, so each list takes one scan.
+
+use std::collections::BTreeMap;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_etcd_files::rows::{Revision, bucket, meta};
+use quorate_etcd_files::snapfile::compact_revision;
+use quorate_proto::mvccpb::KeyValue;
+
+use super::FileView;
+use crate::{Change, Entry, Error, Progress, Result, Selection};
+
+impl FileView {
+    pub(crate) fn entries(&self, selection: &Selection, progress: &Progress) -> Result<Vec<Entry>> {
+        if self.revision < self.compacted()? {
+            return Err(Error::Compacted(self.revision));
+        }
+        let mut entries = BTreeMap::new();
+        self.scan_selected(selection, progress, |at, kv| {
+            if kv.version == 0 {
+                entries.remove(&kv.key);
+            } else {
+                let entry = Entry { sub_revision: at.sub, ..Entry::of(kv) };
+                entries.insert(entry.key.clone(), entry);
+            }
+        })?;
+        Ok(entries.into_values().collect())
+    }
+
+    pub(crate) fn value(&self, entry: &Entry) -> Result<Option<Bytes>> {
+        let row = Revision { main: entry.mod_revision, sub: entry.sub_revision }.encode();
+        for database in std::iter::once(&self.database).chain(&self.appended) {
+            let Some(rows) = database.bucket(bucket::KEY)? else { continue };
+            if let Some(encoded) = rows.get(&row)? {
+                return Ok(Some(decode(encoded)?)
+                    .filter(|kv| kv.key == entry.key)
+                    .map(|kv| kv.value));
+            }
+        }
+        Ok(None)
+    }
+
+    /// Returns the revision after which the changes are complete.
+    pub(crate) fn changes(
+        &self,
+        selection: &Selection,
+        after: i64,
+        progress: &Progress,
+        mut visit: impl FnMut(Change<'_>),
+    ) -> Result<i64> {
+        let after = after.max(self.compacted()?);
+        self.scan_selected(selection, progress, |at, kv| {
+            if at.main > after {
+                visit(Change::of(kv, at.main));
+            }
+        })?;
+        Ok(after)
+    }
+
+    /// Visits the selected rows up to the view's revision.
+    fn scan_selected(
+        &self,
+        selection: &Selection,
+        progress: &Progress,
+        mut visit: impl FnMut(Revision, &KeyValue),
+    ) -> Result<()> {
+        for database in std::iter::once(&self.database).chain(&self.appended) {
+            Self::scan(database, progress, |row| {
+                if row.at.revision.main <= self.revision && selection.contains(row.key) {
+                    visit(row.at.revision, &decode(row.encoded.clone())?);
+                }
+                Ok(())
+            })?;
+        }
+        Ok(())
+    }
+
+    /// The oldest revision that is complete. A compaction that has only begun may already have removed rows.
+    fn compacted(&self) -> Result<i64> {
+        let marks = self.database.bucket(bucket::META)?;
+        let begun = marks.map(|marks| marks.get(meta::SCHEDULED_COMPACT)).transpose()?.flatten();
+        let begun = begun.and_then(|mark| Revision::decode(&mark)).unwrap_or_default();
+        Ok(compact_revision(&self.database)?.max(begun.main))
+    }
+}
+
+fn decode(encoded: Bytes) -> Result<KeyValue> {
+    KeyValue::decode(encoded).map_err(|_| Error::Inconsistent("a row is not a key-value pair"))
+}

@@ -1,0 +1,64 @@
+//! Reads the history that a live cluster has not compacted yet, through a watch.
+
+use std::time::Duration;
+
+use quorate_client::{ClientError, WatchOptions, from_key_end};
+
+use super::LiveView;
+use crate::{Change, Error, Progress, Result, Selection, Unit};
+
+/// Past events are available at once, so a longer silence means that the member is not responding.
+const SILENCE_MAX: Duration = Duration::from_secs(30);
+
+impl LiveView {
+    /// Returns the revision after which the changes are complete.
+    ///
+    /// This watches all keys, because only an event of the pinned revision proves that nothing is missing. Older etcd
+    /// releases send progress notifications ahead of past events.
+    pub(crate) async fn changes(
+        &self,
+        selection: &Selection,
+        mut after: i64,
+        progress: &Progress,
+        mut visit: impl FnMut(Change<'_>) + Send,
+    ) -> Result<i64> {
+        // A new cluster is at revision 1, which has no event.
+        let mut seen = after.max(1);
+        while seen < self.revision {
+            // Starting one revision early reveals a compaction at `seen + 1`, whose deletions etcd may have dropped.
+            let (key, range_end, start) = (from_key_end(), from_key_end(), seen);
+            let options = WatchOptions {
+                key,
+                range_end,
+                start_revision: start,
+                fragment: true,
+                ..Default::default()
+            };
+            let mut watcher = self.client.watch().start(options);
+            while seen < self.revision {
+                let message =
+                    tokio::time::timeout(SILENCE_MAX, watcher.next()).await.ok().flatten();
+                let events = match message {
+                    Some(Err(ClientError::Compacted { compact_revision })) if seen == start => {
+                        (after, seen) = (compact_revision, compact_revision);
+                        break;
+                    }
+                    Some(Err(ClientError::Compacted { .. })) => return Err(Error::Compacted(seen)),
+                    Some(message) => message?.events,
+                    None => {
+                        return Err(ClientError::Timeout { after: SILENCE_MAX, last: None }.into());
+                    }
+                };
+                for kv in events.iter().filter_map(|event| event.kv.as_ref()) {
+                    seen = kv.mod_revision;
+                    if (start + 1..=self.revision).contains(&seen) && selection.contains(&kv.key) {
+                        visit(Change::of(kv, seen));
+                    }
+                }
+                let [done, total] = [seen, self.revision].map(|at| at.abs_diff(start));
+                progress.report(Unit::Revisions, done.min(total), total);
+            }
+        }
+        Ok(after)
+    }
+}

@@ -1,0 +1,272 @@
+//! Applies a journal to the cluster in guarded batches.
+//!
+//! A guard compares the key's modification revision. That also makes a retry safe: if a transaction whose response was
+//! lost did apply, its guards now fail, and reading the keys shows whose write they hold.
+//!
+//! No guard can tell a key that stayed absent from one that was created and deleted again. The cluster's history is read
+//! for that, before the first write, after every lost response, and at the end.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_client::{Client, ClientError, Code, Config, EtcdError};
+
+use super::frame::{Record, Status};
+use super::transaction::{failed_guards, guarded};
+use super::{Journal, SkipReason};
+use crate::{Change, ChangeKind, Entry, Error, LiveView, Progress, Result, Selection, Unit};
+
+/// The first batch fits etcd's default limits. A server with lower limits rejects it, and the next one is smaller.
+const BATCH_STEPS: usize = 128;
+const BATCH_BYTES: usize = 1 << 20;
+
+/// How often in a row an unavailable cluster is tried again, and the pause between the attempts.
+const RETRIES_MAX: u32 = 15;
+const RETRY_PAUSE: Duration = Duration::from_millis(500);
+
+/// The result of all runs of a journal so far.
+#[derive(Clone, Debug, Default)]
+pub struct Outcome {
+    pub written: u64,
+    /// The planned keys that were not written.
+    pub skipped: Vec<(Bytes, SkipReason)>,
+    /// Keys that another client created and deleted just before this run created them.
+    pub recreated: Vec<Bytes>,
+    /// Why keys like those may have gone unnoticed.
+    pub unchecked: Option<&'static str>,
+}
+
+/// Executes the steps that are not done yet. After an error, calling this again resumes.
+pub async fn execute(
+    journal: &mut Journal,
+    client: &Client,
+    progress: &Progress,
+) -> Result<Outcome> {
+    // Only the server knows how large a request may be.
+    let config = Config { send_limit_bytes: usize::MAX, ..client.config().clone() };
+    let mut executor = Executor::new(journal, Client::connect(config).await?)?;
+    let mut failures = 0;
+    loop {
+        match executor.advance(progress).await {
+            Ok(true) => failures = 0,
+            Ok(false) => return executor.finish(),
+            Err(Error::Cluster(error)) if is_transient(&error) && failures < RETRIES_MAX => {
+                failures += 1;
+                executor.needs_check = true;
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+}
+
+struct Executor<'a> {
+    journal: &'a mut Journal,
+    client: Client,
+    /// All steps before this one are settled.
+    next: usize,
+    /// The steps that an earlier transaction may have applied.
+    doubtful: HashSet<usize>,
+    /// The step and the `seen_at` of each key to create.
+    absent: HashMap<Bytes, (usize, i64)>,
+    /// Deletions up to this revision have been looked at.
+    checked: i64,
+    needs_check: bool,
+    batch_steps: usize,
+    batch_bytes: usize,
+    outcome: Outcome,
+}
+
+impl<'a> Executor<'a> {
+    fn new(journal: &'a mut Journal, client: Client) -> Result<Self> {
+        let with_status = |journal: &Journal, status| {
+            Vec::from_iter((0..journal.len()).filter(|index| journal.status(*index) == status))
+        };
+        // The operator may have raised the server's limit.
+        journal.mark(&with_status(journal, Status::TooLarge), Status::Pending, 0)?;
+        let mut absent = HashMap::new();
+        for index in (0..journal.len()).filter(|index| is_open(journal.status(*index))) {
+            if let Record { key, before: None, seen_at, .. } = journal.record(index)? {
+                absent.insert(Bytes::copy_from_slice(&key), (index, seen_at));
+            }
+        }
+        Ok(Self {
+            doubtful: with_status(journal, Status::InDoubt).into_iter().collect(),
+            checked: absent.values().map(|(_, seen_at)| *seen_at).min().unwrap_or(i64::MAX),
+            journal,
+            client,
+            next: 0,
+            absent,
+            needs_check: true,
+            batch_steps: BATCH_STEPS,
+            batch_bytes: BATCH_BYTES,
+            outcome: Outcome::default(),
+        })
+    }
+
+    /// Sends one batch. Returns false when there is none left.
+    async fn advance(&mut self, progress: &Progress) -> Result<bool> {
+        if self.needs_check {
+            self.check_history().await?;
+        }
+        let (steps, records) = self.next_batch()?;
+        progress.report(Unit::Keys, self.next as u64, self.journal.len() as u64);
+        if steps.is_empty() {
+            return self.check_history().await.map(|()| false);
+        }
+        self.journal.mark(&steps, Status::InDoubt, 0)?;
+        self.journal.sync()?;
+        let response = match self.client.kv().txn(guarded(&records)).await {
+            Ok(response) => response,
+            Err(error) => return self.on_error(error, &steps, &records).map(|()| true),
+        };
+        let header = response.header.unwrap_or_default();
+        if header.cluster_id != self.journal.cluster_id() {
+            return Err(Error::OtherCluster {
+                expected: self.journal.cluster_id(),
+                found: header.cluster_id,
+            });
+        }
+        if response.succeeded {
+            return self.journal.mark(&steps, Status::Written, header.revision).map(|()| true);
+        }
+        let failed = failed_guards(&records, &response);
+        if failed.is_empty() {
+            return Err(Error::Inconsistent(
+                "a transaction failed although all its keys are unchanged",
+            ));
+        }
+        for position in failed {
+            self.settle(steps[position], &records[position]).await?;
+        }
+        Ok(true)
+    }
+
+    fn next_batch(&mut self) -> Result<(Vec<usize>, Vec<Record>)> {
+        let journal = &*self.journal;
+        let open =
+            |from: usize| (from..journal.len()).filter(|index| is_open(journal.status(*index)));
+        self.next = open(self.next).next().unwrap_or(journal.len());
+        let (mut steps, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
+        for index in open(self.next).take(self.batch_steps) {
+            let record = journal.record(index)?;
+            bytes += weight(&record);
+            if bytes > self.batch_bytes && !steps.is_empty() {
+                break;
+            }
+            steps.push(index);
+            records.push(record);
+        }
+        Ok((steps, records))
+    }
+
+    /// Shrinks the batch or gives up on its only step, if that is what the error calls for.
+    fn on_error(&mut self, error: ClientError, steps: &[usize], records: &[Record]) -> Result<()> {
+        let is_too_large = error.etcd() == Some(EtcdError::RequestTooLarge)
+            || error.code() == Code::ResourceExhausted
+                && error.message().contains("larger than max");
+        match (error.etcd(), steps.len()) {
+            (_, 1) if is_too_large => self.journal.mark(steps, Status::TooLarge, 0)?,
+            _ if is_too_large => self.batch_bytes = records.iter().map(weight).sum::<usize>() / 2,
+            (Some(EtcdError::LeaseNotFound), 1) => {
+                self.journal.mark(steps, Status::LeaseExpired, 0)?
+            }
+            (Some(EtcdError::TooManyOps | EtcdError::LeaseNotFound), count @ 2..) => {
+                self.batch_steps = count / 2;
+            }
+            _ => {
+                // etcd may even apply the transaction with which it reports NOSPACE.
+                self.doubtful.extend(steps);
+                return Err(error.into());
+            }
+        }
+        Ok(())
+    }
+
+    /// Finds out whose write made the guard of a step fail.
+    async fn settle(&mut self, step: usize, record: &Record) -> Result<()> {
+        if self.doubtful.contains(&step) {
+            let mut response = self.client.kv().get(record.key.clone()).await?;
+            let current = response.kvs.pop().map(|kv| Entry::of(&kv));
+            if record.is_result(current.as_ref()) {
+                let now = response.header.unwrap_or_default().revision;
+                let revision = current.map_or(now, |entry| entry.mod_revision);
+                return self.journal.mark(&[step], Status::Written, revision);
+            }
+        }
+        self.journal.mark(&[step], Status::Conflict, 0)
+    }
+
+    /// Confirms that this is the plan's cluster, and looks for deletions of the keys to create.
+    async fn check_history(&mut self) -> Result<()> {
+        let first = (self.journal.len() > 0).then(|| self.journal.record(0)).transpose()?;
+        let readable = Selection::Keys(first.map(|record| record.key).into_iter().collect());
+        let cluster = LiveView::pin(&self.client, &readable).await?;
+        self.journal.check_cluster(&cluster)?;
+        let (absent, mut deletions) = (&self.absent, Vec::new());
+        let visit = |change: Change<'_>| {
+            if let Some((key, (step, seen_at))) = absent.get_key_value(change.key)
+                && change.kind == ChangeKind::Deleted
+                && change.revision > *seen_at
+            {
+                deletions.push((key.clone(), *step, change.revision));
+            }
+        };
+        let all = Selection::Prefix(Bytes::new());
+        let unchecked = match cluster.changes(&all, self.checked, &Progress::default(), visit).await
+        {
+            Ok(complete_after) if complete_after == self.checked => None,
+            Ok(_) | Err(Error::Compacted(_)) => {
+                Some("the history since the plan has been compacted")
+            }
+            Err(Error::Cluster(error)) if error.etcd() == Some(EtcdError::PermissionDenied) => {
+                Some("this user may not watch all keys")
+            }
+            Err(error) => return Err(error),
+        };
+        self.outcome.unchecked = self.outcome.unchecked.or(unchecked);
+        for (key, step, revision) in deletions {
+            if is_open(self.journal.status(step)) {
+                self.journal.mark(&[step], Status::Conflict, 0)?;
+            } else if self.journal.written_at(step).is_some_and(|written| revision < written) {
+                self.outcome.recreated.push(key);
+            }
+        }
+        (self.checked, self.needs_check) = (self.checked.max(cluster.revision()), false);
+        Ok(())
+    }
+
+    fn finish(mut self) -> Result<Outcome> {
+        self.journal.sync()?;
+        for index in 0..self.journal.len() {
+            let reason = match self.journal.status(index) {
+                Status::Written => {
+                    self.outcome.written += 1;
+                    continue;
+                }
+                Status::LeaseExpired => SkipReason::LeaseExpired,
+                Status::TooLarge => SkipReason::TooLarge,
+                Status::Conflict | Status::Pending | Status::InDoubt => SkipReason::Conflict,
+            };
+            self.outcome.skipped.push((self.journal.record(index)?.key.to_vec().into(), reason));
+        }
+        Ok(self.outcome)
+    }
+}
+
+fn is_open(status: Status) -> bool {
+    matches!(status, Status::Pending | Status::InDoubt)
+}
+
+/// The request names the key three times. The old value counts because the server reads it for the guard.
+fn weight(record: &Record) -> usize {
+    record.encoded_len() + 2 * record.key.len()
+}
+
+fn is_transient(error: &ClientError) -> bool {
+    error.is_outcome_unknown()
+        || error.is_retryable()
+        || error.etcd() == Some(EtcdError::TooManyRequests)
+}

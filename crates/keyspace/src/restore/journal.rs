@@ -1,0 +1,235 @@
+//! The undo file: a whole plan with its values, and how far it has been executed. Only offsets are kept in memory.
+
+use std::fs::{File, TryLockError};
+use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
+use std::path::{Path, PathBuf};
+
+use futures::{StreamExt, stream};
+use quorate_files::OwnerOnly;
+use quorate_proto::mvccpb::KeyValue;
+
+use super::Plan;
+use super::frame::{Frame, MAGIC, Mark, Record, Seal, Status, invalid};
+use super::plan::Values;
+use crate::{Error, LiveView, Progress, Result, Unit};
+
+/// How many values are read from the cluster at a time.
+const CONCURRENT_READS: usize = 16;
+
+/// An open undo file. It is locked, so that only one process works on it.
+#[derive(Debug)]
+pub struct Journal {
+    path: PathBuf,
+    file: File,
+    /// The length of the intact frames.
+    length: u64,
+    seal: Seal,
+    steps: Vec<StepState>,
+}
+
+#[derive(Clone, Copy, Debug)]
+struct StepState {
+    offset: u64,
+    status: Status,
+    revision: i64,
+}
+
+impl Journal {
+    /// Saves `plan` in a new file that only its owner can read, and syncs it. After an error, no file is left.
+    pub async fn create(path: &Path, plan: &Plan, progress: &Progress) -> Result<Self> {
+        let created =
+            File::options().read(true).write(true).create_new(true).owner_only().open(path);
+        let mut journal = created.and_then(|file| Self::lock(path, file)).map_err(failed(path))?;
+        if let Err(error) = journal.fill(plan, progress).await {
+            // The first error is the one to report. A file without a seal is rejected anyway.
+            let _ = std::fs::remove_file(path);
+            return Err(error);
+        }
+        Ok(journal)
+    }
+
+    async fn fill(&mut self, plan: &Plan, progress: &Progress) -> Result<()> {
+        self.append(MAGIC)?;
+        let records = stream::iter(0..plan.steps.len()).map(|index| record_of(plan, index));
+        let (mut records, mut conflicts) = (records.buffered(CONCURRENT_READS), Vec::new());
+        while let Some(record) = records.next().await {
+            let (record, index) = (record?, self.steps.len());
+            if record.guard() != plan.steps[index].current.as_ref().map_or(0, |it| it.mod_revision)
+            {
+                conflicts.push(index);
+            }
+            self.steps.push(StepState {
+                offset: self.length,
+                status: Status::Pending,
+                revision: 0,
+            });
+            self.append(&Frame { record: Some(record), ..Frame::default() }.to_bytes())?;
+            progress.report(Unit::Keys, index as u64 + 1, plan.steps.len() as u64);
+        }
+        // These come before the seal, because their records are guarded by revisions that the plan never saw.
+        self.mark(&conflicts, Status::Conflict, 0)?;
+        self.seal = Seal { cluster_id: plan.target.cluster_id(), revision: plan.target.revision() };
+        self.append(&Frame { seal: Some(self.seal), ..Frame::default() }.to_bytes())?;
+        self.sync()?;
+        let absolute = std::path::absolute(&self.path).map_err(failed(&self.path))?;
+        quorate_files::sync_directory(absolute.parent().unwrap_or(&absolute))
+            .map_err(failed(&self.path))
+    }
+
+    pub fn open(path: &Path) -> Result<Self> {
+        let open = || Self::lock(path, File::options().read(true).write(true).open(path)?)?.load();
+        open().map_err(failed(path))
+    }
+
+    fn lock(path: &Path, file: File) -> io::Result<Self> {
+        file.try_lock().map_err(|error| match error {
+            TryLockError::WouldBlock => io::Error::other("another process is using it"),
+            TryLockError::Error(error) => error,
+        })?;
+        Ok(Self {
+            path: path.to_owned(),
+            file,
+            length: 0,
+            seal: Seal::default(),
+            steps: Vec::new(),
+        })
+    }
+
+    fn load(mut self) -> io::Result<Self> {
+        let (size, mut input) =
+            (self.file.metadata()?.len(), BufReader::new(self.file.try_clone()?));
+        let mut magic = [0; MAGIC.len()];
+        if input.read_exact(&mut magic).is_err() || magic != MAGIC {
+            return Err(invalid("it was not written by restore-keys, or by a newer release"));
+        }
+        self.length = MAGIC.len() as u64;
+        while let Some((frame, length)) = Frame::read(&mut input, size - self.length)? {
+            if frame.record.is_some() {
+                self.steps.push(StepState {
+                    offset: self.length,
+                    status: Status::Pending,
+                    revision: 0,
+                });
+            }
+            self.seal = frame.seal.unwrap_or(self.seal);
+            frame.mark.iter().try_for_each(|mark| self.apply(mark))?;
+            self.length += length;
+        }
+        if self.seal == Seal::default() {
+            return Err(invalid(
+                "it is incomplete. Either it was truncated, or the restore stopped before its first write",
+            ));
+        }
+        self.file.set_len(self.length)?;
+        Ok(self)
+    }
+
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// The number of steps that [`super::execute`] would still attempt.
+    pub fn remaining(&self) -> usize {
+        let is_open =
+            |status| matches!(status, Status::Pending | Status::InDoubt | Status::TooLarge);
+        self.steps.iter().filter(|step| is_open(step.status)).count()
+    }
+
+    /// Revisions guard the writes, and they mean nothing in another cluster or after a rollback.
+    pub(super) fn check_cluster(&self, cluster: &LiveView) -> Result<()> {
+        let (expected, found) = (self.seal.cluster_id, cluster.cluster_id());
+        let reached =
+            self.steps.iter().map(|step| step.revision).fold(self.seal.revision, i64::max);
+        match () {
+            () if found != expected => Err(Error::OtherCluster { expected, found }),
+            () if cluster.revision() < reached => {
+                Err(Error::RolledBack { from: reached, to: cluster.revision() })
+            }
+            () => Ok(()),
+        }
+    }
+
+    pub(super) fn cluster_id(&self) -> u64 {
+        self.seal.cluster_id
+    }
+
+    pub(super) fn len(&self) -> usize {
+        self.steps.len()
+    }
+
+    pub(super) fn status(&self, index: usize) -> Status {
+        self.steps[index].status
+    }
+
+    pub(super) fn written_at(&self, index: usize) -> Option<i64> {
+        (self.status(index) == Status::Written).then_some(self.steps[index].revision)
+    }
+
+    pub(super) fn record(&self, index: usize) -> Result<Record> {
+        let read = || {
+            let (mut file, offset) = (&self.file, self.steps[index].offset);
+            file.seek(SeekFrom::Start(offset))?;
+            let frame = Frame::read(&mut file, self.length - offset)?;
+            frame.and_then(|(frame, _)| frame.record).ok_or_else(|| invalid("it is damaged"))
+        };
+        read().map_err(failed(&self.path))
+    }
+
+    /// Records the progress of steps. It is durable after the next [`Journal::sync`].
+    pub(super) fn mark(&mut self, steps: &[usize], status: Status, revision: i64) -> Result<()> {
+        let steps = steps.iter().map(|index| *index as u64).collect();
+        let mark = Mark { steps, status: status.into(), revision };
+        self.apply(&mark).map_err(failed(&self.path))?;
+        self.append(&Frame { mark: Some(mark), ..Frame::default() }.to_bytes())
+    }
+
+    pub(super) fn sync(&self) -> Result<()> {
+        self.file.sync_data().map_err(failed(&self.path))
+    }
+
+    fn apply(&mut self, mark: &Mark) -> io::Result<()> {
+        let status =
+            Status::try_from(mark.status).map_err(|_| invalid("a newer release wrote it"))?;
+        for index in &mark.steps {
+            let step =
+                self.steps.get_mut(*index as usize).ok_or_else(|| invalid("it is damaged"))?;
+            (step.status, step.revision) = (status, mark.revision);
+        }
+        Ok(())
+    }
+
+    fn append(&mut self, bytes: &[u8]) -> Result<()> {
+        let written =
+            self.file.seek(SeekFrom::Start(self.length)).and_then(|_| self.file.write_all(bytes));
+        written.map_err(failed(&self.path))?;
+        self.length += bytes.len() as u64;
+        Ok(())
+    }
+}
+
+/// Reads the values of a step. The old value is read as it is now, because the plan's revision may have been compacted
+/// while the operator was deciding.
+async fn record_of(plan: &Plan, index: usize) -> Result<Record> {
+    let step = &plan.steps[index];
+    let before = match step.current {
+        Some(_) => plan.target.client.kv().get(step.key.clone()).await?.kvs.pop(),
+        None => None,
+    };
+    let (value, deleted_at) = match (&plan.values, &step.wanted) {
+        (_, None) => (None, None),
+        (Values::View(view), Some(wanted)) => (Some(view.value(wanted).await?), None),
+        (Values::Journal(journal, indexes), Some(_)) => {
+            let value = journal.record(indexes[index])?.before.map(|kv| kv.value);
+            (value, journal.written_at(indexes[index]))
+        }
+    };
+    let lease = step.wanted.as_ref().map_or(0, |wanted| wanted.lease);
+    let after = value.map(|value| KeyValue { value, lease, ..KeyValue::default() });
+    // When a deletion is undone, any write since that deletion is a conflict.
+    let seen_at = deleted_at.unwrap_or(plan.target.revision());
+    Ok(Record { key: step.key.clone(), before, after, seen_at })
+}
+
+fn failed(path: &Path) -> impl FnOnce(io::Error) -> Error {
+    move |source| Error::Journal { path: path.to_owned(), source }
+}

@@ -1,0 +1,175 @@
+//! Decides which keys a restore creates, overwrites, deletes and skips.
+
+use std::collections::HashMap;
+
+use bytes::Bytes;
+use quorate_client::Client;
+use serde::Serialize;
+
+use super::Journal;
+use crate::diff::{Difference, compare};
+use crate::{Entry, LiveView, Progress, Result, Selection, View};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Options {
+    /// Also revert keys that have a different value now.
+    pub overwrite: bool,
+    /// Also delete selected keys that the source does not have.
+    pub delete_extra: bool,
+    pub leases: LeasePolicy,
+    /// The ID of the cluster that the source belongs to, if it is known.
+    pub source_cluster: Option<u64>,
+}
+
+/// What happens to a key that had a lease in the source.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum LeasePolicy {
+    /// Leave it out. Such a key usually says that its owner is alive, or holds a lock.
+    #[default]
+    Skip,
+    /// Attach it to its lease if that still exists in the same cluster, and otherwise leave it out.
+    Keep,
+    /// Restore it without a lease, so that it never expires.
+    Detach,
+}
+
+pub struct Plan {
+    /// The target cluster at the revision that the plan saw.
+    pub target: LiveView,
+    /// In key order.
+    pub steps: Vec<Step>,
+    pub skipped: Vec<(Bytes, SkipReason)>,
+    /// The number of keys that are already as wanted.
+    pub unchanged: u64,
+    pub(super) values: Values,
+}
+
+/// Where the values to write are.
+pub(super) enum Values {
+    View(View),
+    /// In the journal that is being undone. The list has the index there of each step.
+    Journal(Journal, Vec<usize>),
+}
+
+/// One write. `current` and `wanted` are `None` for an absent key.
+#[derive(Clone, Debug)]
+pub struct Step {
+    pub key: Bytes,
+    pub current: Option<Entry>,
+    pub wanted: Option<Entry>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Action {
+    Create,
+    Overwrite,
+    Delete,
+}
+
+/// Why a key that differs from the source is left as it is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SkipReason {
+    /// It has another value, and [`Options::overwrite`] is off.
+    Changed,
+    /// The source does not have it, and [`Options::delete_extra`] is off.
+    Extra,
+    /// It had a lease, and the policy is [`LeasePolicy::Skip`].
+    HadLease,
+    LeaseExpired,
+    /// The source is not known to be of this cluster, where the same lease ID may belong to someone else.
+    ForeignLease,
+    /// It is now attached to a lease that it did not have in the source, so a running client owns it.
+    OtherOwner,
+    /// Another client wrote or deleted it after the plan was made, or after the restore that is being undone.
+    Conflict,
+    /// It exceeds the server's `--max-request-bytes`.
+    TooLarge,
+}
+
+impl Step {
+    pub fn action(&self) -> Action {
+        match (&self.current, &self.wanted) {
+            (None, _) => Action::Create,
+            (_, None) => Action::Delete,
+            _ => Action::Overwrite,
+        }
+    }
+}
+
+impl Plan {
+    /// Plans to make the selected keys of the cluster equal to those of `source`, as far as `options` allow.
+    pub async fn new(
+        source: &View,
+        client: &Client,
+        selection: &Selection,
+        options: Options,
+        progress: &Progress,
+    ) -> Result<Self> {
+        let wanted = source.entries(selection, progress).await?;
+        let target = LiveView::pin(client, selection).await?;
+        let current = target.entries(selection, progress).await?;
+        let is_same_cluster = options.source_cluster == Some(target.cluster_id());
+        let mut leases = Leases::new(client);
+        let mut plan = Self::empty(target, Values::View(source.clone()));
+        for difference in compare(wanted, current) {
+            let key = difference.key().clone();
+            let (mut wanted, current) = match difference {
+                Difference::Unchanged(entry) => (Some(entry.clone()), Some(entry)),
+                Difference::Deleted(old) => (Some(old), None),
+                Difference::Added(new) => (None, Some(new)),
+                Difference::Changed { old, new } => (Some(old), Some(new)),
+            };
+            let held = current.as_ref().map_or(0, |entry| entry.lease);
+            if let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.lease != held)
+                && options.leases == LeasePolicy::Detach
+            {
+                wanted.lease = 0;
+            }
+            let lease = wanted.as_ref().map_or(0, |entry| entry.lease);
+            let reason = match (&wanted, &current) {
+                (Some(wanted), Some(current)) if wanted.has_same_content(current) => {
+                    plan.unchanged += 1;
+                    continue;
+                }
+                _ if held != 0 && held != lease => Some(SkipReason::OtherOwner),
+                (Some(_), Some(_)) if !options.overwrite => Some(SkipReason::Changed),
+                (None, _) if !options.delete_extra => Some(SkipReason::Extra),
+                _ if lease == 0 => None,
+                _ if options.leases == LeasePolicy::Skip => Some(SkipReason::HadLease),
+                _ if !is_same_cluster => Some(SkipReason::ForeignLease),
+                _ => (!leases.is_alive(lease).await?).then_some(SkipReason::LeaseExpired),
+            };
+            match reason {
+                Some(reason) => plan.skipped.push((key, reason)),
+                None => plan.steps.push(Step { key, current, wanted }),
+            }
+        }
+        Ok(plan)
+    }
+
+    pub(super) fn empty(target: LiveView, values: Values) -> Self {
+        Self { target, steps: Vec::new(), skipped: Vec::new(), unchanged: 0, values }
+    }
+}
+
+/// Asks the cluster about each lease once.
+pub(super) struct Leases<'a> {
+    client: &'a Client,
+    is_alive: HashMap<i64, bool>,
+}
+
+impl<'a> Leases<'a> {
+    pub fn new(client: &'a Client) -> Self {
+        Self { client, is_alive: HashMap::new() }
+    }
+
+    pub async fn is_alive(&mut self, lease: i64) -> Result<bool> {
+        if !self.is_alive.contains_key(&lease) {
+            let ttl = self.client.lease().time_to_live(lease, false).await?.ttl;
+            self.is_alive.insert(lease, ttl >= 0);
+        }
+        Ok(self.is_alive[&lease])
+    }
+}
