@@ -1,11 +1,13 @@
 #!/usr/bin/env bash
-# Usage: root.sh BINARY_DIR ROOT. Assembles the image's root file system. Called by the Containerfile.
+# Usage: root.sh BINARY_DIR ROOT [PROGRAM...]. Assembles an image's root file system with the server, quoratectl and any other
+# programs. Called by the Containerfile.
 set -euo pipefail
 programs=$1 root=$2
+shift 2
 mkdir -p "$root"/{etc/ssl/certs,tmp,usr/local/bin,usr/share/doc/quorate,var/lib}
 cp LICENSE "$root/usr/share/doc/quorate/"
 chmod 1777 "$root/tmp"
-for program in quorate-server quoratectl; do
+for program in quorate-server quoratectl "$@"; do
     strip -o "$root/usr/local/bin/$program" "$programs/$program"
     # Copy its shared libraries to the same paths.
     ldd "$programs/$program" | grep -o '/[^ ]*' | while read -r library; do

@@ -1,4 +1,4 @@
-"""Tests the container image: builds the Containerfile's last stage from prebuilt binaries, and runs it alone and with both compose files.
+"""Tests the container image: builds the Containerfile's default stage from prebuilt binaries, and runs it alone and with both compose files.
 
 Usage: try.py BINARY_DIR EMPTY_DIR. `cargo xtask package --try` runs this in private namespaces."""
 
@@ -51,7 +51,7 @@ def build(engine: Engine, programs: str, stage: Path) -> None:
     assert not [name for name in ("sh", "bash", "busybox") if (stage / "image/bin" / name).exists()]
     (stage / "volumes/etcd").mkdir(parents=True)
     text = (HERE / "Containerfile").read_text()
-    (stage / "Containerfile").write_text(text[text.index("FROM scratch"):].replace("--from=build ", ""))
+    (stage / "Containerfile").write_text(text[text.index("FROM scratch AS server"):].replace("--from=build ", ""))
     engine.podman("build", "--quiet", "--format=docker", "--isolation=chroot", f"--file={stage}/Containerfile", "--tag=quorate", str(stage))
 
 

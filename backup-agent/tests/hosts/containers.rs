@@ -1,0 +1,140 @@
+//! Builds the container images, and runs them under a real kubelet with the commands of `docs/kubernetes.md`.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use testbed::hosts::{Lab, Layout, Plan};
+use testbed::{Process, Version, output, reference, repository, shell_blocks, thorough, wait_for};
+
+use super::quorate_server;
+
+const GUIDE: &str = include_str!("../../../docs/kubernetes.md");
+const CONTAINERFILE: &str = include_str!("../../../packaging/container/Containerfile");
+const KUBECTL: &str = "kubectl --namespace kube-system";
+
+/// One scenario covers both images, because starting the control plane is most of the cost.
+#[test]
+fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
+    let plan = Plan::new(Layout::Kubeadm, reference(Version::V3_6_18, "etcd"));
+    let lab = Lab::start(Plan { members: thorough(1, 3), controllers: true, ..plan })?;
+    let all: Vec<usize> = (0..lab.hosts.len()).collect();
+    build_images(&lab)?;
+    let _store = start_store(&lab)?;
+    let keys = lab.write_keys(0, 3)?;
+
+    deploy_agents(&lab)?;
+    let in_pod = |command: &str| {
+        lab.hosts[0].run(&format!("{KUBECTL} exec daemonset/quorate-backup-agent -- {command}"))
+    };
+    in_pod("quorate-backup-agent check --max-age 1h")?;
+    assert!(in_pod("quorate-tui --once")?.contains("node1"));
+    let is_active = "curl --silent 127.0.0.1:9379/metrics | grep '^quorate_backup_active 1'";
+    assert_eq!(lab.hosts.iter().filter(|host| host.run(is_active).is_ok()).count(), 1);
+    // A renewal must show through the mount of a single file.
+    lab.hosts[0].run(
+        "cd /etc/kubernetes/pki/etcd; old=$(cat healthcheck-client.crt)
+         kubeadm certs renew etcd-healthcheck-client --config /root/kubeadm.yaml
+         test \"$old\" != \"$(cat healthcheck-client.crt)\"
+         mounted=/proc/$(pgrep -f '^quorate-backup-agent run')/root/etc/etcd
+         cmp healthcheck-client.crt $mounted/client.crt; cmp healthcheck-client.key $mounted/client.key",
+    )?;
+
+    let manifest = |host: usize| {
+        fs::read_to_string(lab.hosts[host].path("/etc/kubernetes/manifests/etcd.yaml"))
+    };
+    let before = manifest(0)?;
+    follow(&lab, "Replace kubeadm's etcd image", "IMAGE=localhost/quorate-kubeadm:latest")?;
+    assert_eq!(
+        manifest(0)?,
+        before.replace("localhost/etcd:3.6.18", "localhost/quorate-kubeadm:latest")
+    );
+    lab.wait_for_voters(&all)?;
+    for &host in &all {
+        assert_eq!(lab.missing_keys(host, &keys)?, [""; 0]);
+        lab.hosts[host].run("readlink /proc/$(pgrep -f '^etcd ')/exe | grep quorate-server")?;
+    }
+    lab.kubeconfig().wait_ready()?;
+    // The kubelet reports the pod as ready only if kubeadm's probes succeed.
+    let status = "{.status.containerStatuses[0].image} {.status.containerStatuses[0].ready}";
+    wait_for("the pod to be ready", || {
+        let status =
+            lab.hosts[0].run(&format!("{KUBECTL} get pod etcd-node1 -o 'jsonpath={status}'"))?;
+        ensure!(status == "localhost/quorate-kubeadm:latest true", "{status}");
+        Ok(())
+    })?;
+    wait_for("a backup of Quorate", || in_pod("quorate-backup-agent backup now")).map(drop)
+}
+
+/// Builds the Containerfile's final stages with Podman, from the debug binaries, and imports them on every host.
+fn build_images(lab: &Lab) -> Result<()> {
+    let context = lab.dir().join("shared/context");
+    fs::create_dir_all(context.join("volumes/etcd"))?;
+    let tools: &[&str] = &["quorate-backup-agent", "quorate-tui"];
+    for (root, programs) in [("image", &[][..]), ("tools", tools)] {
+        let mut assemble = Command::new("packaging/container/root.sh");
+        assemble.current_dir(repository()).arg(quorate_server().with_file_name(""));
+        output(assemble.arg(context.join(root)).args(programs))?;
+    }
+    let stages = &CONTAINERFILE[CONTAINERFILE.find("FROM scratch").expect("a final stage")..];
+    let stages = stages.replace("--from=build-tools ", "").replace("--from=build ", "");
+    fs::write(context.join("Containerfile"), stages)?;
+    lab.hosts[0].run(
+        "cd /mnt/shared
+         for target in kubeadm tools; do
+             podman build --format docker --isolation chroot --target $target --tag quorate-$target context
+             podman save --output $target.tar quorate-$target
+         done",
+    )?;
+    let default = "podman build --quiet --format docker --isolation chroot /mnt/shared/context \
+                   | xargs podman inspect --format '{{.User}} {{.Config.Cmd}}'";
+    assert_eq!(lab.hosts[0].run(default)?, "65532:65532 [etcd]\n");
+    let import =
+        "for image in /mnt/shared/*.tar; do ctr --namespace k8s.io images import $image; done";
+    lab.hosts.iter().try_for_each(|host| host.run(import).map(drop))
+}
+
+fn start_store(lab: &Lab) -> Result<Process> {
+    let root = lab.dir().join("s3");
+    fs::create_dir_all(root.join("backups"))?;
+    let arguments = format!(
+        "--access id --secret secret --port {}:9000 posix {}",
+        lab.gateway(),
+        root.display()
+    );
+    let arguments: Vec<String> = arguments.split(' ').map(str::to_owned).collect();
+    let mut store = Process::new("s3", lab.dir(), &testbed::versitygw(), &arguments);
+    store.start()?;
+    Ok(store)
+}
+
+fn deploy_agents(lab: &Lab) -> Result<()> {
+    for host in &lab.hosts {
+        host.run("kubeadm init phase mark-control-plane --config /root/kubeadm.yaml")?;
+    }
+    let (host, manifest) = (&lab.hosts[0], Path::new("packaging/kubernetes/backup-agent.yaml"));
+    host.run("mkdir -p packaging/kubernetes; echo id > s3-access-key-id; echo secret > s3-secret-access-key")?;
+    fs::copy(repository().join(manifest), host.path("/root").join(manifest))?;
+    let variables = format!(
+        "IMAGE=localhost/quorate-tools:latest STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT=http://{}:9000",
+        lab.gateway()
+    );
+    follow(lab, "Run the agent as a DaemonSet", &variables)?;
+    let ready = host.run(&format!(
+        "{KUBECTL} get daemonset quorate-backup-agent -o 'jsonpath={{.status.numberReady}}'"
+    ))?;
+    assert_eq!(ready, lab.hosts.len().to_string());
+    Ok(())
+}
+
+/// Runs a section's commands on the first host, or on every host.
+fn follow(lab: &Lab, heading: &str, variables: &str) -> Result<()> {
+    for block in shell_blocks(GUIDE, heading) {
+        let hosts = if block.note == "each" { &lab.hosts[..] } else { &lab.hosts[..1] };
+        for host in hosts {
+            host.run(&format!("{variables}\n{}", block.commands))?;
+        }
+    }
+    Ok(())
+}
