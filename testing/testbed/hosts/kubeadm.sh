@@ -78,6 +78,8 @@ phase() { kubeadm init phase "$@" --config /root/kubeadm.yaml; }
 touch /run/preparing
 phase certs all
 phase kubeconfig all
+# kubeadm points the kubelet at the node's own API server, which this node may not have.
+if [ $# = 0 ]; then sed -i "s|server: .*|server: https://$api_address:6443|" /etc/kubernetes/kubelet.conf; fi
 phase etcd local
 for component; do phase control-plane "$component"; done
 phase kubelet-start
