@@ -3,6 +3,8 @@
 
 use std::sync::OnceLock;
 
+use quorate_cluster::plan::shell_word;
+
 const PROGRAM: &str = "quorate-backup-agent";
 
 static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
@@ -32,9 +34,5 @@ pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String 
 }
 
 fn quote(word: &str) -> String {
-    let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=:,./@%".contains(c);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
-    }
+    shell_word(word.as_bytes())
 }

@@ -13,6 +13,7 @@ use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
+use crate::format::checkpoint::Confirmed;
 use crate::format::timeline_name::{cluster_of, selector};
 use crate::policy::parse_duration;
 use crate::resolve::{find_backup, restorable_revision, select_timeline};
@@ -97,7 +98,9 @@ impl CheckCommand {
             pruning_fails: notes.pruning_fails.as_ref(),
             proved: notes.proved.as_ref(),
             stores: &stores,
-            recorded_at: recording.and_then(|(at, _)| at),
+            recorded_at: confirmed(&catalogue, timeline)
+                .filter(|_| recording.is_some())
+                .map(|confirmed| confirmed.at),
             key_loss: key_loss.as_ref(),
         };
         let text = format!(
@@ -167,14 +170,18 @@ fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
     Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
 }
 
+/// How far this timeline is recorded. An earlier timeline's checkpoint says nothing about that.
+fn confirmed(catalogue: &Catalogue, timeline: &str) -> Option<Confirmed> {
+    catalogue.checkpoint(timeline)?.confirmed
+}
+
 /// Fails if the store cannot restore everything that the recorder has confirmed.
 async fn check_completeness(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     timeline: &str,
 ) -> Result<()> {
-    let confirmed = catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
-    let recorded = confirmed.map_or(0, |confirmed| confirmed.revision);
+    let recorded = confirmed(catalogue, timeline).map_or(0, |confirmed| confirmed.revision);
     if restorable_revision(catalogue, timeline) >= recorded {
         return Ok(());
     }
@@ -194,7 +201,7 @@ fn print_checked(text: &str, checked: &Checked<'_>) {
     if let Some(at) = checked.recorded_at {
         println!("all changes are recorded up to {}", print::time(at));
     }
-    checked.stores.iter().for_each(|holding| println!("{holding}"));
+    checked.stores.iter().for_each(|summary| println!("{summary}"));
     for id in &checked.from_future {
         println!("dated in the future: {id}; check the clocks of the agents' hosts");
     }
@@ -203,7 +210,7 @@ fn print_checked(text: &str, checked: &Checked<'_>) {
 /// Requires a recent backup in `--stores-needed` stores.
 fn check_stores(stores: &[StoreSummary], n_needed: usize, max_age: SignedDuration) -> Result<()> {
     let (recent, old): (Vec<_>, Vec<_>) =
-        stores.iter().partition(|holding| holding.is_recent(max_age));
+        stores.iter().partition(|summary| summary.is_recent(max_age));
     if stores.is_empty() || recent.len() >= n_needed {
         return Ok(());
     }

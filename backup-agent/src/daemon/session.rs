@@ -21,7 +21,7 @@ use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
 use crate::format::checkpoint::{Confirmed, checkpoint_object};
-use crate::format::delta::{Delta, LeaseFacts};
+use crate::format::delta::{Delta, LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::format::manifest::Manifest;
 use crate::resolve::restorable_revision;
 use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
@@ -291,7 +291,8 @@ impl<'a> Session<'a> {
     /// A watch does not report changes of users and roles, so they need a full backup. etcd 3.4 cannot be queried for them.
     async fn check_auth_revision(&mut self) {
         let Ok(status) = self.member.auth().status().await else { return };
-        let known = self.state.auth_revision.replace(status.auth_revision);
+        let seen = self.state.auth_revision.replace(status.auth_revision);
+        let known = seen.or(self.recording.auth_revision_at_backup());
         if known.is_some_and(|known| known != status.auth_revision) {
             tracing::info!("users or roles have changed: requesting a full backup");
             self.recorder.requests.request_fresh();
@@ -403,15 +404,30 @@ async fn leases(cluster: &Client, delta: &Delta) -> Vec<LeaseFacts> {
     let events = delta.batches.iter().flat_map(|batch| &batch.events);
     let ids = events.filter_map(|event| event.kv.as_ref()).map(|kv| kv.lease);
     let ids: BTreeSet<_> = ids.filter(|id| *id != 0).collect();
+    let n_leases = ids.len();
     let lookups = ids
         .into_iter()
         .map(|id| async move { (id, cluster.lease().time_to_live(id, false).await) });
-    let mut answers = stream::iter(lookups).buffer_unordered(CONCURRENT_LEASE_LOOKUPS);
-    let mut leases = Vec::new();
-    // After one failure the cluster is most likely gone, and the changes must not wait for thousands of timeouts.
-    while let Some((id, Ok(answer))) = answers.next().await {
-        leases
-            .extend((answer.granted_ttl > 0).then_some(LeaseFacts { id, ttl: answer.granted_ttl }));
+    let mut responses = stream::iter(lookups).buffer_unordered(CONCURRENT_LEASE_LOOKUPS);
+    let (mut leases, mut n_answered, mut n_failed_in_a_row) = (Vec::new(), 0, 0);
+    // If a whole round of lookups fails, the cluster is most likely gone. The changes must not wait for thousands of timeouts.
+    while n_failed_in_a_row < CONCURRENT_LEASE_LOOKUPS
+        && let Some((id, response)) = responses.next().await
+    {
+        let Ok(response) = response else {
+            n_failed_in_a_row += 1;
+            continue;
+        };
+        (n_answered, n_failed_in_a_row) = (n_answered + 1, 0);
+        if response.granted_ttl > 0 {
+            leases.push(LeaseFacts { id, ttl: response.granted_ttl });
+        }
+    }
+    if n_answered < n_leases {
+        tracing::warn!(
+            leases = n_leases - n_answered,
+            "cannot read the TTL of some leases: until the next full backup, a restore gives them a TTL of {UNKNOWN_LEASE_TTL} s"
+        );
     }
     leases
 }

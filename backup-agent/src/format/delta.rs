@@ -17,6 +17,9 @@ use crate::format::fingerprint::Fingerprint;
 use crate::format::packing::ENCRYPTED_SUFFIX;
 use crate::system::file_hash::hex;
 
+/// The TTL, in seconds, that a restore gives to a lease without [`LeaseFacts`]. Usually the lease had ended before it was recorded.
+pub const UNKNOWN_LEASE_TTL: i64 = 60;
+
 const SUFFIX: &str = ".delta.zst";
 /// The name suffix of a merged object.
 const JOINED_SUFFIX: &str = ".joined";

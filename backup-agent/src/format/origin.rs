@@ -18,6 +18,8 @@ pub struct Lineage {
     /// A quorum confirmed that the backup holds every change from before its start.
     pub has_quorum: bool,
     pub raft_index: Option<u64>,
+    /// Lets a recorder notice that users or roles changed while it was not running.
+    pub auth_revision: Option<u64>,
     pub tail: Tail,
     pub samples: Vec<Fingerprint>,
     /// The previous backup's key count, if this one has less than half of it.

@@ -44,6 +44,8 @@ struct Era {
     states: Vec<(State, Timestamp)>,
     compact_revision: i64,
     is_wiped: bool,
+    /// The revision that the era started at.
+    forked_at: i64,
 }
 
 /// An era and a revision. Later positions are greater.
@@ -121,7 +123,7 @@ impl Oracle {
 
     pub fn wiped(&mut self, now: Timestamp) {
         let states = vec![(State { revision: 1, keys: BTreeMap::new() }, now)];
-        self.eras.push(Era { states, compact_revision: 0, is_wiped: true });
+        self.eras.push(Era { states, compact_revision: 0, is_wiped: true, forked_at: 1 });
     }
 
     pub fn saved(&mut self) {
@@ -139,7 +141,12 @@ impl Oracle {
         let Era { states, compact_revision, .. } = &self.eras[era];
         let states = states[..revision as usize].iter().map(|(state, _)| (state.clone(), now));
         let compact_revision = revision.min(*compact_revision);
-        self.eras.push(Era { states: states.collect(), compact_revision, is_wiped: false });
+        self.eras.push(Era {
+            states: states.collect(),
+            compact_revision,
+            is_wiped: false,
+            forked_at: revision,
+        });
         Ok(())
     }
 
@@ -378,9 +385,13 @@ impl Oracle {
 
     fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
         let has_filled = |it: &Promise| self.state(it.position).keys.len() >= 10;
+        // Two eras look unrelated only if one started empty, or if compaction has erased the revisions that they share.
+        let may_look_unrelated = self.eras.len() > 1
+            && (self.eras.iter().skip(1).any(|era| era.forked_at == 1)
+                || self.eras.iter().any(|era| era.compact_revision > 0));
         error.contains("lost most of its keys")
             && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
-            && (self.eras.len() > 1 || self.promises.iter().any(has_filled))
+            && (may_look_unrelated || self.promises.iter().any(has_filled))
     }
 
     fn evaluate_state(

@@ -16,13 +16,10 @@ use quorate_proto::mvccpb::{Event, KeyValue};
 use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
-use crate::format::delta::LeaseFacts;
+use crate::format::delta::{LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::snapshot::file_error;
 use crate::system::durable::create_private_file;
 use crate::system::progress::Progress;
-
-/// The TTL, in seconds, for a lease that had already ended when its keys were recorded.
-const LOST_LEASE_TTL: i64 = 60;
 
 #[derive(Default)]
 pub(super) struct Rows {
@@ -77,7 +74,7 @@ pub(super) fn apply(source: &Path, mut rows: Rows, target: &Path) -> Result<()> 
             None => false,
         };
         if !is_known {
-            let lease = Lease { id, ttl: LOST_LEASE_TTL, remaining_ttl: 0 };
+            let lease = Lease { id, ttl: UNKNOWN_LEASE_TTL, remaining_ttl: 0 };
             rows.leases.entry(key).or_insert_with(|| Some(lease.encode_to_vec()));
         }
     }

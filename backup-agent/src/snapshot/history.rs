@@ -23,6 +23,11 @@ pub trait History {
     /// The index of the last applied Raft entry.
     fn raft_index(&self) -> Option<u64>;
 
+    /// The counter of changes to users and roles, if the data has one.
+    fn auth_revision(&self) -> Result<Option<u64>> {
+        Ok(None)
+    }
+
     /// The fingerprint of the first revision from `revision` on that still has events.
     fn fingerprint_from(&self, revision: i64) -> Result<Option<Fingerprint>>;
 
@@ -98,6 +103,12 @@ impl History for SnapshotHistory {
 
     fn raft_index(&self) -> Option<u64> {
         self.raft_index
+    }
+
+    fn auth_revision(&self) -> Result<Option<u64>> {
+        let auth = self.database.bucket(bucket::AUTH).map_err(file_error)?;
+        let row = auth.map(|auth| auth.get(meta::AUTH_REVISION)).transpose().map_err(file_error)?;
+        Ok(row.flatten().and_then(|bytes| meta::decode_number(&bytes)))
     }
 
     fn fingerprint_from(&self, revision: i64) -> Result<Option<Fingerprint>> {

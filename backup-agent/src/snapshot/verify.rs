@@ -124,7 +124,7 @@ fn read_content(database: &Database, database_sha256: String) -> FileResult<Snap
     Ok(SnapshotContent {
         revision: kv.hash_revision,
         compact_revision: kv.compact_revision,
-        total_keys: status.live_keys,
+        total_keys: status.readable_keys,
         status_hash: status.hash,
         hash_kv: kv.hash,
         cluster_version: cluster_version(database)?,

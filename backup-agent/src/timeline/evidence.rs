@@ -160,7 +160,8 @@ impl Evidence {
         // HashKV reads the whole snapshot, so it is used only if the fingerprints are not enough.
         let mut hashes = self.kv_hashes.iter();
         if let Some(known) = hashes.rfind(|it| it.compact_revision == history.compact_revision())
-            && (overlap.shared < Some(known.revision) || lacks_tail(history, self.tip))
+            && (overlap.shared < Some(known.revision)
+                || lacks_tail(history.compact_revision(), self.tip))
             && known.revision <= history.revision()
         {
             match history.hash_kv(known.revision)? == known.hash {
@@ -195,7 +196,7 @@ impl Evidence {
         // agent has yet to upload. So on a recorded timeline, the proof needs a whole tail or an equal HashKV.
         let joint = if compacted > self.tip { revision } else { self.tip };
         let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted);
-        let is_weak = self.is_recorded && lacks_tail(history, joint) && !is_hashed;
+        let is_weak = self.is_recorded && lacks_tail(compacted, joint) && !is_hashed;
         match (has_tip || has_ancestor) && !is_weak {
             true => Continuity::Proved,
             false => Continuity::Unproved,
@@ -204,6 +205,6 @@ impl Evidence {
 }
 
 /// Whether compaction has reached the last revisions up to `revision`.
-fn lacks_tail(history: &dyn History, revision: i64) -> bool {
-    history.compact_revision() > (revision - TAIL_LENGTH as i64).max(1)
+pub(super) fn lacks_tail(compact_revision: i64, revision: i64) -> bool {
+    compact_revision > (revision - TAIL_LENGTH as i64).max(1)
 }

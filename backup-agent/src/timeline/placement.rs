@@ -62,6 +62,7 @@ impl Capture<'_> {
             captured_at: self.captured_at,
             has_quorum: self.has_quorum,
             raft_index: self.history.raft_index(),
+            auth_revision: self.history.auth_revision()?,
             tail: self.history.tail()?,
             samples: self.history.samples()?,
             keys_before_loss: None,

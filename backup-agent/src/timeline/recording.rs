@@ -8,12 +8,12 @@ use prost::Message;
 use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
 
-use super::evidence::{Evidence, KvHash};
+use super::evidence::{Evidence, KvHash, lacks_tail};
 use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
 use crate::format::checkpoint::{Checkpoint, Confirmed};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
-use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
+use crate::format::fingerprint::{Fingerprint, Tail};
 use crate::resolve::{Target, resolve};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
@@ -78,6 +78,7 @@ pub struct Recording {
     inherited: Option<Confirmed>,
     /// Becomes `confirmed` once `pending` is stored.
     received: Option<Confirmed>,
+    auth_revision_at_backup: Option<u64>,
     keys_at_backup: u64,
     keys_now: u64,
 }
@@ -107,6 +108,7 @@ impl Recording {
             confirmed: None,
             inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
             received: None,
+            auth_revision_at_backup: plan.base.lineage.as_ref().and_then(|it| it.auth_revision),
             keys_at_backup: plan.base.snapshot.total_keys,
             keys_now: plan.base.snapshot.total_keys,
         })
@@ -118,6 +120,11 @@ impl Recording {
 
     pub fn stored_revision(&self) -> i64 {
         self.pending.after
+    }
+
+    /// The auth revision in the backup that this recording continues.
+    pub fn auth_revision_at_backup(&self) -> Option<u64> {
+        self.auth_revision_at_backup
     }
 
     pub fn pending_bytes(&self) -> usize {
@@ -160,8 +167,7 @@ impl Recording {
         // The few revisions that a recent compaction has left may be equal in two histories that differ just before them.
         let hashes = &self.evidence.kv_hashes;
         let compacted = hashes.iter().map(|it| it.compact_revision).max().unwrap_or_default();
-        let is_short =
-            compacted.max(cluster.compact_revision) > (recorded - TAIL_LENGTH as i64).max(1);
+        let is_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);
         if self.is_proved || (can_replay && !is_short) {
             return Ok(WatchStart { revision: self.cursor, hash: None });
         }

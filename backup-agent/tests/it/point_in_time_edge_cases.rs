@@ -120,6 +120,12 @@ async fn changed_users_are_backed_up() {
     store.wait_recorded(put_many(&member, "before", 1, 10).await).await;
     member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
     store.wait_for_backups(2).await;
+    drop(recorder);
+
+    // A change made while no agent runs is noticed too.
+    member.auth().user_add("ben", Some("a word for tests")).await.expect("a user");
+    let recorder = Running::recorder(&take, "200ms");
+    store.wait_for_backups(3).await;
     let last = put_many(&member, "k", 5, 10).await;
     store.wait_recorded(last).await;
     drop(recorder);
@@ -129,7 +135,7 @@ async fn changed_users_are_backed_up() {
     restore.run(&["restore"]).await.ok();
     let booted = Cluster::boot("3.7.4", &data_dir, "default").await;
     let users = client(&booted.endpoints()).await.auth().user_list().await.expect("users").users;
-    assert_eq!(users, ["anna"]);
+    assert_eq!(users, ["anna", "ben"]);
 }
 
 /// Changes during a store outage keep their arrival times.

@@ -64,6 +64,7 @@ async fn a_bumped_restore_raises_and_compacts_the_revision() {
     take.run(&["backup", "now"]).await.ok();
     let data_dir = directory.path().join("restored");
     let restored = store
+        .clone()
         .with("--data-dir", data_dir.to_str().expect("text"))
         .with("--bump-revision", "1000")
         .run(&["restore", "latest", "--mark-compacted", "--output", "json"])
@@ -79,6 +80,10 @@ async fn a_bumped_restore_raises_and_compacts_the_revision() {
     let old = pb::RangeRequest { key: "k/00000".into(), revision, ..Default::default() };
     let error = restored_client.kv().range(old).await.expect_err("compacted");
     assert!(error.message().contains("compacted"), "{error}");
+
+    let take = store.with("--endpoints", &booted.endpoints());
+    let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    assert_eq!(manifest["snapshot"]["total_keys"], 5, "the bump's placeholder row is not a key");
 }
 
 /// A backup of Quorate boots in real etcd, and one of real etcd boots in Quorate: the drill compares HashKV with either

@@ -142,6 +142,30 @@ async fn a_restarted_recorder_detects_a_rollback() {
     recorded_changes_are_not_mixed(QUORATE, true).await;
 }
 
+/// The recorder's last confirmation belongs to the old timeline, so `check` must not report it for the new one.
+#[tokio::test(flavor = "multi_thread")]
+async fn check_claims_no_recording_for_a_timeline_that_was_never_recorded() {
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let good = dir.path().join("good.db");
+    let store = Agent::with_directory(&dir.path().join("store"));
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    let member = client(&cluster.endpoints()).await;
+    put(&member, "a", "good").await;
+    save(&cluster, &good);
+    put(&member, "a", "bad").await;
+    let recorder = Running::recorder(&take, "200ms");
+    store.wait_for_backups(1).await;
+    store.wait_recording().await;
+    drop(recorder);
+    let check = ["check", "--output", "json"];
+    assert!(store.run(&check).await.ok().json()["recorded_at"].is_string());
+
+    restore_from_snapshot(&mut cluster, &good).await;
+    take.run(&["backup", "now"]).await.ok();
+    assert!(store.run(&check).await.json()["recorded_at"].is_null());
+}
+
 /// etcd 3.5 omits the deletions at the compact revision, so an agent that resumed exactly there would miss them.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_deleted_key_stays_deleted() {

@@ -84,6 +84,11 @@ impl NewestRevisions {
         self.newest.len() as u64
     }
 
+    /// Number of keys that a client can read. A revision bump writes a row with an empty key, which `live_keys` counts too.
+    pub fn readable_keys(&self) -> u64 {
+        self.live_keys() - u64::from(self.newest.contains_key(&self.keys.hash(&[])))
+    }
+
     /// The set for hashing at this revision.
     pub fn keep_set(self, compact_revision: i64) -> KeepSet {
         KeepSet::new(self.newest.into_values(), compact_revision)

@@ -40,6 +40,8 @@ pub struct Status {
     pub revision: i64,
     /// Live keys at that revision: the total that etcd 3.6 and later report.
     pub live_keys: u64,
+    /// `live_keys` without the placeholder row of a revision bump.
+    pub readable_keys: u64,
     /// Rows in all buckets: the total that etcd up to 3.5 reports.
     pub rows: u64,
     /// Database size in bytes.
@@ -160,9 +162,9 @@ pub fn status(database: &Database) -> Result<Status> {
             }
         }
     }
-    let live_keys = newest.live_keys();
+    let (live_keys, readable_keys) = (newest.live_keys(), newest.readable_keys());
     let size = database.size();
-    Ok(Status { hash: hash.finish(), revision, live_keys, rows, size, version })
+    Ok(Status { hash: hash.finish(), revision, live_keys, readable_keys, rows, size, version })
 }
 
 /// HashKV of a database at `revision`; 0 means the latest. Fails with etcd's message for a

@@ -14,7 +14,7 @@ use quorate_proto::etcdserverpb::{
 use super::apply::Applied;
 use super::permission::{self, ROOT};
 use super::state::State;
-use crate::rows::bucket;
+use crate::rows::{bucket, meta};
 
 const INVALID: Applied = Applied::Refused("invalid auth management");
 const NO_USER: Applied = Applied::Refused("user name not found");
@@ -256,6 +256,6 @@ fn put_role(state: &mut State<'_>, role: authpb::Role) {
 fn finish(state: &mut State<'_>) -> Applied {
     state.auth.revision += 1;
     let revision = state.auth.revision.to_be_bytes().to_vec();
-    state.change(bucket::AUTH, b"authRevision", Some(revision));
+    state.change(bucket::AUTH, meta::AUTH_REVISION, Some(revision));
     Applied::Done
 }

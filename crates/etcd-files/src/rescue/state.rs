@@ -112,7 +112,7 @@ impl<'a> State<'a> {
         }
         let enabled = self.row(bucket::AUTH, b"authEnabled")?;
         self.auth.is_enabled = enabled.is_some_and(|value| value[..] == [1]);
-        let revision = self.row(bucket::AUTH, b"authRevision")?;
+        let revision = self.row(bucket::AUTH, meta::AUTH_REVISION)?;
         self.auth.revision = revision.and_then(|v| meta::decode_number(&v)).unwrap_or(0);
         for (name, value) in self.rows(bucket::AUTH_USERS)? {
             if !self.auth.add_user(name, value) {

@@ -18,6 +18,8 @@ pub const SCHEDULED_COMPACT: &[u8] = b"scheduledCompactRev";
 pub const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
 /// Key of the cluster version in bucket `cluster`.
 pub const CLUSTER_VERSION: &[u8] = b"clusterVersion";
+/// In bucket `auth`: a counter of changes to users and roles.
+pub const AUTH_REVISION: &[u8] = b"authRevision";
 
 /// The storage version that Quorate writes, that of etcd 3.7.
 pub const STORAGE_VERSION_WRITTEN: &str = "3.7.0";

@@ -9,8 +9,7 @@ use super::{Member, PairFacts, Revision, RevisionKey, bucket, meta, parse_member
 use crate::error::{Error, Result};
 use std::path::Path;
 
-/// Rows of the `auth` and `cluster` buckets that a server decodes at startup.
-const AUTH_REVISION: &[u8] = b"authRevision";
+/// A row of the `cluster` bucket that a server decodes at startup.
 const DOWNGRADE: &[u8] = b"downgrade";
 
 /// Fails if a server could not decode this row of the database at `path`.
@@ -31,7 +30,7 @@ fn damage(bucket: &str, key: &[u8], value: &[u8]) -> Option<&'static str> {
         bucket::KEY => (PairFacts::of(value).is_some(), "its value is not a key-value pair"),
         bucket::LEASE => (leasepb::Lease::decode(value).is_ok(), "its value is not a lease"),
         bucket::ALARM => (AlarmMember::decode(key).is_ok(), "its key is not an alarm"),
-        bucket::AUTH if key == AUTH_REVISION => {
+        bucket::AUTH if key == meta::AUTH_REVISION => {
             (value.len() == 8, "its value is not eight bytes long")
         }
         bucket::AUTH_USERS => (authpb::User::decode(value).is_ok(), "its value is not a user"),
@@ -116,7 +115,7 @@ mod tests {
             (bucket::KEY, &revision, b""),
             (bucket::LEASE, &[0; 8], &lease),
             (bucket::ALARM, &alarm, b""),
-            (bucket::AUTH, AUTH_REVISION, &[1; 8]),
+            (bucket::AUTH, meta::AUTH_REVISION, &[1; 8]),
             (bucket::AUTH_USERS, b"root", &user),
             (bucket::AUTH_ROLES, b"root", &role),
             (bucket::MEMBERS, b"7", &member),
@@ -133,7 +132,7 @@ mod tests {
             (bucket::KEY, &revision, &pair[1..]),
             (bucket::LEASE, &[0; 8], b"\x0e"),
             (bucket::ALARM, b"\x0e", b""),
-            (bucket::AUTH, AUTH_REVISION, &[1; 7]),
+            (bucket::AUTH, meta::AUTH_REVISION, &[1; 7]),
             (bucket::AUTH_USERS, b"root", b"\x0e"),
             (bucket::AUTH_ROLES, b"root", b"\x0e"),
             (bucket::MEMBERS, b"7", b"{"),
