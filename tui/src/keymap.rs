@@ -153,6 +153,7 @@ const TABLE: &[DefaultBinding] = &[
     ("auth", Action::Screen(7), &[plain(Char('7'))], "users and roles"),
     ("alarms", Action::Screen(8), &[plain(Char('8'))], "alarms"),
     ("events", Action::Screen(9), &[plain(Char('9'))], "events"),
+    ("load", Action::Screen(0), &[plain(Char('0'))], "load: requests, traffic, top clients"),
     ("palette", Action::Palette, &[plain(Char(':'))], "open the command palette"),
     ("help", Action::Help, &[plain(Char('?')), plain(KeyCode::F(1))], "show this help"),
     ("quit", Action::Quit, &[plain(Char('q')), control('c')], "quit"),
@@ -160,7 +161,7 @@ const TABLE: &[DefaultBinding] = &[
 ];
 
 /// Actions that are newer than the config file format. Each gives up its default key if a file uses that key.
-const YIELDING: &[&str] = &["not-checked"];
+const YIELDING: &[&str] = &["load", "not-checked"];
 
 /// Keys that delete or kill in other tools. They can never be bound.
 const UNBOUND: [Key; 8] = [

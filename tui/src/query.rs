@@ -2,6 +2,9 @@
 //! from the recording.
 
 use quorate_keyspace::usage::Usage;
+use std::time::Duration;
+
+use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 /// A read request. It gets the same kind of reply from a cluster as from a recording.
@@ -40,6 +43,8 @@ pub enum Query {
     Count {
         prefix: Vec<u8>,
     },
+    /// A short sample of the writes from now on, by prefix.
+    WriteSample,
     Leases,
     /// The number of keys attached to a lease.
     Lease {
@@ -69,6 +74,8 @@ pub enum Reply {
         /// The store's revision when they were counted.
         revision: i64,
     },
+    /// To [`Query::WriteSample`].
+    WriteSample(WriteSample),
     /// To [`Query::Leases`].
     Leases(Leases),
     /// To [`Query::Lease`].
@@ -155,6 +162,26 @@ pub fn reason(error: &str, word: &str) -> String {
         true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
         false => error.to_owned(),
     }
+}
+
+/// The puts and deletes that a short watch saw.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct WriteSample {
+    /// When it ended.
+    pub at: Timestamp,
+    pub duration: Duration,
+    pub writes: u64,
+    /// The size of their keys and values.
+    pub bytes: u64,
+    /// The hottest prefixes, hottest first.
+    pub prefixes: Vec<SampledPrefix>,
+}
+
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SampledPrefix {
+    pub prefix: Vec<u8>,
+    pub writes: u64,
+    pub bytes: u64,
 }
 
 /// An update from a watch.

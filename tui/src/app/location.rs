@@ -25,6 +25,8 @@ pub enum Location {
     },
     /// Live changes under a prefix.
     Watch(Vec<u8>),
+    /// The load on the cluster, or on one member.
+    Load(Option<MemberId>),
     Leases,
     Auth,
     Alarms,
@@ -38,7 +40,7 @@ impl From<&findings::Location> for Location {
             findings::Location::Member { id } => Self::Member(*id),
             findings::Location::Chart { measure, .. } => Self::Charts(Some(*measure)),
             findings::Location::Keys { prefix } => Self::Keys(prefix.clone().into_bytes()),
-            findings::Location::Load => Self::Charts(Some(Measure::Puts)),
+            findings::Location::Load => Self::Load(None),
             findings::Location::Alarms => Self::Alarms,
             findings::Location::Accounts => Self::Auth,
             findings::Location::Event { .. } => Self::Events,
@@ -47,9 +49,10 @@ impl From<&findings::Location> for Location {
 }
 
 impl Location {
-    /// The screen for each of the keys 1 to 9.
+    /// The screen for each of the keys 0 to 9.
     pub fn of_digit(digit: u8) -> Option<Self> {
         Some(match digit {
+            0 => Self::Load(None),
             1 => Self::Members,
             2 => Self::Findings(None),
             3 => Self::Charts(None),

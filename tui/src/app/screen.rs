@@ -46,6 +46,11 @@ pub trait Screen: Debug + Send {
         Vec::new()
     }
 
+    /// Like [`Screen::on_snapshot`], but not while another screen covers this one.
+    fn on_snapshot_in_front(&mut self, _world: &mut World) -> Vec<Request> {
+        Vec::new()
+    }
+
     /// Handles Esc within the screen, such as leaving full screen. Returns `false` if there is nothing to go back from.
     fn go_back(&mut self, _world: &mut World) -> bool {
         false

@@ -62,6 +62,9 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             let world = &mut app.world;
             let mut requests: Vec<Request> =
                 app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)).collect();
+            let front = app.stack.last_mut();
+            requests
+                .extend(front.into_iter().flat_map(|screen| screen.on_snapshot_in_front(world)));
             requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
             requests
         }

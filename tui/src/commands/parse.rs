@@ -137,6 +137,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             })?),
             None => None,
         }),
+        "load" => Location::Load(first.map(|member| world.find_member(member)).transpose()?),
         "leases" => Location::Leases,
         "auth" => Location::Auth,
         "alarms" => Location::Alarms,

@@ -33,6 +33,7 @@ pub(super) const WORDS: &[Word] = &[
     word("members", "[MEMBER]", "member list, or one member", "", Argument::Member),
     word("findings", "[NUMBER]", "problems, causes and fixes", "", Argument::Free),
     word("charts", "[METRIC]", "metrics over time", "", Argument::Measure),
+    word("load", "[MEMBER]", "requests, traffic, top clients", "", Argument::Member),
     word("keys", "[PREFIX]", "browse keys and space usage", "", Argument::Free),
     word("key", "KEY", "value, history and diff", "", Argument::Free),
     word("watch", "[PREFIX]", "live key changes", "", Argument::Free),

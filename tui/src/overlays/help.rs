@@ -70,6 +70,7 @@ impl Help {
                 theme.text,
             ),
         ]));
+        lines.extend(row(Action::Screen(0)));
         lines.extend([Line::default(), heading("SYMBOLS")]);
         lines.extend(signs(look));
         lines.extend([Line::default(), heading("COLUMNS")]);

@@ -8,6 +8,7 @@ use super::findings::Findings;
 use super::key::KeyScreen;
 use super::keys::Keys;
 use super::leases::LeaseScreen;
+use super::load::LoadScreen;
 use super::member::MemberScreen;
 use super::members::Members;
 use super::watch::Watch;
@@ -23,6 +24,7 @@ pub fn create(location: &Location) -> Box<dyn Screen> {
         Location::Key(_) | Location::Version { .. } => Box::new(KeyScreen::default()),
         Location::Watch(_) => Box::new(Watch::default()),
         Location::Leases => Box::new(LeaseScreen::default()),
+        Location::Load(_) => Box::new(LoadScreen::default()),
         Location::Auth => Box::new(Access::default()),
         Location::Alarms => Box::new(Alarms::default()),
         Location::Events => Box::new(Events::default()),

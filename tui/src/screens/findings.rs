@@ -304,6 +304,7 @@ fn name(location: &Location, world: &World) -> String {
         }
         Location::Keys(prefix) if prefix.is_empty() => "space usage by prefix".into(),
         Location::Keys(prefix) => format!("keys {}", printable(prefix)),
+        Location::Load(_) => "load".into(),
         Location::Alarms => "alarms".into(),
         Location::Auth => "users and roles".into(),
         _ => "events".into(),

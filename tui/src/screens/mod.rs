@@ -12,6 +12,7 @@ mod header;
 mod key;
 mod keys;
 mod leases;
+mod load;
 mod member;
 mod members;
 mod note_bar;

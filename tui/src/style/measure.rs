@@ -19,13 +19,15 @@ pub fn measure_title(measure: Measure) -> &'static str {
         Measure::Lag => "LAG",
         Measure::Memory => "MEMORY",
         Measure::OpenFiles => "FILES",
+        Measure::Requests => "REQUESTS",
+        Measure::SentBytes => "SENT TO CLIENTS PER SECOND",
     }
 }
 
 pub fn measure_unit(measure: Measure) -> Unit {
     match measure {
-        Measure::DbSize | Measure::DbInUse | Measure::Memory => Unit::Bytes,
-        Measure::Puts => Unit::PerSecond,
+        Measure::DbSize | Measure::DbInUse | Measure::Memory | Measure::SentBytes => Unit::Bytes,
+        Measure::Puts | Measure::Requests => Unit::PerSecond,
         Measure::Lag | Measure::OpenFiles => Unit::Count,
         Measure::Fsync | Measure::Commit | Measure::Read | Measure::RoundTrip => Unit::Seconds,
     }

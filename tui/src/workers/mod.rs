@@ -9,6 +9,7 @@ mod runner;
 mod source;
 mod space;
 mod watch;
+mod write_sample;
 
 pub use backup_command::backup_of;
 pub use query_worker::QueryWorker;

@@ -14,6 +14,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use super::deleted_key::deleted;
 use super::source::ReadError;
 use super::watch::watch;
+use super::write_sample::write_sample;
 use super::{Source, leases_and_auth, prefix, space};
 use crate::app::Message;
 use crate::query::{Deleted, Found, KeyValue, LEASE_ENDED, Query, Reply, WatchUpdate};
@@ -129,6 +130,7 @@ async fn answer(
             }
             Ok(Reply::Lease { n_keys: lease.keys.len() as u64 })
         }
+        Query::WriteSample => Ok(Reply::WriteSample(write_sample(&source.best().await?).await?)),
         Query::Leases => {
             let member = source.best().await?;
             Ok(Reply::Leases(

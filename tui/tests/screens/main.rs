@@ -6,6 +6,7 @@
 
 mod golden_file;
 mod keys;
+mod load;
 mod many_keys;
 mod messages;
 mod overview;

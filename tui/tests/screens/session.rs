@@ -226,6 +226,7 @@ fn answer(question: &Query) -> Vec<Reply> {
         Query::Watch { .. } => vec![Reply::Watch(WatchUpdate::Begun), Reply::Watch(changes())],
         Query::Count { .. } => vec![Reply::Count { n_keys: 3, revision: 1_204_331 }],
         Query::Lease { .. } => vec![Reply::Lease { n_keys: 2 }],
+        Query::WriteSample => vec![Reply::WriteSample(super::load::write_sample())],
         Query::Leases => vec![Reply::Leases(leases())],
         Query::Auth => vec![Reply::Auth(auth())],
     }

@@ -10,6 +10,7 @@ mod corrupt;
 mod idle;
 mod interaction;
 mod keys;
+mod load;
 mod tmux;
 
 use std::path::{Path, PathBuf};

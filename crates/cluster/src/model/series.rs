@@ -41,6 +41,10 @@ pub enum Measure {
     /// Resident memory in bytes.
     Memory,
     OpenFiles,
+    /// Client requests per second.
+    Requests,
+    /// Bytes sent to clients per second.
+    SentBytes,
 }
 
 impl Measure {
@@ -58,6 +62,9 @@ impl Measure {
         Self::OpenFiles,
     ];
 
+    /// Tracked like the others, and charted on the load screen.
+    const LOAD: [Self; 2] = [Self::Requests, Self::SentBytes];
+
     /// The name used in menus and typed commands.
     pub fn word(self) -> &'static str {
         match self {
@@ -71,6 +78,8 @@ impl Measure {
             Self::Lag => "lag",
             Self::Memory => "memory",
             Self::OpenFiles => "files",
+            Self::Requests => "requests",
+            Self::SentBytes => "sent",
         }
     }
 
@@ -89,6 +98,8 @@ impl Measure {
             Self::Lag => count(&member.lag),
             Self::Memory => count(&member.memory),
             Self::OpenFiles => count(&member.open_files),
+            Self::Requests => Some(member.load.known()?.requests_per_second()),
+            Self::SentBytes => member.load.known()?.client_sent_bytes_per_second,
         }
     }
 }
@@ -123,7 +134,7 @@ impl Series {
             self.rounds.pop_front();
         }
         for member in &cluster.members {
-            for measure in Measure::ALL {
+            for measure in Measure::ALL.into_iter().chain(Measure::LOAD) {
                 if let Some(value) = measure.of(member) {
                     let line = self.lines.entry((member.id, measure)).or_default();
                     line.push(at, value as f32);

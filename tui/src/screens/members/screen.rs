@@ -88,6 +88,7 @@ impl Screen for Members {
         }
         hints.extend([
             (Action::Screen(2), "findings"),
+            (Action::Screen(0), "load"),
             (Action::Screen(3), "charts"),
             (Action::Screen(4), "keys"),
             (Action::Screen(9), "events"),

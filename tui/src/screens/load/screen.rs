@@ -1,0 +1,224 @@
+//! The state and the keys of the load screen.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_cluster::model::MemberId;
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+
+use super::pane::{Pane, Table};
+use super::scope::Scope;
+use super::{layout, metrics_tables, top_tables};
+use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::keymap::Action;
+use crate::query::{Query, Reply, WriteSample};
+use crate::widgets::{List, Listing};
+
+/// The time from the start of one sample of writes to the start of the next.
+const SAMPLE_INTERVAL: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub struct LoadScreen {
+    focus: Pane,
+    lists: [List; Pane::ALL.len()],
+    /// `None` shows the whole cluster.
+    only: Option<MemberId>,
+    sample: Option<Result<WriteSample, String>>,
+    sampled_at: Option<Timestamp>,
+    ticket: Option<u64>,
+}
+
+impl LoadScreen {
+    pub(super) fn scope<'a>(&self, world: &'a World) -> Scope<'a> {
+        Scope { world, only: self.only.filter(|id| world.cluster.member(*id).is_some()) }
+    }
+
+    /// The panes that this kind of server can fill.
+    pub(super) fn panes(&self, world: &World) -> Vec<Pane> {
+        let is_quorate = self.scope(world).loads().any(|load| load.top.is_some());
+        Pane::ALL.into_iter().filter(|pane| is_quorate || !pane.needs_top()).collect()
+    }
+
+    pub(super) fn focus(&self, world: &World) -> Pane {
+        Some(self.focus).filter(|pane| self.panes(world).contains(pane)).unwrap_or_default()
+    }
+
+    pub(super) fn list_of(&self, pane: Pane) -> &List {
+        &self.lists[pane as usize]
+    }
+
+    pub(super) fn table(&self, pane: Pane, world: &World) -> Table {
+        let scope = self.scope(world);
+        match pane {
+            Pane::Members => metrics_tables::members(world),
+            Pane::Methods => metrics_tables::methods(scope),
+            Pane::Prefixes if self.has_top(world) => top_tables::prefixes(scope),
+            Pane::Prefixes => top_tables::sampled_prefixes(self.sample.as_ref(), world),
+            Pane::Clients => top_tables::clients(scope),
+            Pane::Slowest => top_tables::slowest(scope),
+        }
+    }
+
+    /// Whether every member that is counted has statistics by prefix.
+    fn has_top(&self, world: &World) -> bool {
+        let scope = self.scope(world);
+        scope.load_error().is_none() && scope.loads().all(|load| load.known_top().is_some())
+    }
+
+    fn sample_if_due(&mut self, world: &mut World) -> Vec<Request> {
+        // A replay only looks the sample up, and its time can jump.
+        let is_due = world.playing.is_some()
+            || self.sampled_at.is_none_or(|at| world.age(Some(at)) >= SAMPLE_INTERVAL);
+        let may_be_quorate = self.scope(world).members().all(|member| member.load.is_warming_up());
+        let is_needed = !self.has_top(world) && !may_be_quorate && world.frozen.is_none();
+        if !is_due || !is_needed || self.ticket.is_some() {
+            return Vec::new();
+        }
+        let (ticket, request) = world.ask(Query::WriteSample);
+        (self.ticket, self.sampled_at) = (Some(ticket), Some(world.now));
+        vec![request]
+    }
+
+    fn move_focus(&mut self, is_forward: bool, world: &World) {
+        let panes = self.panes(world);
+        let at = panes.iter().position(|pane| *pane == self.focus).unwrap_or(0);
+        self.focus = panes[(at + if is_forward { 1 } else { panes.len() - 1 }) % panes.len()];
+    }
+
+    fn open_row(&mut self, world: &World) -> Option<Request> {
+        let rows = self.table(self.focus, world).rows;
+        let id = &self.list_of(self.focus).row(&rows)?.id;
+        match self.focus {
+            Pane::Members => {
+                let member = world.cluster.members.iter().find(|m| m.id.to_string() == *id)?.id;
+                self.only = Some(member).filter(|_| self.only != Some(member));
+                None
+            }
+            Pane::Prefixes => {
+                let counted = self.scope(world).tops().flat_map(|(_, top)| &top.prefixes);
+                let sampled = self.sample.iter().flatten().flat_map(|sample| &sample.prefixes);
+                let mut all = counted
+                    .map(|row| row.prefix.as_bytes())
+                    .chain(sampled.map(|row| &row.prefix[..]));
+                let prefix = all.find(|prefix| top_tables::prefix_label(prefix) == *id)?;
+                let prefix = if prefix == [0] { Vec::new() } else { prefix.to_vec() };
+                Some(Request::Go(Location::Keys(prefix)))
+            }
+            Pane::Methods | Pane::Clients | Pane::Slowest => None,
+        }
+    }
+}
+
+impl Screen for LoadScreen {
+    fn location(&self) -> Location {
+        Location::Load(self.only)
+    }
+
+    fn breadcrumb(&self, world: &World) -> String {
+        match self.only.and_then(|id| world.cluster.member(id)) {
+            Some(member) => format!("load on {}", member.label()),
+            None => "load".into(),
+        }
+    }
+
+    fn hints(&self, world: &World) -> Vec<Hint> {
+        let open = match self.focus(world) {
+            Pane::Members => Some((Action::Open, "only this member")),
+            Pane::Prefixes => Some((Action::Open, "keys")),
+            Pane::Methods | Pane::Clients | Pane::Slowest => None,
+        };
+        let mut hints = vec![(Action::NextPart, "next table")];
+        hints.extend(open);
+        hints.extend([
+            (Action::Sort, "sort"),
+            (Action::Filter, "filter"),
+            (Action::Screen(2), "findings"),
+        ]);
+        hints.push((Action::Back, "back"));
+        let quiet = [
+            Action::Up,
+            Action::Down,
+            Action::PreviousPart,
+            Action::ReverseSort,
+            Action::Copy,
+            Action::CopyRow,
+        ];
+        hints.extend(quiet.map(|action| (action, "")));
+        hints
+    }
+
+    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
+        if let Location::Load(only) = location {
+            self.only = *only;
+        }
+        self.sample_if_due(world)
+    }
+
+    fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
+        self.focus = self.focus(world);
+        match action {
+            Action::NextPart => self.move_focus(true, world),
+            Action::PreviousPart => self.move_focus(false, world),
+            Action::Open => return self.open_row(world).into_iter().collect(),
+            action => {
+                let rows = self.table(self.focus, world).rows;
+                self.lists[self.focus as usize].handle_action(action, &rows);
+            }
+        }
+        Vec::new()
+    }
+
+    fn on_reply(
+        &mut self,
+        ticket: u64,
+        reply: &Result<Reply, String>,
+        world: &mut World,
+    ) -> Vec<Request> {
+        if self.ticket.take_if(|ours| *ours == ticket).is_some() {
+            self.sample = match reply {
+                Ok(Reply::WriteSample(sample))
+                    if world.playing.is_some() && sample.at > world.now =>
+                {
+                    Some(Err("the load screen was not open yet at this time".into()))
+                }
+                Ok(Reply::WriteSample(sample)) => Some(Ok(sample.clone())),
+                Ok(_) => None,
+                Err(reason) => Some(Err(reason.clone())),
+            };
+        }
+        Vec::new()
+    }
+
+    fn on_snapshot_in_front(&mut self, world: &mut World) -> Vec<Request> {
+        self.sample_if_due(world)
+    }
+
+    fn go_back(&mut self, _world: &mut World) -> bool {
+        self.lists[self.focus as usize].go_back() || self.only.take().is_some()
+    }
+
+    fn leave(&mut self) -> Vec<Request> {
+        self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))).into_iter().collect()
+    }
+
+    fn list(&mut self) -> Option<&mut List> {
+        Some(&mut self.lists[self.focus as usize])
+    }
+
+    fn listing(&self, world: &World) -> Listing {
+        let pane = self.focus(world);
+        let (table, list) = (self.table(pane, world), self.list_of(pane));
+        let shown = list.shown(&table.rows);
+        Listing {
+            title: format!("load-{}", pane.title().to_lowercase()),
+            headings: table.columns.iter().map(|column| column.heading.to_owned()).collect(),
+            at: Some(list.at(&shown)),
+            rows: shown.into_iter().cloned().collect(),
+        }
+    }
+
+    fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
+        layout::draw(self, world, buffer, rect);
+    }
+}

@@ -1,0 +1,177 @@
+//! The load screen: its layouts for etcd and Quorate, and when it samples writes.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crossterm::event::KeyCode;
+use quorate_cluster::model::{
+    ClusterSnapshot, MethodLoad, SlowRequest, Source, Top, Usage, Value, samples,
+};
+use quorate_tui::app::{Effect, Location, Message, update};
+use quorate_tui::export;
+use quorate_tui::query::{Query, SampledPrefix, WriteSample};
+
+use super::golden_file::{GoldenFile, check_other_appearances, draw};
+use super::session::Session;
+
+pub fn write_sample() -> WriteSample {
+    let row = |(prefix, writes, bytes): (&str, _, _)| SampledPrefix {
+        prefix: prefix.into(),
+        writes,
+        bytes,
+    };
+    let prefixes = [
+        ("/registry/leases/", 1_240, 620_000),
+        ("/registry/pods/", 110, 540_000),
+        ("/registry/events/", 650, 390_000),
+    ];
+    WriteSample {
+        at: samples::moment(),
+        duration: Duration::from_millis(1500),
+        writes: 2_000,
+        bytes: 1_550_000,
+        prefixes: prefixes.map(row).into(),
+    }
+}
+
+fn top(user: &str, prefix: &str) -> Top {
+    let source = |user: &str, address: &str| Source {
+        address: address.into(),
+        port: Some(4711),
+        user: user.into(),
+    };
+    let flow = |client, method: &str, prefix: &str, requests, response_bytes| Usage {
+        client,
+        method: method.into(),
+        prefix: prefix.into(),
+        requests,
+        request_bytes: requests * 90,
+        response_bytes,
+        ..Usage::default()
+    };
+    let lister = source(user, "10.20.4.17");
+    let flows = vec![
+        flow(lister.clone(), "Range", prefix, 16, 384_000_000),
+        flow(source("apiserver", "10.20.0.11"), "Txn", "/registry/leases/", 3_500, 140_000),
+    ];
+    let slow = |seconds| SlowRequest {
+        client: lister.clone(),
+        method: "Range".into(),
+        key: prefix.into(),
+        seconds,
+        age_seconds: 7,
+        response_bytes: 24_000_000,
+        failed: false,
+    };
+    let slowest = [0.61, 0.34].map(slow).into();
+    let (clients, prefixes, methods) = (flows.clone(), flows.clone(), flows.clone());
+    Top { window_seconds: 8.0, clients, prefixes, methods, flows, slowest, ..Top::default() }
+}
+
+/// A client lists 24 MB from `n1` twice a second. With `top`, the members are Quorate's.
+fn large_reads(top: Option<Value<Top>>) -> ClusterSnapshot {
+    let mut cluster = samples::healthy();
+    for (at, member) in cluster.members.iter_mut().enumerate() {
+        let mut load = samples::load();
+        load.top = top.clone().map(|top| top.map(|top| if at == 0 { top } else { Top::default() }));
+        if at == 0 {
+            load.methods
+                .insert("Range".into(), MethodLoad { per_second: 2.0, ..Default::default() });
+            load.response_bytes_per_second = Some(48e6);
+            load.client_sent_bytes_per_second = Some(51e6);
+        }
+        if top.is_none() {
+            for method in load.methods.values_mut() {
+                (method.p50_seconds, method.p99_seconds) = (None, None);
+            }
+        }
+        member.load = Value::Known(load);
+    }
+    cluster
+}
+
+fn quorate() -> ClusterSnapshot {
+    large_reads(Some(Value::Known(top("reports", "/registry/pods/"))))
+}
+
+#[test]
+fn layouts() {
+    let not_root = Value::unknown("only root may read them; pass --user root");
+    for (name, cluster, keys) in [
+        ("load", samples::one_down(), "0"),
+        ("load_etcd", large_reads(None), "0\t"),
+        ("load_quorate", quorate(), "0\t\t"),
+        ("load_not_root", large_reads(Some(not_root)), "0\t\t"),
+        ("load_unknown", samples::etcd_3_4(), "0"),
+    ] {
+        let mut golden = GoldenFile::default();
+        for (width, height) in [(60, 14), (80, 24), (160, 45)] {
+            let mut session = Session::of(cluster.clone(), width, height).press(keys);
+            golden.add(&session.app);
+            let faults = check_other_appearances(name, &mut |look| {
+                session.app.world.look = look.clone();
+                draw(&session.app, width, height)
+            });
+            assert_eq!(faults, [""; 0]);
+        }
+        golden.compare(name);
+    }
+}
+
+#[test]
+fn missing_latency_is_explained() {
+    let screen = Session::new(large_reads(None), 80, 24).press("0").text();
+    assert!(
+        screen.contains("latency needs --metrics=extensive") && !screen.contains("0 ms"),
+        "{screen}"
+    );
+}
+
+#[test]
+fn text_from_clients_is_escaped() {
+    let cluster = large_reads(Some(Value::Known(top("\x1b[2J", "/\x07\u{202e}/"))));
+    let mut session = Session::new(cluster, 160, 45).press("0");
+    for _ in ["prefixes", "clients", "slowest"] {
+        session = session.press("\t");
+        let csv = export::csv(&session.app.screen().listing(&session.app.world));
+        assert!(csv.contains(r"\x1b[2J@10.20.4.17") && csv.contains(r"/\x07\u{202e}/"), "{csv}");
+        assert!(!(csv + &session.text()).contains(['\x1b', '\x07', '\u{202e}']));
+    }
+}
+
+#[test]
+fn rows_lead_to_a_member_and_to_keys() {
+    let location = |keys| Session::new(quorate(), 80, 24).press(keys).app.screen().location();
+    assert_eq!(location("0\t\n"), Location::Keys(b"/registry/pods/".to_vec()));
+    assert_eq!(location("0\t\t\t\tj\n"), Location::Load(Some(samples::IDS[1])));
+    assert_eq!(location(":load n3\n"), Location::Load(Some(samples::IDS[2])));
+}
+
+/// Writes are sampled every 10 s, only on etcd, and only while the screen is in front.
+#[test]
+fn sampling_is_rare() {
+    let samples_in_30_s = |cluster: ClusterSnapshot, keys, is_closed| {
+        let mut session = Session::new(cluster.clone(), 80, 24).press(keys);
+        if is_closed {
+            update(&mut session.app, Message::Key(KeyCode::Esc.into()));
+        }
+        let mut count = 0;
+        for _ in 0..30 {
+            session.app.world.now += Duration::from_secs(1);
+            for effect in update(&mut session.app, Message::Snapshot(Arc::new(cluster.clone()))) {
+                if let Effect::Ask { ticket, question: Query::WriteSample, .. } = effect {
+                    update(
+                        &mut session.app,
+                        Message::Answer { ticket, reply: Err("failed".into()) },
+                    );
+                    count += 1;
+                }
+            }
+        }
+        count
+    };
+    assert_eq!(samples_in_30_s(large_reads(None), "0", false), 3);
+    assert_eq!(samples_in_30_s(large_reads(None), "0", true), 0, "closed");
+    assert_eq!(samples_in_30_s(large_reads(None), "02", false), 0, "covered");
+    assert_eq!(samples_in_30_s(quorate(), "0", false), 0);
+}

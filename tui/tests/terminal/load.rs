@@ -1,0 +1,72 @@
+//! The load screen and `--check` under real load.
+
+use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, Config, prefix_end};
+use std::time::Duration;
+
+use crate::cluster::{Cluster, Setup};
+use crate::tmux::Terminal;
+use crate::{quorate_server, servers, start_in};
+
+/// Stores 24 MB, then lists them again and again while it also writes a little.
+async fn list_repeatedly(endpoints: Vec<String>, stored: std::sync::mpsc::SyncSender<()>) {
+    let config = Config { request_timeout: None, ..Config::new(endpoints) };
+    let kv = Client::connect(config).await.expect("an endpoint").kv();
+    let put = |key: String, bytes| pb::PutRequest {
+        key: key.into(),
+        value: vec![b'v'; bytes].into(),
+        ..Default::default()
+    };
+    for n in 0..24 {
+        kv.put(put(format!("/big/{n}"), 1_000_000)).await.expect("a put");
+    }
+    stored.send(()).expect("the test waits");
+    let all = pb::RangeRequest {
+        key: "/big/".into(),
+        range_end: prefix_end(b"/big/"),
+        ..Default::default()
+    };
+    while kv.range(all.clone()).await.is_ok() && kv.put(put("/hot/1".into(), 10)).await.is_ok() {
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+}
+
+/// A fresh `--check` and the load screen name the reads. The prefixes are shown live and in the replay.
+#[test]
+fn large_reads_are_shown() {
+    for server in servers() {
+        let is_quorate = server == quorate_server();
+        let cluster = Cluster::start_as(Setup { server, n_members: 1, flags: vec![] });
+        let runtime = tokio::runtime::Builder::new_multi_thread()
+            .worker_threads(1)
+            .enable_all()
+            .build()
+            .expect("a runtime");
+        let (stored, is_stored) = std::sync::mpsc::sync_channel(1);
+        runtime.spawn(list_repeatedly(cluster.endpoints(), stored));
+        is_stored.recv().expect("the data is stored");
+        let (home, terminal) = (tempfile::tempdir().expect("a directory"), Terminal::open(160, 45));
+        let endpoints = format!("--endpoints {}", cluster.endpoint(0));
+        start_in(&terminal, home.path(), &format!("{endpoints} --check"));
+        let screen =
+            terminal.wait_until("the exit code", |screen| screen.contains("\nended-with="));
+        assert!(screen.contains("large range reads on n1"), "{screen}");
+        start_in(&terminal, home.path(), &format!("{endpoints} --record load.gz"));
+        terminal.wait_for("? help");
+        let source = if is_quorate { "SLOWEST" } else { "writes only; a sample of" };
+        let shows_the_load = |screen: &str| {
+            ["large range reads on n1", "/hot/", source].iter().all(|text| screen.contains(text))
+        };
+        terminal.press("0");
+        terminal.wait_until("the load", shows_the_load);
+        // The recording must end with a snapshot that is newer than the sample.
+        terminal.wait_until("a later snapshot", |screen| is_quorate || screen.contains("2s ago"));
+        terminal.press("q");
+        terminal.wait_for("ended-with=0");
+        drop(runtime);
+        start_in(&terminal, home.path(), "--replay load.gz");
+        terminal.wait_for("REPLAY");
+        terminal.press("0");
+        terminal.wait_until("the recorded load", shows_the_load);
+    }
+}
