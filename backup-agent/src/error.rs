@@ -78,6 +78,13 @@ pub enum AgentError {
     Cancelled,
 }
 
+impl From<quorate_connection::TargetError> for AgentError {
+    fn from(error: quorate_connection::TargetError) -> Self {
+        let (what, hint) = error.message_and_hint();
+        Self::Configuration { what, hint }
+    }
+}
+
 impl AgentError {
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();

@@ -2,9 +2,11 @@
 //! prompt.
 
 use crate::cli::Global;
-use crate::failure::{Failure, Outcome};
+use crate::failure::{Failure, Outcome, exit};
 use crate::print::Printer;
+use crate::terminal::print_error;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
+use quorate_connection::{EtcdctlVariables, Target};
 use std::path::{Path, PathBuf};
 
 /// The context of every online command. The client connects on first use.
@@ -12,27 +14,61 @@ pub struct Session {
     pub flags: Global,
     /// Requests time out after `--command-timeout`.
     pub client: Client,
+    /// How the cluster was chosen, if the flags did not name it.
+    pub target: Target,
     pub printer: Printer,
     /// `quoratectl`, or the name of the symlink that it was invoked through.
     pub program: &'static str,
 }
 
 impl Session {
-    /// Creates the client without connecting.
+    /// Creates the client, which connects on first use.
     ///
     /// # Errors
     /// Invalid flags: an unknown format, an unreadable certificate, or no endpoints.
-    pub async fn open(flags: Global, program: &'static str) -> Outcome<Session> {
+    pub async fn open(mut flags: Global, program: &'static str) -> Outcome<Session> {
         let printer = Printer::from_flags(&flags, program)?;
         let endpoints = crate::discovery::endpoints(&flags).await?;
-        let client = Client::connect(config(&flags, endpoints)?).await?;
-        Ok(Session { flags, client, printer, program })
+        let config = config(&flags, endpoints)?;
+        let target = target(&flags, &config).await?;
+        if flags.metrics_urls.is_empty() {
+            flags.metrics_urls = target.metrics_urls().to_vec();
+        }
+        let client = Client::connect(target.apply(config)).await?;
+        Ok(Session { flags, client, target, printer, program })
+    }
+
+    /// Whether the default endpoint was used and fails, while `--local` could work.
+    pub async fn would_need_local(&self) -> bool {
+        let used_default = !self.flags.has_endpoints && self.target.member.is_none();
+        used_default && Target::would_differ(self.client.config()).await
     }
 
     /// The endpoints as given.
     pub fn endpoints(&self) -> Vec<String> {
         self.client.endpoints()
     }
+}
+
+async fn target(flags: &Global, config: &Config) -> Outcome<Target> {
+    let chosen = match (flags.local, flags.has_endpoints) {
+        (true, true) => {
+            return Err(Failure::bad_args(
+                "--local cannot be combined with --endpoints, --discovery-srv or their variables",
+            ));
+        }
+        (true, false) => Target::local().await,
+        (false, false) if flags.detects => {
+            Target::choose(config, EtcdctlVariables::default()).await
+        }
+        (false, _) => return Ok(Target::default()),
+    };
+    let target = chosen.map_err(|error| Failure::new(exit::BAD_CONNECTION, error.to_string()))?;
+    // With --local, the operator asked for this member, and a script expects no extra output.
+    if !flags.local {
+        target.notes.iter().for_each(print_error);
+    }
+    Ok(target)
 }
 
 fn config(flags: &Global, endpoints: Vec<String>) -> Outcome<Config> {

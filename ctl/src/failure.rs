@@ -31,11 +31,13 @@ pub struct Failure {
     pub text: String,
     /// The underlying cause, for the log. Empty if unknown.
     pub cause: String,
+    /// What to try next, printed on a separate line. Empty if there is no advice.
+    pub hint: String,
 }
 
 impl Failure {
     pub fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure { code, text: text.into(), cause: String::new() }
+        Failure { code, text: text.into(), cause: String::new(), hint: String::new() }
     }
 
     pub fn bad_args(text: impl Into<String>) -> Failure {

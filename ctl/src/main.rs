@@ -55,6 +55,9 @@ fn main() -> ExitCode {
             if !failure.text.is_empty() {
                 terminal::print_error(format!("Error: {}", failure.text));
             }
+            if !failure.hint.is_empty() {
+                terminal::print_error(format!("hint: {}", failure.hint));
+            }
             ExitCode::from(failure.code)
         }
         Err(CliError::Help(text)) => {

@@ -7,6 +7,7 @@ use clap::{CommandFactory, Parser, ValueEnum};
 use clap_complete::Shell;
 use quorate_client::{Config, Credentials, Tls};
 
+use crate::etcdctl_flags::EtcdctlFlags;
 use crate::file_config::Profile;
 use crate::style::ThemeName;
 
@@ -24,6 +25,7 @@ const TIMEOUT_DEFAULT: &str = "2s";
                   confirm. The other members are discovered from the endpoints you pass. The dashboard stays \
                   responsive while members are down. Press ? for the key bindings.",
     after_help = "Examples:\n  \
+                  sudo quorate-tui                   on a host with a member: find it and its certificates\n  \
                   quorate-tui --endpoints 10.0.0.1:2379,10.0.0.2:2379,10.0.0.3:2379\n  \
                   quorate-tui --endpoints https://db1:2379 --cacert ca.pem --cert me.pem --key me-key.pem\n  \
                   quorate-tui --once                 print the status as text, for a ticket\n  \
@@ -34,7 +36,8 @@ const TIMEOUT_DEFAULT: &str = "2s";
                   With --check: 0 healthy, 1 warning, 2 critical, 3 unknown."
 )]
 pub struct Flags {
-    /// Comma-separated client endpoints. The other members are discovered from them.
+    /// Comma-separated client endpoints. The other members are discovered from them. If the default fails, the member
+    /// installed on this host is used.
     #[arg(
         long,
         env = "ETCDCTL_ENDPOINTS",
@@ -138,6 +141,9 @@ pub struct Flags {
     /// Write the man page and shell completions to a directory and exit. Used for packaging.
     #[arg(long, hide = true, value_name = "DIR")]
     pub generate: Option<PathBuf>,
+
+    #[command(flatten)]
+    pub etcdctl: EtcdctlFlags,
 }
 
 /// The formats of `--output`.
@@ -161,6 +167,10 @@ pub enum FlagError {
         "--user must not contain a password. Pass only the name, and use --password-file or ETCDCTL_PASSWORD."
     )]
     PasswordInArguments,
+    #[error(
+        "other users of this host can see secrets on the command line. Use --password-file, ETCDCTL_PASSWORD or ETCDCTL_AUTH_JWT_TOKEN."
+    )]
+    SecretInArguments,
     /// A user without a password.
     #[error("no password for --user {0}. Use --password-file or set ETCDCTL_PASSWORD.")]
     PasswordMissing(String),
@@ -213,11 +223,14 @@ impl Flags {
         password: Option<String>,
         is_user_from_arguments: bool,
     ) -> Result<Config, FlagError> {
+        if self.etcdctl.password.is_some() {
+            return Err(FlagError::SecretInArguments);
+        }
         let endpoints =
             self.endpoints.iter().map(|e| e.trim().to_owned()).filter(|e| !e.is_empty());
         let wants_tls =
             self.cacert.is_some() || self.cert.is_some() || self.insecure_skip_tls_verify;
-        Ok(Config {
+        Ok(self.etcdctl.apply(Config {
             tls: wants_tls.then(|| Tls {
                 ca: self.cacert.clone(),
                 cert: self.cert.clone(),
@@ -227,7 +240,7 @@ impl Flags {
             }),
             credentials: self.credentials(password, is_user_from_arguments)?,
             ..Config::new(endpoints)
-        })
+        }))
     }
 
     fn credentials(
@@ -319,6 +332,19 @@ mod tests {
         let config = config.unwrap();
         assert_eq!(config.endpoints, ["a:1", "b:2"]);
         assert!(config.tls.is_some());
+    }
+
+    #[test]
+    fn etcdctls_flags_reach_the_client() {
+        let line = "quorate-tui --dial-timeout=1m30s --command-timeout 20s --keepalive-time=30s \
+                    --max-recv-bytes=9 --insecure-transport=false --debug --hex";
+        let config = flags(line).config(None, false).unwrap();
+        let timeouts =
+            [Some(config.dial_timeout), config.request_timeout, Some(config.keepalive_time)];
+        assert_eq!(timeouts, [90, 20, 30].map(|seconds| Some(Duration::from_secs(seconds))));
+        assert!(config.tls.is_some() && config.receive_limit_bytes == 9);
+        let error = flags("quorate-tui --password=secret").config(None, false).unwrap_err();
+        assert!(matches!(error, FlagError::SecretInArguments));
     }
 
     #[test]

@@ -12,6 +12,7 @@ pub mod actions;
 pub mod app;
 pub mod cli;
 pub mod commands;
+pub mod etcdctl_flags;
 pub mod export;
 pub mod file_config;
 pub mod files;

@@ -9,9 +9,10 @@ use clap::parser::ValueSource;
 use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use quorate_client::{Client, Credentials, EtcdError};
+use quorate_client::{Client, Config, Credentials, EtcdError};
 use quorate_cluster::audit::AuditOptions;
 use quorate_cluster::model::{Collector, CollectorOptions};
+use quorate_connection::{EtcdctlVariables, Target, discover};
 use quorate_tui::app::{App, Mode, Settings, World};
 use quorate_tui::cli::{Flags, Output, generate};
 use quorate_tui::file_config::{self, FileConfig};
@@ -24,6 +25,7 @@ use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::terminal::Screen;
 use quorate_tui::workers::BackupSource;
 use quorate_tui::{export, once, run};
+use tokio::sync::OnceCell;
 
 /// The output width of `--once` without a terminal.
 const TEXT_WIDTH: u16 = 120;
@@ -42,7 +44,7 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let flags = Flags::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let start = Start { matches, flags };
+    let start = Start { matches, flags, target: OnceCell::new() };
     match start.run() {
         Ok(code) => code,
         Err(error) => {
@@ -57,11 +59,38 @@ fn main() -> ExitCode {
 struct Start {
     matches: ArgMatches,
     flags: Flags,
+    /// Chosen once, so that logging in again cannot change the cluster.
+    target: OnceCell<Target>,
 }
 
 impl Start {
     fn is_typed(&self, flag: &str) -> bool {
         self.matches.value_source(flag) == Some(ValueSource::CommandLine)
+    }
+
+    fn has_endpoints(&self) -> bool {
+        self.matches.value_source("endpoints").is_some_and(|it| it != ValueSource::DefaultValue)
+            || self.flags.etcdctl.discovery_srv.is_some()
+    }
+
+    /// Completes a config that comes from the flags alone, without a profile.
+    async fn locate(&self, mut config: Config) -> anyhow::Result<Config> {
+        let flags = &self.flags.etcdctl;
+        if let Some(domain) = &flags.discovery_srv {
+            let found = discover(domain, &flags.discovery_srv_name, flags.insecure_discovery).await;
+            config.endpoints = found.map_err(anyhow::Error::msg)?.endpoints;
+        }
+        if self.has_endpoints() {
+            return Ok(config);
+        }
+        let choose = || Target::choose(&config, EtcdctlVariables::default());
+        let target = self.target.get_or_try_init(choose).await?;
+        Ok(target.apply(config))
+    }
+
+    /// How the cluster was chosen, if the flags did not name it.
+    fn notes(&self) -> &[String] {
+        self.target.get().map_or(&[], |target| &target.notes)
     }
 
     fn run(&self) -> anyhow::Result<ExitCode> {
@@ -88,6 +117,10 @@ impl Start {
             }
             if flags.check || flags.once || flags.output.is_some() {
                 let session = self.connect(&file, flags.profile.as_deref(), None).await?;
+                // Monitoring systems read the one line of --check from both streams.
+                for note in self.notes().iter().filter(|_| !flags.check) {
+                    let _ = writeln!(std::io::stderr(), "quorate-tui: {note}");
+                }
                 return print_once(session, flags).await;
             }
             self.show(&file).await
@@ -131,19 +164,15 @@ impl Start {
     /// Runs the dashboard, switching clusters as the operator chooses.
     async fn show(&self, file: &FileConfig) -> anyhow::Result<ExitCode> {
         let flags = &self.flags;
-        let has_endpoints = !matches!(
-            self.matches.value_source("endpoints"),
-            None | Some(ValueSource::DefaultValue)
-        );
-        let (mut status_message, mut login, mut kept) =
-            (None, None::<Login>, None::<Box<run::RetainedState>>);
+        let (mut login, mut kept) = (None::<Login>, None::<Box<run::RetainedState>>);
         let mut name = flags.profile.clone();
-        let mut is_choosing = name.is_none() && !has_endpoints && !file.profiles.is_empty();
+        let mut is_choosing = name.is_none() && !self.has_endpoints() && !file.profiles.is_empty();
         // Report invalid endpoints and TLS files before switching to the alternate screen.
         let mut first = match is_choosing {
             true => None,
             false => Some(self.connect(file, name.as_deref(), None).await?),
         };
+        let mut status_message = self.notes().first().cloned();
         let keymap = Keymap::with(&file.keys)?;
         let mut signals = run::signals()?;
         let mut screen = Screen::take()?;
@@ -215,6 +244,15 @@ impl Start {
         }
         let password = std::env::var("ETCDCTL_PASSWORD").ok();
         let mut config = flags.config(password, self.is_typed("user"))?;
+        if profile.is_none() {
+            config = self.locate(config).await?;
+            if let Some(target) = self.target.get().filter(|_| flags.metrics_urls.is_empty()) {
+                flags.metrics_urls = target.metrics_urls().to_vec();
+            }
+        }
+        if !self.is_typed("timeout") {
+            flags.timeout = flags.timeout.max(flags.etcdctl.longest_timeout().unwrap_or_default());
+        }
         if let Some(Login { user, password }) = login {
             config.credentials = Some(Credentials::Password { user, password });
         }

@@ -21,7 +21,9 @@ use super::prune::PruneCommand;
 use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
 use super::run::{PRINT_CONFIG, RunCommand};
+use super::service::adopt_settings;
 use super::settings::{cluster_arguments, print_settings, store_arguments, with_settings};
+use super::setup::SetupCommand;
 use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
 use crate::advice;
@@ -45,7 +47,9 @@ Exit codes:
 Any other code is a failure.
 
 Flags marked [env: …] can also be set as QUORATE_BACKUP_<FLAG> or in the
---config file.
+--config file. Without --store and --config, the settings of the installed
+service apply. Without endpoints, the agent tries 127.0.0.1:2379, then
+ETCDCTL_ENDPOINTS, then the member that is installed on this host.
 
 Secrets are never passed as flags. S3 credentials come from one of:
   - --s3-access-key-id-file and --s3-secret-access-key-file
@@ -82,6 +86,15 @@ pub struct CommandLine {
 
 #[derive(Debug, Subcommand)]
 enum Command {
+    /// Set up scheduled backups on this host
+    ///
+    /// Finds the cluster, asks for the store, and tests both. After you confirm, it writes /etc/default/quorate-backup-agent, takes
+    /// and verifies a backup, and starts the systemd service. Run it again to change the settings: it shows the changes first, and
+    /// keeps the previous files.
+    #[command(
+        after_help = "Examples:\n  sudo quorate-backup-agent setup\n  sudo quorate-backup-agent setup --store file:///mnt/backups/etcd --yes"
+    )]
+    Setup(Box<SetupCommand>),
     /// Take a backup
     #[command(
         after_help = "Example:\n  quorate-backup-agent backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd"
@@ -215,7 +228,9 @@ enum Command {
 
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
 pub fn read_command_line() -> Result<CommandLine> {
-    let arguments = with_clean_variables(&CommandLine::command(), std::env::args_os().collect())?;
+    let arguments: Vec<_> = std::env::args_os().collect();
+    adopt_settings(&CommandLine::command(), &arguments)?;
+    let arguments = with_clean_variables(&CommandLine::command(), arguments)?;
     let (mut command, doubts, file) = with_settings(CommandLine::command(), &arguments)?;
     if arguments.iter().any(|argument| argument == PRINT_CONFIG) {
         // Required settings may be missing when the config is only printed.
@@ -255,6 +270,7 @@ pub fn init_logs(line: &CommandLine) {
 pub async fn execute(line: CommandLine) -> Result<()> {
     let output = line.output;
     match line.command {
+        Command::Setup(command) => Box::pin(command.run()).await,
         Command::Backup(command) => command.run(output).await,
         Command::List(command) => command.run(output).await,
         Command::Check(command) => command.run(output).await,

@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use jiff::SignedDuration;
-use quorate_client::{Client, Config, Credentials, Patience, Tls};
 
+pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use crate::backup::{ReadBack, TakeOptions};
 use crate::error::{AgentError, Result};
 use crate::format::encryption::{Keys, Recipient};
@@ -20,12 +20,8 @@ use crate::store::{
 };
 use crate::system::secret::{first_line, systemd_credential};
 
-/// Name of the systemd credential that holds the password of `--user`.
-const SYSTEMD_PASSWORD: &str = "password";
 /// Name of the systemd credential that holds the private keys for decryption.
 const SYSTEMD_IDENTITY: &str = "identity";
-/// Name of the systemd credential that holds the key of `--cert`.
-const SYSTEMD_CLIENT_KEY: &str = "client.key";
 
 /// Name of the systemd credential that holds the heartbeat URL.
 const SYSTEMD_HEARTBEAT: &str = "heartbeat-url";
@@ -47,111 +43,6 @@ pub enum LogFormat {
     Text,
     /// One JSON object per line
     Json,
-}
-
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Cluster")]
-pub struct ClusterFlags {
-    /// Client URLs, comma-separated. List all members: one provides the snapshot and the others cross-check it
-    #[arg(
-        long,
-        env = "QUORATE_BACKUP_ENDPOINTS",
-        value_delimiter = ',',
-        default_value = "http://127.0.0.1:2379"
-    )]
-    pub endpoints: Vec<String>,
-    #[command(flatten)]
-    pub access: AccessFlags,
-}
-
-/// TLS files and credentials for the cluster.
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Access")]
-pub struct AccessFlags {
-    /// CA bundle (PEM) to verify the servers' certificates
-    #[arg(long, env = "QUORATE_BACKUP_CACERT")]
-    pub cacert: Option<PathBuf>,
-    /// Client certificate (PEM). With CommonName root, backups work even without quorum
-    #[arg(long, env = "QUORATE_BACKUP_CERT")]
-    pub cert: Option<PathBuf>,
-    /// Client key (PEM) [default: the systemd credential "client.key"]
-    #[arg(long, env = "QUORATE_BACKUP_KEY")]
-    pub key: Option<PathBuf>,
-    /// User name; needs the root role. The password comes from --password-file, QUORATE_BACKUP_PASSWORD or the
-    /// systemd credential "password"
-    #[arg(long, env = "QUORATE_BACKUP_USER")]
-    pub user: Option<String>,
-    /// File whose first line is the password
-    #[arg(long, env = "QUORATE_BACKUP_PASSWORD_FILE")]
-    pub password_file: Option<PathBuf>,
-    /// Timeout of each connection attempt, in seconds
-    #[arg(long, env = "QUORATE_BACKUP_DIAL_TIMEOUT", default_value_t = 3)]
-    pub dial_timeout: u64,
-}
-
-impl ClusterFlags {
-    /// Creates a client, which connects on first use.
-    pub async fn connect(&self) -> Result<Client> {
-        self.access.connect(self.endpoints.clone()).await
-    }
-}
-
-impl AccessFlags {
-    /// Creates a client for other endpoints.
-    pub async fn connect(&self, endpoints: Vec<String>) -> Result<Client> {
-        let connected = Client::connect(self.config(endpoints)?).await;
-        connected.map_err(|error| {
-            AgentError::configuration(error.to_string(), "Check --endpoints and the TLS files.")
-        })
-    }
-
-    /// The client configuration for other endpoints, with the same TLS files and credentials.
-    pub fn config(&self, endpoints: Vec<String>) -> Result<Config> {
-        let mut config = Config::new(endpoints);
-        config.dial_timeout = Duration::from_secs(self.dial_timeout);
-        config.patience = Patience::OneRound;
-        config.tls = self.tls();
-        config.credentials = self.credentials()?;
-        Ok(config)
-    }
-
-    /// The files with keys, certificates and the password that the flags name.
-    pub fn files(&self) -> Vec<PathBuf> {
-        let files = [&self.cacert, &self.cert, &self.key, &self.password_file];
-        files.into_iter().flatten().cloned().collect()
-    }
-
-    /// The TLS files, if any are configured.
-    pub fn tls(&self) -> Option<Tls> {
-        let is_named = self.cacert.is_some() || self.cert.is_some();
-        let systemd = || self.cert.as_ref().and_then(|_| systemd_credential(SYSTEMD_CLIENT_KEY));
-        is_named.then(|| Tls {
-            ca: self.cacert.clone(),
-            cert: self.cert.clone(),
-            key: self.key.clone().or_else(systemd),
-            ..Tls::default()
-        })
-    }
-
-    /// User and password, if `--user` is set.
-    pub fn credentials(&self) -> Result<Option<Credentials>> {
-        let Some(user) = self.user.clone() else { return Ok(None) };
-        let systemd = systemd_credential(SYSTEMD_PASSWORD);
-        let password =
-            match (&self.password_file, std::env::var("QUORATE_BACKUP_PASSWORD"), systemd) {
-                (Some(path), _, _) => first_line(path)?,
-                (None, Ok(password), _) => password,
-                (None, Err(_), Some(path)) => first_line(&path)?,
-                (None, Err(_), None) => {
-                    return Err(AgentError::configuration(
-                        format!("user \"{user}\" has no password"),
-                        "Set --password-file, QUORATE_BACKUP_PASSWORD or the systemd credential \
-                     \"password\".",
-                    ));
-                }
-            };
-        Ok(Some(Credentials::Password { user, password }))
-    }
 }
 
 #[derive(Args, Clone, Debug)]

@@ -2,6 +2,7 @@
 
 mod backup;
 mod check;
+mod cluster_flags;
 mod command;
 mod completion;
 mod copy;
@@ -20,7 +21,9 @@ mod recover;
 mod restore;
 mod run;
 mod selection;
+mod service;
 mod settings;
+mod setup;
 mod store_summary;
 mod timelines;
 mod variables;

@@ -61,6 +61,6 @@ pub fn state_file(
     take: &TakeFlags,
 ) -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
-    let job = format!("{user} {} {}", cluster.endpoints.join(","), store.describe());
+    let job = format!("{user} {} {}", cluster.endpoints().join(","), store.describe());
     take.spool_dir.join(format!("quorate-backup.{}.{extension}", hex(&Sha256::digest(job)[..8])))
 }

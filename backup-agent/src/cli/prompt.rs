@@ -2,7 +2,11 @@
 
 use std::io::{BufRead, IsTerminal, Write};
 
+use rustix::termios::{LocalModes, OptionalActions, SpecialCodeIndex, tcgetattr, tcsetattr};
+
 use crate::error::{AgentError, Result};
+
+const CTRL_C: u8 = 3;
 
 /// True if standard input and standard error are terminals.
 pub fn is_interactive() -> bool {
@@ -29,6 +33,31 @@ pub fn ask(question: &str, default: Option<&str>) -> Result<String> {
             ("", None) => {}
             (answer, _) => return Ok(answer.to_owned()),
         }
+    }
+}
+
+/// Reads one line without showing it.
+pub fn ask_secret(question: &str) -> Result<String> {
+    let stdin = std::io::stdin();
+    let visible = tcgetattr(&stdin).map_err(|_| AgentError::Cancelled)?;
+    let mut hidden = visible.clone();
+    // Without ISIG, Ctrl-C cannot kill the process while the echo is off. It ends the line instead.
+    hidden.local_modes.remove(LocalModes::ECHO | LocalModes::ISIG);
+    hidden.special_codes[SpecialCodeIndex::VEOL] = CTRL_C;
+    tcsetattr(&stdin, OptionalActions::Now, &hidden).map_err(|_| AgentError::Cancelled)?;
+    eprint!("{question} (hidden): ");
+    let mut bytes = std::io::Read::bytes(stdin.lock()).map_while(std::io::Result::ok);
+    let mut line = Vec::new();
+    let end = bytes.find(|byte| {
+        line.push(*byte);
+        [b'\n', CTRL_C].contains(byte)
+    });
+    // If the terminal is gone, there is nothing to restore.
+    let _ = tcsetattr(&stdin, OptionalActions::Now, &visible);
+    eprintln!();
+    match end {
+        Some(b'\n') => Ok(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned()),
+        _ => Err(AgentError::Cancelled),
     }
 }
 

@@ -124,7 +124,7 @@ fn named_file(arguments: &[OsString]) -> Option<PathBuf> {
         .map(PathBuf::from)
 }
 
-fn read(path: &Path) -> Result<Vec<Setting>> {
+pub fn read(path: &Path) -> Result<Vec<Setting>> {
     let bytes = std::fs::read(path).map_err(AgentError::io("read", path))?;
     let invalid = |what: String| {
         AgentError::configuration(

@@ -34,8 +34,15 @@ pub fn read_text(path: &Path) -> Result<String> {
 /// The file of a systemd credential. A blank one counts as absent: the unit uses it as the default for an optional file.
 pub fn systemd_credential(name: &str) -> Option<PathBuf> {
     let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(name);
-    let bytes = std::fs::read(&path).ok()?;
-    bytes.iter().any(|byte| !byte.is_ascii_whitespace()).then_some(path)
+    (!is_blank(&path)).then_some(path)
+}
+
+/// True for a file that is missing or has only whitespace. An unreadable file is not blank, so that using it reports the cause.
+pub fn is_blank(path: &Path) -> bool {
+    match std::fs::read(path) {
+        Ok(bytes) => bytes.iter().all(u8::is_ascii_whitespace),
+        Err(_) => !path.exists(),
+    }
 }
 
 /// The files of all systemd credentials.

@@ -2,6 +2,7 @@
 
 mod containers;
 mod layouts;
+mod no_flags;
 mod recovery;
 
 use std::path::{Path, PathBuf};

@@ -32,6 +32,7 @@ mod s3_faults;
 mod s3_store;
 mod schedule;
 mod settings;
+mod setup;
 mod store_access;
 mod support;
 mod systemd_unit;

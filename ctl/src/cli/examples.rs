@@ -16,6 +16,8 @@ const CTL: &[&str] = &[
     "defrag --cluster --guarded",
     "del /app/config",
     "del /app/ --prefix",
+    "detect",
+    "detect -w json",
     "doctor",
     "doctor --endpoints https://10.0.0.1:2379 --cacert ca.pem --bundle support.tar.gz",
     "downgrade cancel",

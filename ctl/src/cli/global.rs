@@ -13,6 +13,18 @@ pub struct Global {
     #[arg(long, global = true, value_delimiter = ',', default_value = "127.0.0.1:2379")]
     pub endpoints: Vec<String>,
 
+    /// Connect to the member on this host, with its certificates. `detect` shows which one
+    #[arg(long, global = true)]
+    pub local: bool,
+
+    /// Whether `--endpoints` or `--discovery-srv` is set, as a flag or a variable.
+    #[arg(skip)]
+    pub has_endpoints: bool,
+
+    /// Whether the command uses this host's member even without `--local`.
+    #[arg(skip)]
+    pub detects: bool,
+
     /// Comma-separated URLs that serve the members' /metrics, if their client ports do not. Used by doctor, --dry-run and --guarded
     #[arg(long, global = true, value_delimiter = ',', value_name = "URLS")]
     pub metrics_urls: Vec<String>,

@@ -1,6 +1,7 @@
 //! Parses etcdctl and etcdutl command lines, and the input lines of `txn` and `watch -i`.
 
 use super::{Cli, CliError, Command, Utl, adapt, environment, examples};
+use clap::parser::ValueSource;
 use clap::{CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
@@ -16,7 +17,12 @@ pub fn definition(program: &'static str) -> clap::Command {
 
 /// Commands that etcdctl lacks. They are removed when invoked as `etcdctl`, where they would make
 /// its abbreviations ambiguous.
-const OWN_COMMANDS: [&str; 5] = ["doctor", "hashkv", "migrate", "generate", "repair"];
+const OWN_COMMANDS: [&str; 6] = ["detect", "doctor", "hashkv", "migrate", "generate", "repair"];
+
+/// Quorate's own read-only commands use this host's member if the default endpoint fails. etcdctl's
+/// commands need `--local`, so that an old script never gains access to a cluster that it could not
+/// reach before.
+const DETECTING: [&str; 2] = ["doctor", "du"];
 
 fn without(command: clap::Command, names: &[&str]) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
@@ -59,8 +65,12 @@ pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliEr
         .clone()
         .try_get_matches_from(&arguments)
         .map_err(|error| CliError::from_clap(&error, &definition, &arguments))?;
-    Cli::from_arg_matches(&matches)
-        .map_err(|error| CliError::from_clap(&error, &definition, &arguments))
+    let mut cli = Cli::from_arg_matches(&matches)
+        .map_err(|error| CliError::from_clap(&error, &definition, &arguments))?;
+    cli.global.has_endpoints = matches.value_source("endpoints") == Some(ValueSource::CommandLine)
+        || !cli.global.discovery_srv.is_empty();
+    cli.global.detects = matches.subcommand_name().is_some_and(|name| DETECTING.contains(&name));
+    Ok(cli)
 }
 
 /// Parses one input line of `txn` or `watch -i` as a command. Ignores the environment.

@@ -55,6 +55,7 @@ pub enum Command {
     PutBack(c::put_back::Args),
     Du(c::du::Args),
     Repair(c::repair::Args),
+    Detect(c::detect::Args),
     #[command(hide = true)]
     Generate(c::generate::Args),
 }

@@ -2,9 +2,9 @@
 
 use super::snapshot_file::OfflineContext;
 use super::{
-    alarm, auth, check, compaction, completion, data_dir, defrag, del, doctor, downgrade, du,
-    elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options, put,
-    put_back, repair, role, snapshot, snapshot_file, txn, user, version, watch,
+    alarm, auth, check, compaction, completion, data_dir, defrag, del, detect, doctor, downgrade,
+    du, elect, endpoint, generate, get, lease, lock, make_mirror, member, move_leader, options,
+    put, put_back, repair, role, snapshot, snapshot_file, txn, user, version, watch,
 };
 use crate::cli::{Cli, Command, Global, Utl, UtlCommand};
 use crate::connect::Session;
@@ -44,6 +44,7 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
             return version::run(args, program, &printer);
         }
         Command::Completion(args) => return completion::run(args, program),
+        Command::Detect(_) => return detect::run(&Printer::from_flags(&global, program)?),
         Command::Options(_) => return options::run(program),
         Command::Generate(args) => return generate::run(args, program),
         // It has its own exit codes, also for invalid connection flags.
@@ -65,10 +66,14 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         // connection.
         failure.code = exit::BAD_CONNECTION;
     }
-    match outcome {
-        Err(failure) if !failure.cause.is_empty() => Err(explain(failure, &session).await),
-        outcome => outcome,
+    let Err(mut failure) = outcome else { return Ok(()) };
+    if failure.code != exit::BAD_ARGS && session.would_need_local().await {
+        failure.hint = format!(
+            "this host has a member that needs other settings than the defaults. To connect to it, \
+             run `sudo {program} --local ...`. `sudo quoratectl detect` shows the member"
+        );
     }
+    Err(if failure.cause.is_empty() { failure } else { explain(failure, &session).await })
 }
 
 /// Diagnoses why the first endpoint does not respond. When a certificate is rejected, the request
@@ -112,6 +117,7 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         Command::Version(_)
         | Command::Completion(_)
         | Command::Options(_)
+        | Command::Detect(_)
         | Command::Generate(_)
         | Command::Doctor(_)
         | Command::Hashkv(_)

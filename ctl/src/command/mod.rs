@@ -9,6 +9,7 @@ pub mod completion;
 pub mod data_dir;
 pub mod defrag;
 pub mod del;
+pub mod detect;
 pub mod doctor;
 pub mod downgrade;
 pub mod du;

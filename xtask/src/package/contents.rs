@@ -107,6 +107,7 @@ const AGENT: &[Item] = &[
     ),
     settings("quorate-backup-agent", "/etc/default/quorate-backup-agent"),
     file("docs/backup.md", "/usr/share/doc/quorate-backup-agent/backup.md"),
+    file("docs/detection.md", "/usr/share/doc/quorate-backup-agent/detection.md"),
     file("docs/restore.md", "/usr/share/doc/quorate-backup-agent/restore.md"),
     file("docs/recovery.md", "/usr/share/doc/quorate-backup-agent/recovery.md"),
     file("docs/recovery-manual.md", "/usr/share/doc/quorate-backup-agent/recovery-manual.md"),

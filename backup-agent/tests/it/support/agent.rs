@@ -72,6 +72,8 @@ impl Agent {
     /// The command, not started yet.
     pub fn command(&self, arguments: &[&str]) -> Command {
         let mut command = Command::new(env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        // The agent must not find the member or the backup service of the host that runs the tests.
+        command.env("QUORATE_HOST_ROOT", "/nonexistent");
         command.args(arguments).args(&self.arguments).envs(self.environment.clone());
         command
     }
@@ -111,6 +113,7 @@ impl Agent {
         let line = format!("stty cols {COLUMNS}; {}", quoted.collect::<Vec<_>>().join(" "));
         let mut script = Command::new("script");
         script.args(["--quiet", "--return", "--command", &line, "/dev/null"]);
+        script.env("QUORATE_HOST_ROOT", "/nonexistent");
         script.envs(self.environment.clone()).env("TERM", "xterm");
         script.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut running = script.spawn().expect("script runs");

@@ -1,4 +1,4 @@
-//! Static pods.
+//! Static pods: running, stopped, parked, and next to other installations.
 
 use quorate_installation::{Control, Kind, Owner, Server, SettingSource};
 use testbed::Leaf;

@@ -1,4 +1,4 @@
-//! systemd services.
+//! systemd services: the packages' units, drop-ins and environment files.
 
 use quorate_installation::{Control, Kind, Owner, Server, SettingSource};
 use testbed::Leaf;

@@ -1,0 +1,173 @@
+//! The flags that say which cluster to connect to, and how.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use clap::Args;
+use quorate_client::{Client, Config, Credentials, Patience, Tls};
+use quorate_connection::{EtcdctlVariables, Target};
+use tokio::sync::OnceCell;
+
+use crate::error::{AgentError, Result};
+use crate::system::secret::{first_line, systemd_credential};
+
+const DEFAULT_ENDPOINT: &str = "http://127.0.0.1:2379";
+
+/// Name of the systemd credential that holds the password of `--user`.
+const SYSTEMD_PASSWORD: &str = "password";
+/// Name of the systemd credential that holds the key of `--cert`.
+const SYSTEMD_CLIENT_KEY: &str = "client.key";
+/// Names of the systemd credentials that `setup` adds for the CA, the certificate and its key.
+const SYSTEMD_TLS_FILES: [&str; 3] = ["tls-ca", "tls-cert", "tls-key"];
+
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Cluster")]
+pub struct ClusterFlags {
+    /// Client URLs, comma-separated. List all members: one provides the snapshot and the others cross-check it [default:
+    /// http://127.0.0.1:2379 if it responds, else ETCDCTL_ENDPOINTS, else the member on this host]
+    #[arg(long, env = "QUORATE_BACKUP_ENDPOINTS", value_delimiter = ',')]
+    endpoints: Vec<String>,
+    /// Chosen once, so that reloading the credentials cannot change the cluster.
+    #[arg(skip)]
+    target: Arc<OnceCell<Target>>,
+    #[command(flatten)]
+    pub access: AccessFlags,
+}
+
+/// TLS files and credentials for the cluster.
+#[derive(Args, Clone, Debug)]
+#[command(next_help_heading = "Access")]
+pub struct AccessFlags {
+    /// CA bundle (PEM) to verify the servers' certificates
+    #[arg(long, env = "QUORATE_BACKUP_CACERT")]
+    pub cacert: Option<PathBuf>,
+    /// Client certificate (PEM). With CommonName root, backups work even without quorum
+    #[arg(long, env = "QUORATE_BACKUP_CERT")]
+    pub cert: Option<PathBuf>,
+    /// Client key (PEM) [default: the systemd credential "client.key"]
+    #[arg(long, env = "QUORATE_BACKUP_KEY")]
+    pub key: Option<PathBuf>,
+    /// User name; needs the root role. The password comes from --password-file, QUORATE_BACKUP_PASSWORD or the
+    /// systemd credential "password"
+    #[arg(long, env = "QUORATE_BACKUP_USER")]
+    pub user: Option<String>,
+    /// File whose first line is the password
+    #[arg(long, env = "QUORATE_BACKUP_PASSWORD_FILE")]
+    pub password_file: Option<PathBuf>,
+    /// Timeout of each connection attempt, in seconds
+    #[arg(long, env = "QUORATE_BACKUP_DIAL_TIMEOUT", default_value_t = 3)]
+    pub dial_timeout: u64,
+}
+
+impl ClusterFlags {
+    pub fn is_configured(&self) -> bool {
+        !self.endpoints.is_empty()
+    }
+
+    /// The configured endpoints, or the default one.
+    pub fn endpoints(&self) -> Vec<String> {
+        if self.is_configured() { self.endpoints.clone() } else { vec![DEFAULT_ENDPOINT.into()] }
+    }
+
+    /// Creates a client, which connects on first use.
+    pub async fn connect(&self) -> Result<Client> {
+        client(self.config().await?).await
+    }
+
+    /// The client configuration. If no endpoint is configured, the first call chooses the cluster and logs the choice.
+    pub async fn config(&self) -> Result<Config> {
+        if self.is_configured() {
+            return self.access.config(self.endpoints());
+        }
+        let config = self.own_config()?;
+        let choose = async || {
+            let target = Box::pin(Target::choose(&config, EtcdctlVariables::from_env())).await?;
+            target.notes.iter().for_each(|note| tracing::info!("{note}"));
+            Ok::<_, AgentError>(target)
+        };
+        Ok(self.target.get_or_try_init(choose).await?.apply(config))
+    }
+
+    /// The configuration from the agent's own settings alone.
+    pub fn own_config(&self) -> Result<Config> {
+        self.access.own_config(self.endpoints())
+    }
+
+    /// For the daemon, which must outlast a server that is not up yet: if no cluster can be chosen, it waits for the default one.
+    pub async fn choose_or_keep_default(&self) {
+        if let Err(error) = self.config().await
+            && !self.is_configured()
+        {
+            tracing::warn!("using {DEFAULT_ENDPOINT}: {error}");
+            _ = self.target.set(Target::default());
+        }
+    }
+}
+
+async fn client(config: Config) -> Result<Client> {
+    Client::connect(config).await.map_err(|error| {
+        AgentError::configuration(error.to_string(), "Check --endpoints and the TLS files.")
+    })
+}
+
+impl AccessFlags {
+    /// Creates a client for other endpoints.
+    pub async fn connect(&self, endpoints: Vec<String>) -> Result<Client> {
+        client(self.config(endpoints)?).await
+    }
+
+    /// The client configuration for other endpoints. `ETCDCTL_*` variables fill in missing TLS files and credentials.
+    pub fn config(&self, endpoints: Vec<String>) -> Result<Config> {
+        Ok(EtcdctlVariables::from_env().complete(self.own_config(endpoints)?))
+    }
+
+    fn own_config(&self, endpoints: Vec<String>) -> Result<Config> {
+        let mut config = Config::new(endpoints);
+        config.dial_timeout = Duration::from_secs(self.dial_timeout);
+        config.patience = Patience::OneRound;
+        config.tls = self.tls();
+        config.credentials = self.credentials()?;
+        Ok(config)
+    }
+
+    /// The files with keys, certificates and the password that the flags name.
+    pub fn files(&self) -> Vec<PathBuf> {
+        let files = [&self.cacert, &self.cert, &self.key, &self.password_file];
+        files.into_iter().flatten().cloned().collect()
+    }
+
+    /// The TLS files, if any are configured.
+    pub fn tls(&self) -> Option<Tls> {
+        let [ca, cert, key] = SYSTEMD_TLS_FILES.map(systemd_credential);
+        let (cert, key) = match &self.cert {
+            Some(own) => (
+                Some(own.clone()),
+                self.key.clone().or_else(|| systemd_credential(SYSTEMD_CLIENT_KEY)),
+            ),
+            None => (cert, self.key.clone().or(key)),
+        };
+        let ca = self.cacert.clone().or(ca);
+        (ca.is_some() || cert.is_some()).then(|| Tls { ca, cert, key, ..Tls::default() })
+    }
+
+    /// User and password, if `--user` is set.
+    pub fn credentials(&self) -> Result<Option<Credentials>> {
+        let Some(user) = self.user.clone() else { return Ok(None) };
+        let systemd = systemd_credential(SYSTEMD_PASSWORD);
+        let password =
+            match (&self.password_file, std::env::var("QUORATE_BACKUP_PASSWORD"), systemd) {
+                (Some(path), _, _) => first_line(path)?,
+                (None, Ok(password), _) => password,
+                (None, Err(_), Some(path)) => first_line(&path)?,
+                (None, Err(_), None) => {
+                    return Err(AgentError::configuration(
+                        format!("user \"{user}\" has no password"),
+                        "Set --password-file, QUORATE_BACKUP_PASSWORD or the systemd credential \
+                     \"password\".",
+                    ));
+                }
+            };
+        Ok(Some(Credentials::Password { user, password }))
+    }
+}

@@ -1,0 +1,122 @@
+//! A set of file changes that can be shown, applied and reverted.
+
+use std::fmt;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
+use std::path::{Path, PathBuf};
+
+use crate::error::{AgentError, Result};
+use crate::system::durable::write_atomic;
+use crate::system::secret::read_text;
+
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+
+#[derive(Default)]
+pub(super) struct Changes(Vec<Change>);
+
+struct Change {
+    path: PathBuf,
+    /// `None` if there is no file.
+    old: Option<String>,
+    new: Option<String>,
+    mode: u32,
+    /// The lines that are shown to the operator.
+    diff: Vec<String>,
+}
+
+impl Changes {
+    /// Creates or replaces a file. `None` removes it.
+    pub fn write(&mut self, path: PathBuf, new: Option<String>) -> Result<()> {
+        self.add(path, new, None, |old, new| diff(old.unwrap_or_default(), new))
+    }
+
+    /// Like [`Self::write`], but shows only the lines that differ from `base`.
+    pub fn write_generated_from(&mut self, path: PathBuf, base: &str, new: String) -> Result<()> {
+        self.add(path, Some(new), None, |_, new| diff(base, new))
+    }
+
+    pub fn write_secret(&mut self, path: PathBuf, new: String) -> Result<()> {
+        self.add(path, Some(new), Some(PRIVATE), |_, _| vec!["(a secret, mode 0600)".to_owned()])
+    }
+
+    fn add(
+        &mut self,
+        path: PathBuf,
+        new: Option<String>,
+        mode: Option<u32>,
+        describe: impl FnOnce(Option<&str>, &str) -> Vec<String>,
+    ) -> Result<()> {
+        let old = path.exists().then(|| read_text(&path)).transpose()?;
+        let old_mode = fs::metadata(&path).ok().map(|it| it.permissions().mode() & 0o777);
+        if old != new || (mode.is_some() && mode != old_mode) {
+            let diff = describe(old.as_deref(), new.as_deref().unwrap_or_default());
+            let mode = mode.or(old_mode).unwrap_or(PUBLIC);
+            self.0.push(Change { path, old, new, mode, diff });
+        }
+        Ok(())
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    /// Saves each replaced file as `NAME.TIME.bak` first. systemd ignores files with that ending.
+    pub fn apply(&self) -> Result<()> {
+        let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
+        for change in &self.0 {
+            if change.old.is_some() {
+                let copy = PathBuf::from(format!("{}.{time}.bak", change.path.display()));
+                put(&copy, change.old.as_deref(), change.mode)?;
+                println!("kept the previous file as {}", copy.display());
+            }
+            put(&change.path, change.new.as_deref(), change.mode)?;
+        }
+        Ok(())
+    }
+
+    pub fn revert(&self) -> Result<()> {
+        self.0.iter().try_for_each(|change| put(&change.path, change.old.as_deref(), change.mode))
+    }
+}
+
+impl fmt::Display for Changes {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.is_empty() {
+            return writeln!(formatter, "The service's files need no changes.");
+        }
+        for change in &self.0 {
+            let verb = match (&change.old, &change.new) {
+                (None, _) => "create",
+                (_, None) => "remove",
+                _ => "change",
+            };
+            writeln!(formatter, "{verb} {}", change.path.display())?;
+            change.diff.iter().try_for_each(|line| writeln!(formatter, "  {line}"))?;
+        }
+        Ok(())
+    }
+}
+
+/// The settings that only one of the texts has. Unchanged lines are not shown, because they may contain secrets.
+fn diff(old: &str, new: &str) -> Vec<String> {
+    let only_in = |sign: char, text: &str, other: &str| -> Vec<String> {
+        let is_setting = |line: &&str| !line.is_empty() && !line.starts_with(['#', '[']);
+        let lines =
+            text.lines().filter(is_setting).filter(|it| !other.lines().any(|line| line == *it));
+        lines.map(|line| format!("{sign} {line}")).collect()
+    };
+    [only_in('-', old, new), only_in('+', new, old)].concat()
+}
+
+fn put(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
+    let Some(text) = text else {
+        let removed = if path.exists() { fs::remove_file(path) } else { Ok(()) };
+        return removed.map_err(AgentError::io("remove", path));
+    };
+    let dir = path.parent().unwrap_or(path);
+    let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
+    created.map_err(AgentError::io("create", dir))?;
+    write_atomic(path, text.as_bytes())?;
+    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(AgentError::io("chmod", path))
+}

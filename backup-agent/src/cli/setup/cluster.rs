@@ -1,0 +1,87 @@
+//! Finds the cluster, and checks that the agent may back it up.
+
+use quorate_client::{Client, Config, Credentials};
+use quorate_connection::{EtcdctlVariables, Target};
+
+use super::command::Dialogue;
+use crate::backup::Survey;
+use crate::cli::flags::ClusterFlags;
+use crate::cli::prompt::ask_secret;
+use crate::error::{AgentError, Result};
+
+const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
+
+/// Asks only if detection and the current settings do not lead to a usable cluster.
+pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<()> {
+    loop {
+        let client = match reach(dialogue).await {
+            Ok(client) => client,
+            Err(error) => {
+                dialogue.retry(error, &ADDRESS_FLAGS)?;
+                ask_address(dialogue)?;
+                continue;
+            }
+        };
+        // Like a snapshot, this request needs the root role if authentication is enabled.
+        let Err(error) = client.auth().user_list().await else { return Ok(()) };
+        let what = format!("the cluster does not allow a backup: {}", error.message());
+        let hint = "A backup needs a quorum, and a user with the root role: set --user and --password-file.";
+        dialogue.retry(AgentError::refused(what, hint), &["user"])?;
+        dialogue.ask("user", "User with the root role", Some("root"))?;
+        if dialogue.settings.get("user").is_some() {
+            dialogue.set_secret("password-file", &ask_secret("Password")?)?;
+        }
+    }
+}
+
+fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
+    dialogue.ask("endpoints", "Client URLs of the cluster, comma-separated", None)?;
+    if dialogue.settings.get("endpoints").is_some_and(|urls| !urls.starts_with("http://")) {
+        dialogue.ask("cacert", "CA file", Some("none"))?;
+        dialogue.ask("cert", "Client certificate file", Some("none"))?;
+        match dialogue.settings.get("cert") {
+            Some(_) => dialogue.ask("key", "Client key file", None)?,
+            None => dialogue.settings.set("key", ""),
+        }
+    }
+    Ok(())
+}
+
+/// Connects, and records what worked in the settings.
+async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
+    let flags: ClusterFlags = dialogue.settings.parse()?;
+    let config = match flags.is_configured() {
+        true => flags.config().await?,
+        false => {
+            let target = Target::without_default(EtcdctlVariables::from_env()).await?;
+            target.notes.iter().for_each(|note| println!("{note}"));
+            target.apply(flags.own_config()?)
+        }
+    };
+    let client = Client::connect(config.clone()).await;
+    let client = client.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
+    let survey = Survey::make(&client).await?;
+    let (responding, all) = (survey.states.len(), survey.members.len());
+    let id = survey.states.first().map_or(0, |state| state.cluster_id);
+    println!("✓ cluster {id:x}: {responding} of {all} members respond");
+    // With all members listed, backups continue while this host's member is down.
+    let endpoints = match flags.is_configured() {
+        true => config.endpoints.clone(),
+        false => survey.states.into_iter().map(|state| state.endpoint).collect(),
+    };
+    record(dialogue, Config { endpoints, ..config })?;
+    Ok(client)
+}
+
+fn record(dialogue: &mut Dialogue, config: Config) -> Result<()> {
+    let tls = config.tls.unwrap_or_default();
+    dialogue.settings.set("endpoints", config.endpoints.join(","));
+    for (flag, file) in [("cacert", tls.ca), ("cert", tls.cert), ("key", tls.key)] {
+        dialogue.settings.set_path(flag, file.as_deref());
+    }
+    if let Some(Credentials::Password { user, password }) = config.credentials {
+        dialogue.settings.set("user", user);
+        dialogue.set_secret("password-file", &password)?;
+    }
+    Ok(())
+}

@@ -1,0 +1,233 @@
+//! The steps of `setup`, and its flags.
+
+use std::path::PathBuf;
+
+use clap::{ArgMatches, Args, Command, FromArgMatches};
+
+use super::changes::Changes;
+use super::settings::Settings;
+use super::{cluster, files, store, systemd};
+use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
+use crate::cli::prompt::{ask, is_interactive};
+use crate::cli::service::{on_host, own_program};
+use crate::error::{AgentError, Result};
+use crate::policy::Schedule;
+use crate::system::durable::write_atomic;
+use crate::system::spool::Spool;
+
+#[derive(Args, Debug)]
+struct SetupFlags {
+    /// Cron expression for full backups [default: the current schedule, or hourly]
+    #[arg(long, env = "QUORATE_BACKUP_SCHEDULE")]
+    schedule: Option<String>,
+    /// Ask nothing. Needs --store on the first run
+    #[arg(long, short)]
+    yes: bool,
+    /// Check the cluster and the store, show the changes, and stop
+    #[arg(long)]
+    dry_run: bool,
+    /// Write the settings and take a backup, but do not start the service
+    #[arg(long)]
+    no_enable: bool,
+    #[command(flatten)]
+    cluster: ClusterFlags,
+    #[command(flatten)]
+    store: OptionalStoreFlags,
+}
+
+/// Keeps the flags as text too, because `setup` writes them to a file.
+#[derive(Debug)]
+pub struct SetupCommand {
+    flags: SetupFlags,
+    given: Settings,
+}
+
+impl Args for SetupCommand {
+    fn augment_args(command: Command) -> Command {
+        SetupFlags::augment_args(command)
+    }
+
+    fn augment_args_for_update(command: Command) -> Command {
+        SetupFlags::augment_args_for_update(command)
+    }
+}
+
+impl FromArgMatches for SetupCommand {
+    fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
+        let given = Settings::given(&definition(), matches);
+        Ok(Self { flags: SetupFlags::from_arg_matches(matches)?, given })
+    }
+
+    fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
+        Self::from_arg_matches(matches).map(|parsed| *self = parsed)
+    }
+}
+
+fn definition() -> Command {
+    SetupFlags::augment_args(Command::new("setup"))
+}
+
+/// What the questions share.
+pub(super) struct Dialogue {
+    pub settings: Settings,
+    /// The flags and variables. They are not asked for again, unless they turn out to be wrong.
+    pub given: Settings,
+    pub is_interactive: bool,
+    pub is_dry_run: bool,
+    /// Holds typed secrets until they are installed.
+    scratch: Spool,
+}
+
+impl Dialogue {
+    /// Asks for a setting, with its current value as the default. The answer `none` unsets it.
+    pub fn ask(&mut self, flag: &str, question: &str, unset: Option<&str>) -> Result<()> {
+        if self.is_interactive && self.given.get(flag).is_none() {
+            let answer = ask(question, self.settings.get(flag).or(unset))?;
+            let answer = quorate_input::tidy(&answer).value;
+            self.settings.set(flag, if answer.eq_ignore_ascii_case("none") { "" } else { answer });
+        }
+        Ok(())
+    }
+
+    pub fn set_secret(&mut self, flag: &str, secret: &str) -> Result<()> {
+        let file = self.scratch.path().join(flag);
+        write_atomic(&file, format!("{secret}\n").as_bytes())?;
+        self.settings.set_path(flag, Some(&file));
+        Ok(())
+    }
+
+    /// Shows the error so that the questions can be repeated. Without a dialogue, returns it.
+    pub fn retry(&mut self, error: AgentError, flags: &[&str]) -> Result<()> {
+        if !self.is_interactive || matches!(error, AgentError::Cancelled) {
+            return Err(error);
+        }
+        eprintln!("✗ {error}");
+        error.hint().into_iter().for_each(|hint| eprintln!("  {hint}"));
+        flags.iter().for_each(|flag| self.given.set(flag, ""));
+        Ok(())
+    }
+}
+
+impl SetupCommand {
+    pub async fn run(self) -> Result<()> {
+        let SetupCommand { flags, given } = self;
+        flags.check()?;
+        let mut settings = Settings::of_service(&definition())?;
+        given.iter().for_each(|(flag, value)| settings.set(flag, value));
+        let mut dialogue = Dialogue {
+            settings,
+            given,
+            is_interactive: !flags.yes && is_interactive(),
+            is_dry_run: flags.dry_run,
+            scratch: Spool::open(&std::env::temp_dir())?,
+        };
+        Box::pin(cluster::settle(&mut dialogue)).await?;
+        let directories = Box::pin(store::settle(&mut dialogue)).await?;
+        let changes = files::plan(&dialogue.settings, &definition(), &directories)?;
+        println!("\n{changes}");
+        for directory in directories.iter().filter(|it| !systemd::is_service_directory(it)) {
+            println!("give {} to the account {}", directory.display(), systemd::ACCOUNT);
+        }
+        if flags.dry_run {
+            println!("Dry run: nothing was changed.");
+            return Ok(());
+        }
+        if dialogue.is_interactive {
+            confirm(flags.no_enable)?;
+        }
+        install(&changes, &directories, &dialogue.settings)?;
+        if flags.no_enable || !systemd::is_running() {
+            println!(
+                "The service was not started. To start it, run:\n  {}",
+                systemd::START_COMMAND
+            );
+            return Ok(());
+        }
+        systemd::enable(!changes.is_empty()).await?;
+        println!("✓ the service is enabled and running. To see its backups, run:");
+        println!("  sudo quorate-backup-agent list");
+        Ok(())
+    }
+}
+
+impl SetupFlags {
+    fn check(&self) -> Result<()> {
+        if let Some(schedule) = &self.schedule {
+            Schedule::parse(schedule, "UTC")?;
+        }
+        if self.dry_run {
+            return Ok(());
+        }
+        if !self.yes && !is_interactive() {
+            return Err(AgentError::configuration(
+                "setup cannot ask its questions, because there is no terminal",
+                "Pass --store URL and --yes.",
+            ));
+        }
+        let etc = on_host("/etc");
+        rustix::fs::access(&etc, rustix::fs::Access::WRITE_OK).map_err(|error| {
+            let what = format!("cannot write to {}: {error}", etc.display());
+            AgentError::refused(what, "Run setup with sudo.")
+        })
+    }
+}
+
+fn confirm(no_enable: bool) -> Result<()> {
+    let last =
+        if no_enable { " and take a backup" } else { ", take a backup and start the service" };
+    loop {
+        match ask(&format!("Save the settings{last}? (yes/no)"), None)?.to_lowercase().as_str() {
+            "y" | "yes" => return Ok(()),
+            "n" | "no" => return Err(AgentError::Cancelled),
+            _ => {}
+        }
+    }
+}
+
+/// Writes the files and proves them with a backup. If that fails, the previous files are restored.
+fn install(changes: &Changes, directories: &[PathBuf], settings: &Settings) -> Result<()> {
+    let installed = changes.apply().and_then(|()| {
+        directories.iter().try_for_each(|directory| systemd::give_to_service(directory))?;
+        first_backup(settings)
+    });
+    if installed.is_err() {
+        changes.revert()?;
+        eprintln!("The previous settings were restored.");
+    }
+    installed
+}
+
+fn first_backup(settings: &Settings) -> Result<()> {
+    println!("Taking a backup...");
+    let manifest = run_with_saved_settings(&["backup", "now"])?;
+    let id = manifest["id"].as_str().unwrap_or("latest");
+    if settings.get("encrypt-to").is_some() && settings.get("identity-file").is_none() {
+        println!("✓ backup {id} is stored, and was read back");
+        println!(
+            "  To test your private key, run: sudo quorate-backup-agent verify {id} --identity-file FILE"
+        );
+        return Ok(());
+    }
+    run_with_saved_settings(&["verify", id])?;
+    println!("✓ backup {id} is stored and verified");
+    Ok(())
+}
+
+/// Runs the agent without the caller's environment, so that only the saved settings can make it succeed.
+fn run_with_saved_settings(arguments: &[&str]) -> Result<serde_json::Value> {
+    let program = own_program()?;
+    let mut command = std::process::Command::new(&program);
+    command.args(arguments).args(["--output=json", "--log-level=warn"]).env_clear();
+    for name in ["PATH", "TERM", "TMPDIR", "QUORATE_HOST_ROOT"] {
+        command.envs(std::env::var_os(name).map(|value| (name, value)));
+    }
+    let output = command.stderr(std::process::Stdio::inherit()).output();
+    let output = output.map_err(AgentError::io("run", &program))?;
+    let json = serde_json::from_slice(&output.stdout).ok().filter(|_| output.status.success());
+    json.ok_or_else(|| {
+        AgentError::refused(
+            format!("`{}` failed with the new settings", arguments.join(" ")),
+            "Fix the error above, then run setup again. The service cannot see your shell's variables or ~/.aws.",
+        )
+    })
+}

@@ -1,0 +1,137 @@
+//! Turns the settings into the service's files.
+//!
+//! The service runs as an unprivileged account, and a member's keys are readable only by root. So systemd reads the TLS files and
+//! passes them on as credentials. It does that only at startup, so a path unit restarts the service after a renewal.
+
+use std::fmt::Write;
+use std::path::{Path, PathBuf};
+
+use clap::Command;
+use quorate_installation::syntax::{parse_environment_file, set_environment_variable, unit_word};
+use quorate_installation::{host_root, read_service};
+
+use super::changes::Changes;
+use super::settings::Settings;
+use super::systemd::{self, ACCOUNT};
+use crate::cli::service::{SETTINGS_FILE, UNIT, UNIT_TEXT, on_host, own_program, variable};
+use crate::error::{AgentError, Result};
+use crate::system::secret::read_text;
+
+const SETTINGS_TEMPLATE: &str =
+    include_str!("../../../../packaging/agent/quorate-backup-agent.default");
+const HEADER: &str =
+    "# Written by `quorate-backup-agent setup`, which replaces this file when it runs again.\n";
+const RENEWAL_UNIT: &str = "quorate-backup-agent-renewal";
+
+/// Flags whose files systemd loads from their original place, with the names of the credentials.
+const TLS_FILES: [(&str, &str); 3] =
+    [("cacert", "tls-ca"), ("cert", "tls-cert"), ("key", "tls-key")];
+/// Flags whose files are copied to where the packaged unit looks for them.
+const SECRET_FILES: [(&str, &str); 4] = [
+    ("s3-access-key-id-file", "/etc/quorate/s3-access-key-id"),
+    ("s3-secret-access-key-file", "/etc/quorate/s3-secret-access-key"),
+    ("password-file", "/etc/quorate/root.password"),
+    ("identity-file", "/etc/quorate/age.key"),
+];
+
+/// `command` defines the flags that `setup` manages. Other lines of the settings file are kept.
+pub(super) fn plan(
+    settings: &Settings,
+    command: &Command,
+    directories: &[PathBuf],
+) -> Result<Changes> {
+    let mut changes = Changes::default();
+    let file = on_host(SETTINGS_FILE);
+    let text = if file.exists() { read_text(&file)? } else { SETTINGS_TEMPLATE.to_owned() };
+    changes.write_generated_from(file, &text, with_settings(text.clone(), settings, command))?;
+    for (flag, target) in SECRET_FILES {
+        if let Some(source) = settings.get(flag) {
+            changes.write_secret(on_host(target), read_text(Path::new(source))?)?;
+        }
+    }
+    let unit_file = |name: &str| on_host("/etc/systemd/system").join(name);
+    if matches!(read_service(&host_root(), UNIT), Ok(None)) {
+        changes.write_generated_from(unit_file(UNIT), UNIT_TEXT, unit()?)?;
+    }
+    let tls = TLS_FILES.map(|(flag, name)| settings.get(flag).map(|file| (name, host_path(file))));
+    let tls: Vec<_> = tls.into_iter().flatten().collect();
+    changes.write(unit_file(&format!("{UNIT}.d/setup.conf")), drop_in(&tls, directories))?;
+    let [path, service] = renewal_units(&tls).map(|text| (!tls.is_empty()).then_some(text));
+    changes.write(unit_file(&format!("{RENEWAL_UNIT}.path")), path)?;
+    changes.write(unit_file(&format!("{RENEWAL_UNIT}.service")), service)?;
+    if !directories.is_empty() {
+        let account = format!("{HEADER}u {ACCOUNT} - \"Quorate backup agent\"\n");
+        changes.write(on_host(systemd::ACCOUNT_FILE), Some(account))?;
+    }
+    Ok(changes)
+}
+
+fn with_settings(mut text: String, settings: &Settings, command: &Command) -> String {
+    let managed = command.get_arguments().filter(|arg| arg.get_env().is_some());
+    for flag in managed.filter_map(|arg| arg.get_long()) {
+        let is_credential = TLS_FILES.iter().chain(&SECRET_FILES).any(|(name, _)| *name == flag);
+        let (name, value) = (variable(flag), settings.get(flag).filter(|_| !is_credential));
+        let current = parse_environment_file(&text).into_iter().rfind(|it| it.name == name);
+        // On the first run, the template's schedule applies.
+        let keeps_default = flag == "schedule" && value.is_none();
+        if !keeps_default && current.as_ref().map(|it| it.value.as_str()) != value {
+            text = set_environment_variable(&text, &name, value);
+        }
+    }
+    text
+}
+
+/// The packaged unit, for a host where the agent was installed without its package.
+fn unit() -> Result<String> {
+    let program = own_program()?;
+    if let Some(hidden) = systemd::hidden_parent(&program).filter(|_| systemd::is_running()) {
+        return Err(AgentError::refused(
+            format!("the service cannot run {}: its sandbox hides {hidden}", program.display()),
+            "Install the quorate-backup-agent package, or copy the binary to /usr/local/bin and run that.",
+        ));
+    }
+    let program = unit_word(&program.to_string_lossy());
+    Ok(UNIT_TEXT.replace("=/usr/bin/quorate-backup-agent ", &format!("={program} ")))
+}
+
+/// A path as the host's systemd sees it, for a directive that takes one unquoted path.
+fn host_path(file: &str) -> String {
+    let inside = Path::new(file).strip_prefix(host_root()).unwrap_or(Path::new(file));
+    Path::new("/").join(inside).to_string_lossy().replace('%', "%%")
+}
+
+/// `None` if the packaged unit suffices.
+fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
+    let (mut unit, mut service) = (String::new(), String::new());
+    if !tls.is_empty() {
+        _ = writeln!(unit, "Wants={RENEWAL_UNIT}.path");
+    }
+    for (name, file) in tls {
+        _ = writeln!(service, "LoadCredential={name}:{file}");
+    }
+    if !directories.is_empty() {
+        // The files of a dynamic user would belong to a different user ID after a restart.
+        _ = writeln!(service, "DynamicUser=no\nUser={ACCOUNT}");
+    }
+    for directory in directories.iter().map(|it| unit_word(&it.to_string_lossy())) {
+        _ = writeln!(unit, "RequiresMountsFor={directory}");
+        _ = writeln!(service, "ReadWritePaths={directory}");
+    }
+    (!service.is_empty()).then(|| format!("{HEADER}[Unit]\n{unit}\n[Service]\n{service}"))
+}
+
+/// The path unit and its service.
+fn renewal_units(tls: &[(&str, String)]) -> [String; 2] {
+    let watched: String =
+        tls.iter().map(|(_, file)| ["PathChanged=", file, "\n"].concat()).collect();
+    [
+        format!(
+            "{HEADER}[Unit]\nDescription=Watch the backup agent's certificates\nPartOf={UNIT}\n\n[Path]\n{watched}"
+        ),
+        format!(
+            "{HEADER}[Unit]\nDescription=Restart the backup agent with renewed certificates\n\n\
+             [Service]\nType=oneshot\n# A renewal writes the key and the certificate one after the other.\n\
+             ExecStart=/bin/sleep 3\nExecStart=/bin/systemctl try-restart --no-block {UNIT}\n"
+        ),
+    ]
+}

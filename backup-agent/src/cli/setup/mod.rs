@@ -1,0 +1,11 @@
+//! `setup`: configures and starts the backup service.
+
+mod changes;
+mod cluster;
+mod command;
+mod files;
+mod settings;
+mod store;
+mod systemd;
+
+pub use command::SetupCommand;

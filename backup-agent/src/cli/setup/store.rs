@@ -1,0 +1,147 @@
+//! Asks where backups go, and checks that the service will be able to write there.
+
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+
+use super::command::Dialogue;
+use super::systemd;
+use crate::cli::flags::StoreFlags;
+use crate::cli::prompt::{ask, ask_secret};
+use crate::error::{AgentError, Result};
+use crate::store::{StoreList, StoreLocation};
+use crate::system::mount_point::is_vacant_volume;
+
+const KEY_ID: &str = "s3-access-key-id-file";
+const SECRET_KEY: &str = "s3-secret-access-key-file";
+const STORE_FLAGS: [&str; 5] = ["store", "s3-endpoint", "s3-region", KEY_ID, SECRET_KEY];
+/// The object that tests write access.
+const PROBE: &str = "setup-check";
+
+/// Returns the directories among the stores.
+pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
+    adopt_aws_keys(dialogue)?;
+    let directories = loop {
+        match Box::pin(ask_and_check(dialogue)).await {
+            Ok(directories) => break directories,
+            Err(error) => dialogue.retry(error, &STORE_FLAGS)?,
+        }
+    };
+    loop {
+        let previous = dialogue.settings.get("encrypt-to").filter(|keys| keys.starts_with("age1"));
+        let previous = previous.unwrap_or_default().to_owned();
+        dialogue.ask(
+            "encrypt-to",
+            "Encrypt backups to this age public key (age1…)",
+            Some("none"),
+        )?;
+        let flags = dialogue.settings.parse::<StoreFlags>();
+        let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(directories) };
+        dialogue.retry(error, &["encrypt-to"])?;
+        // The wrong answer may be a private key, which must not be shown as the default.
+        dialogue.settings.set("encrypt-to", previous);
+    }
+}
+
+/// The service cannot see this shell's variables. Temporary keys are not saved, because they expire.
+fn adopt_aws_keys(dialogue: &mut Dialogue) -> Result<()> {
+    let variable = |name| std::env::var(name).ok().filter(|value| !value.trim().is_empty());
+    if let Some((id, key)) = variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY"))
+        && variable("AWS_SESSION_TOKEN").is_none()
+        && dialogue.settings.get(KEY_ID).is_none()
+    {
+        dialogue.set_secret(KEY_ID, id.trim())?;
+        dialogue.set_secret(SECRET_KEY, key.trim())?;
+    }
+    Ok(())
+}
+
+async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
+    dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX or a directory)", None)?;
+    let Some(mut urls) = dialogue.settings.get("store").map(str::to_owned) else {
+        return Err(AgentError::configuration("no store is set", "Pass --store URL."));
+    };
+    if urls.starts_with('/') {
+        urls = format!("file://{urls}");
+    }
+    // An invalid answer must not become the default.
+    dialogue.settings.set("store", "");
+    let stores: StoreList = urls.parse()?;
+    let directories = stores.0.iter().filter_map(|store| match &store.location {
+        StoreLocation::Directory(path) => Some(path.clone()),
+        StoreLocation::S3 { .. } => None,
+    });
+    let directories: Vec<_> = directories.collect();
+    directories.iter().try_for_each(|directory| check_directory(directory))?;
+    dialogue.settings.set("store", &urls);
+    if directories.len() == stores.0.len() {
+        // Keys that only this shell has must not be saved for a service that does not need them.
+        [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
+    } else {
+        ask_s3(dialogue)?;
+        check_buckets(dialogue, directories.is_empty()).await?;
+    }
+    println!("✓ store {} is usable", dialogue.settings.parse::<StoreFlags>()?.describe());
+    Ok(directories)
+}
+
+fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
+    dialogue.ask("s3-endpoint", "S3 endpoint URL (none for AWS)", Some("none"))?;
+    dialogue.ask("s3-region", "Region", Some("us-east-1"))?;
+    if !dialogue.is_interactive || dialogue.given.get(KEY_ID).is_some() {
+        return Ok(());
+    }
+    let current = dialogue.settings.get(KEY_ID).map_or("none", |_| "unchanged");
+    let id = ask("Access key ID (none for an instance role)", Some(current))?;
+    if id != current {
+        let key = ask_secret("Secret access key")?;
+        dialogue.set_secret(KEY_ID, &id)?;
+        dialogue.set_secret(SECRET_KEY, key.trim())?;
+    }
+    Ok(())
+}
+
+/// Writing to a directory store would create it before the operator has confirmed.
+async fn check_buckets(dialogue: &Dialogue, may_write: bool) -> Result<()> {
+    let store = dialogue.settings.parse::<StoreFlags>()?.open().await?;
+    store.list().await?;
+    if may_write && !dialogue.is_dry_run {
+        store
+            .put_bytes(PROBE, Bytes::from_static(b"written by quorate-backup-agent setup\n"))
+            .await?;
+        if let Err(error) = store.delete(PROBE).await {
+            println!("! old backups cannot be pruned with these credentials: {error}");
+        }
+    }
+    Ok(())
+}
+
+fn check_directory(directory: &Path) -> Result<()> {
+    let path = directory.display();
+    if let Some(hidden) = systemd::hidden_parent(directory) {
+        return Err(AgentError::configuration(
+            format!("the service cannot use {path}, because its sandbox hides {hidden}"),
+            "Choose a directory on another volume, such as /mnt/backups/etcd.",
+        ));
+    }
+    let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
+    if !existing.is_dir() {
+        let what = format!("{} is not a directory", existing.display());
+        return Err(AgentError::configuration(what, "Choose another path."));
+    }
+    let is_empty = || directory.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    // Changing the owner of a directory with other files in it would give those files to the service.
+    if existing == directory
+        && !(systemd::is_service_directory(directory) || is_empty() || is_vacant_volume(directory))
+    {
+        return Err(AgentError::configuration(
+            format!("{path} is not empty, and does not belong to the account {}", systemd::ACCOUNT),
+            "Choose a new subdirectory. `quorate-backup-agent copy` can move existing backups into it.",
+        ));
+    }
+    let device = |path: &Path| rustix::fs::stat(path).ok().map(|stat| stat.st_dev);
+    if device(existing) == device(Path::new("/")) {
+        println!("! {path} is on this host's system disk: the backups will be lost with the host");
+    }
+    Ok(())
+}

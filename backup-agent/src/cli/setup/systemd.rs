@@ -1,0 +1,122 @@
+//! What `setup` needs from systemd: an account for a directory store, and a running service.
+
+use std::fs;
+use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
+use std::path::Path;
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use quorate_installation::host_root;
+
+use crate::cli::service::{UNIT, on_host};
+use crate::error::{AgentError, Result};
+
+/// Owns directory stores.
+pub const ACCOUNT: &str = "quorate-backup";
+pub const ACCOUNT_FILE: &str = "/etc/sysusers.d/quorate-backup-agent.conf";
+pub const START_COMMAND: &str =
+    "sudo systemctl daemon-reload && sudo systemctl enable --now quorate-backup-agent";
+
+/// The unit's sandbox hides these directories, or replaces them with private ones.
+const HIDDEN: [&str; 7] =
+    ["/tmp", "/var/tmp", "/home", "/root", "/run", "/dev", "/var/lib/quorate-backup-agent"];
+const STATUS_FILE: &str = "/run/quorate-backup-agent/status.json";
+/// Longer than the agents' lease, which a restarted agent may have to wait for.
+const START_TIMEOUT: Duration = Duration::from_secs(60);
+
+pub(super) fn hidden_parent(path: &Path) -> Option<&'static str> {
+    HIDDEN.into_iter().find(|hidden| path.starts_with(hidden))
+}
+
+/// False for a host that is only mounted here, because `systemctl` would reach the wrong systemd.
+pub(super) fn is_running() -> bool {
+    host_root() == Path::new("/") && Path::new("/run/systemd/system").exists()
+}
+
+/// The account's user and group IDs, if it exists.
+fn account() -> Option<(u32, u32)> {
+    let passwd = fs::read_to_string(on_host("/etc/passwd")).ok()?;
+    let line = passwd.lines().find(|line| line.split(':').next() == Some(ACCOUNT))?;
+    let mut ids = line.split(':').skip(2).map(str::parse);
+    ids.next()?.ok().zip(ids.next()?.ok())
+}
+
+pub(super) fn is_service_directory(directory: &Path) -> bool {
+    let owner = fs::metadata(directory).ok().map(|metadata| metadata.uid());
+    owner.is_some() && owner == account().map(|(uid, _)| uid)
+}
+
+/// Creates the account and the directory as needed.
+pub(super) fn give_to_service(directory: &Path) -> Result<()> {
+    if is_service_directory(directory) {
+        return Ok(());
+    }
+    let root = format!("--root={}", host_root().display());
+    run("systemd-sysusers", &[&root, &on_host(ACCOUNT_FILE).to_string_lossy()])?;
+    let (uid, gid) = account().ok_or_else(|| {
+        let hint = format!("Create it with `useradd --system {ACCOUNT}`, then run setup again.");
+        AgentError::refused(format!("the account {ACCOUNT} is not in /etc/passwd"), hint)
+    })?;
+    let missing: Vec<_> = directory.ancestors().take_while(|it| !it.exists()).collect();
+    for dir in missing.into_iter().rev() {
+        // The service must be able to pass through the parents, whatever the caller's umask is.
+        let mode = fs::Permissions::from_mode(if dir == directory { 0o700 } else { 0o755 });
+        let created = fs::DirBuilder::new().mode(0o700).create(dir);
+        created
+            .and_then(|()| fs::set_permissions(dir, mode))
+            .map_err(AgentError::io("create", dir))?;
+    }
+    chown(directory, Some(uid), Some(gid)).map_err(AgentError::io("chown", directory))
+}
+
+/// Enables and starts the service, and waits until it works from inside its sandbox.
+pub(super) async fn enable(has_new_settings: bool) -> Result<()> {
+    println!("Starting the service...");
+    run("systemctl", &["daemon-reload"])?;
+    run("systemctl", &["enable", "--quiet", UNIT])?;
+    run("systemctl", &[if has_new_settings { "restart" } else { "start" }, UNIT])?;
+    let pid = run("systemctl", &["show", "--property=MainPID", "--value", UNIT])?;
+    let deadline = Instant::now() + START_TIMEOUT;
+    while let Some(problem) = problem(pid.trim()) {
+        if Instant::now() > deadline {
+            return Err(failed(format!("the service has started, but does not work: {problem}")));
+        }
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+    Ok(())
+}
+
+/// An agent that has taken part in the election has reached both the cluster and the store.
+fn problem(pid: &str) -> Option<String> {
+    let status = fs::read(STATUS_FILE).unwrap_or_default();
+    let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();
+    if status["pid"].as_u64().is_none_or(|writer| pid.parse() != Ok(writer)) {
+        return Some(format!("it has not written {STATUS_FILE}"));
+    }
+    let is_elected = status["role"] == "active" || status["role"] == "standby";
+    if is_elected && status["healthy"] == true && status["last_success_at"].is_string() {
+        return None;
+    }
+    let reasons = ["problem", "lease_error", "last_error"].map(|field| status[field].as_str());
+    Some(reasons.into_iter().flatten().next().unwrap_or("it cannot reach the cluster").to_owned())
+}
+
+/// Returns the standard output.
+fn run(program: &str, arguments: &[&str]) -> Result<String> {
+    let output = Command::new(program).args(arguments).output();
+    let output = output.map_err(AgentError::io("run", Path::new(program)))?;
+    if !output.status.success() {
+        let reason = String::from_utf8_lossy(&output.stderr);
+        return Err(failed(format!(
+            "`{program} {}` failed: {}",
+            arguments.join(" "),
+            reason.trim()
+        )));
+    }
+    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+fn failed(what: String) -> AgentError {
+    let hint = format!("Read the log with `journalctl -u {UNIT}`, then run setup again.");
+    AgentError::configuration(what, hint)
+}

@@ -1,0 +1,143 @@
+//! The tools without flags on real installations: detection, the choice of the cluster, and `setup`.
+
+use anyhow::{Result, ensure};
+use serde_json::{Value, json};
+use testbed::hosts::{Host, Lab, Layout, Plan};
+use testbed::{Version, reference, wait_for};
+
+use super::quorate_server;
+
+fn one_member(layout: Layout, server: std::path::PathBuf) -> Result<Lab> {
+    Lab::start(Plan { members: 1, api_servers: 0, ..Plan::new(layout, server) })
+}
+
+/// The host's only member.
+fn detect(host: &Host) -> Result<Value> {
+    let detection: Value = serde_json::from_str(&host.run("quoratectl detect -w json")?)?;
+    ensure!(detection["installations"].as_array().map(Vec::len) == Some(1), "{detection:#}");
+    Ok(detection["installations"][0].clone())
+}
+
+/// Runs a script, which may fail, and checks its output.
+fn shows(host: &Host, script: &str, parts: &[&str]) -> Result<()> {
+    let shown = host.run(&format!("({script}) 2>&1 && echo exit 0 || echo exit $?"))?;
+    ensure!(
+        parts.iter().all(|part| shown.contains(part)),
+        "{script}: expected {parts:?} in:\n{shown}"
+    );
+    Ok(())
+}
+
+/// Stops the member, and checks that only its state changes in what is detected.
+fn detect_stopped(host: &Host, stop: &str) -> Result<Value> {
+    let running = detect(host)?;
+    ensure!(running["pid"].is_u64(), "{running:#}");
+    host.run(stop)?;
+    let stopped = wait_for("the member to stop", || {
+        let member = detect(host)?;
+        ensure!(member["pid"].is_null(), "{member:#}");
+        Ok(member)
+    })?;
+    for field in ["kind", "name", "endpoints", "tls", "data_dir", "control", "owner"] {
+        assert_eq!(running[field], stopped[field], "{field}");
+    }
+    Ok(stopped)
+}
+
+/// Waits until the service's current process has stored a backup.
+fn wait_for_scheduled_backup(host: &Host) -> Result<Value> {
+    wait_for("a scheduled backup", || {
+        let status = host.run("cat /run/quorate-backup-agent/status.json")?;
+        let status: Value = serde_json::from_str(&status)?;
+        ensure!(status["n_stored"].as_u64() > Some(0), "{status:#}");
+        Ok(status)
+    })
+}
+
+#[test]
+fn a_kubeadm_node_needs_no_flags() -> Result<()> {
+    let lab = one_member(Layout::Kubeadm, reference(Version::V3_6_18, "etcd"))?;
+    let host = &lab.hosts[0];
+    let found = "using this host's member node1 (kubeadm, running, data in /var/lib/etcd)";
+    shows(
+        host,
+        "quorate-tui --once --dial-timeout 5s --command-timeout 9s",
+        &[found, "leader", "exit 0"],
+    )?;
+    shows(host, "quoratectl du", &[found, "exit 0"])?;
+    shows(host, "quoratectl doctor", &[found])?;
+    shows(host, "quoratectl --local put a b", &["OK\nexit 0"])?;
+    shows(host, "quoratectl --command-timeout 1s del a", &["sudo quoratectl --local", "exit 1"])?;
+    shows(host, "quorate-backup-agent backup now --store file:///root/b", &[found, "exit 0"])?;
+    shows(host, "sudo -u admin quorate-tui --once", &["permission denied", "with sudo", "exit 1"])?;
+
+    let member = detect_stopped(host, "mv /etc/kubernetes/manifests/etcd.yaml /root")?;
+    assert_eq!(member["tls"]["key"], "/etc/kubernetes/pki/etcd/healthcheck-client.key");
+    assert_eq!(member["metrics_urls"], json!(["http://127.0.0.1:2381"]));
+    assert_eq!(member["parked_manifest"], "/root/etcd.yaml");
+    Ok(())
+}
+
+#[test]
+fn setup_leads_to_scheduled_backups_that_survive_a_renewal() -> Result<()> {
+    let lab = one_member(Layout::Kubeadm, reference(Version::V3_6_18, "etcd"))?;
+    let host = &lab.hosts[0];
+    let setup = "quorate-backup-agent setup --store file:///mnt/shared/etcd --schedule '*/3 * * * * *' --yes";
+    host.run("sed -i /JITTER/d /etc/default/quorate-backup-agent")?;
+    shows(host, setup, &["stored and verified", "enabled and running", "exit 0"])?;
+    let first = wait_for_scheduled_backup(host)?;
+    shows(host, "systemctl is-enabled quorate-backup-agent", &["enabled\nexit 0"])?;
+    shows(host, &format!("stat -c %U /proc/{}/task", first["pid"]), &["quorate-backup\n"])?;
+    shows(host, "quorate-backup-agent setup --yes", &["need no changes", "exit 0"])?;
+
+    host.run("kubeadm certs renew etcd-healthcheck-client --kubeconfig /nonexistent")?;
+    wait_for("a restart with the new certificate", || {
+        host.run("cmp /etc/kubernetes/pki/etcd/healthcheck-client.crt /run/credentials/quorate-backup-agent.service/tls-cert")?;
+        ensure!(wait_for_scheduled_backup(host)?["pid"] != first["pid"], "the old process");
+        Ok(())
+    })?;
+    shows(host, "quorate-backup-agent verify latest", &["is intact", "exit 0"])
+}
+
+#[test]
+fn a_call_that_works_against_the_default_endpoint_keeps_its_target() -> Result<()> {
+    let lab = one_member(Layout::Systemd, quorate_server())?;
+    let host = &lab.hosts[0];
+    let backup = "quorate-backup-agent backup now --store file:///root/b";
+    let variables = format!(
+        "export ETCDCTL_ENDPOINTS={} ETCDCTL_CACERT=/etc/etcd/pki/ca.crt \
+         ETCDCTL_CERT=/etc/etcd/pki/server.crt ETCDCTL_KEY=/etc/etcd/pki/server.key",
+        host.client_url()
+    );
+    shows(
+        host,
+        &format!("{variables}; {backup}"),
+        &["using ETCDCTL_ENDPOINTS", "(node1)", "exit 0"],
+    )?;
+    let member = detect_stopped(host, "systemctl stop etcd")?;
+    assert_eq!((&member["kind"], &member["server"]), (&json!("debian"), &json!("quorate")));
+
+    // An ordinary user's server, on the default endpoint.
+    host.run("systemd-run --uid admin --working-directory /tmp /usr/bin/etcd --name scratch")?;
+    wait_for("the user's server", || host.run("quoratectl put a b"))?;
+    shows(host, backup, &["(scratch)", "exit 0"])?;
+    shows(host, &format!("{variables}; {backup}"), &["(scratch)", "pass it with --endpoints"])?;
+    shows(host, "quorate-tui --once", &["scratch"])?;
+    let setup = "quorate-backup-agent setup --store file:///mnt/shared/etcd --yes";
+    shows(host, setup, &["member node1 (Debian package, stopped", "exit 5"])?;
+    shows(host, "quoratectl detect", &["node1 (Debian package, stopped", "belongs neither to root"])
+}
+
+#[test]
+fn a_podman_container_is_detected() -> Result<()> {
+    let lab = one_member(Layout::Podman, reference(Version::V3_7_4, "etcd"))?;
+    let host = &lab.hosts[0];
+    shows(host, "quoratectl --local put a b", &["OK\nexit 0"])?;
+    let member = detect_stopped(host, "podman stop etcd")?;
+    assert_eq!(
+        member["control"],
+        json!({"type": "container", "runtime": "podman", "name": "etcd"})
+    );
+    assert_eq!(member["data_dir"], "/var/lib/etcd");
+    Ok(())
+}

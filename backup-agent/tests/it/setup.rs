@@ -1,0 +1,181 @@
+//! `setup` on a terminal, with real etcd and S3. The host's files are in a temporary directory, so no service is started.
+
+use std::fs;
+use std::io::{Read, Write};
+use std::os::unix::fs::PermissionsExt;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use tempfile::TempDir;
+use testbed::{Cluster, Pki, Plan, Version, reference};
+
+use crate::support::{ACCESS_KEY, Agent, BUCKET, S3Server, SECRET_KEY, text};
+
+const SETTINGS: &str = "etc/default/quorate-backup-agent";
+
+/// A host with Debian's unit for a real etcd that requires client certificates.
+struct Host {
+    cluster: Cluster,
+    root: TempDir,
+}
+
+impl Host {
+    fn new() -> Self {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let pki = Pki::new(&root.path().join("pki")).expect("a CA");
+        let program = reference(Version::V3_7_4, "etcd");
+        let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &[] };
+        let host = Self { cluster: Cluster::start_tls(&plan, &pki).expect("etcd starts"), root };
+        let unit = format!(
+            "[Service]\nExecStart=/usr/bin/etcd --name m1 --listen-client-urls {} \
+             --trusted-ca-file /pki/ca.pem --cert-file /pki/server.pem --key-file /pki/server.key\n",
+            host.cluster.members[0].client_url
+        );
+        fs::create_dir_all(host.path("etc/systemd/system")).expect("created");
+        fs::write(host.path("etc/systemd/system/etcd.service"), unit).expect("written");
+        host
+    }
+
+    fn path(&self, path: &str) -> PathBuf {
+        self.root.path().join(path)
+    }
+
+    fn read(&self, path: &str) -> String {
+        fs::read_to_string(self.path(path)).expect(path)
+    }
+
+    fn agent(&self) -> Agent {
+        let agent = Agent::default().with_variable("AWS_EC2_METADATA_DISABLED", "true");
+        agent.with_variable("QUORATE_HOST_ROOT", text(self.root.path()))
+    }
+
+    /// Runs `setup` on a terminal, types each answer once its question is shown, and returns the exit code and the screen.
+    fn dialogue(&self, answers: &[(&str, &str)]) -> (Option<i32>, String) {
+        let line = format!("exec {} setup", env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let mut script = Command::new("timeout");
+        script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);
+        script.env("QUORATE_HOST_ROOT", self.root.path()).env("AWS_EC2_METADATA_DISABLED", "true");
+        let mut child = script.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().expect("runs");
+        let mut keyboard = child.stdin.take().expect("an input");
+        let mut screen = child.stdout.take().expect("an output");
+        let mut shown = Vec::new();
+        for (question, answer) in answers {
+            let start = shown.len();
+            while !(shown.ends_with(b": ")
+                && String::from_utf8_lossy(&shown[start..]).contains(question))
+            {
+                let mut byte = [0];
+                let is_read = screen.read_exact(&mut byte).is_ok();
+                assert!(is_read, "no {question:?} in:\n{}", String::from_utf8_lossy(&shown));
+                shown.extend(byte);
+            }
+            writeln!(keyboard, "{answer}").expect("typed");
+        }
+        screen.read_to_end(&mut shown).expect("read");
+        (child.wait().expect("ends").code(), String::from_utf8_lossy(&shown).replace('\r', ""))
+    }
+}
+
+#[track_caller]
+fn assert_shows(screen: &str, parts: &[&str]) {
+    for part in parts {
+        assert!(screen.contains(part), "no {part:?} in:\n{screen}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_dialogue_repeats_wrong_answers_and_hides_secrets() {
+    let (host, s3) = (Host::new(), S3Server::start().await);
+    let store = format!("s3://{BUCKET}/prod");
+    let (code, screen) = host.dialogue(&[
+        ("Store for", "backups"),
+        ("Store for", "/tmp/backups"),
+        ("Store for", &store),
+        ("S3 endpoint", &s3.url),
+        ("Region", ""),
+        ("Access key ID", ACCESS_KEY),
+        ("Secret access key", "a-mistyped-secret"),
+        ("Store for", ""),
+        ("S3 endpoint", ""),
+        ("Region", ""),
+        ("Access key ID", ACCESS_KEY),
+        ("Secret access key", SECRET_KEY),
+        ("Encrypt", "yes"),
+        ("Encrypt", ""),
+        ("Save the settings", "maybe"),
+        ("Save the settings", "yes"),
+    ]);
+    assert_eq!(code, Some(0), "{screen}");
+    assert_shows(
+        &screen,
+        &["using this host's member m1", "hides /tmp", "HTTP 403", "stored and verified"],
+    );
+    assert!(!screen.contains(SECRET_KEY) && !host.read(SETTINGS).contains(SECRET_KEY), "{screen}");
+    let secret = fs::metadata(host.path("etc/quorate/s3-secret-access-key")).expect("the secret");
+    assert_eq!(secret.permissions().mode() & 0o777, 0o600);
+    let drop_in = host.read("etc/systemd/system/quorate-backup-agent.service.d/setup.conf");
+    assert_shows(&drop_in, &["LoadCredential=tls-key:/pki/server.key\n"]);
+
+    // Commands without flags use the saved store and its keys.
+    let listed = host.agent().run(&["list", "--output", "json"]).await.ok();
+    assert_eq!(listed.json()["backups"].as_array().map(Vec::len), Some(1));
+    assert_shows(&listed.stderr, &["using the settings of quorate-backup-agent.service"]);
+    let planned = host.agent().run(&["recover", "--dry-run"]).await;
+    assert_shows(&planned.stderr, &["using the settings of quorate-backup-agent.service"]);
+
+    // Ctrl-C at the hidden prompt cancels.
+    let defaults = [("Store for", ""), ("S3 endpoint", ""), ("Region", ""), ("Access key ID", "x")];
+    let (code, screen) = host.dialogue(&[&defaults[..], &[("Secret access key", "\x03")]].concat());
+    assert_eq!(code, Some(130), "{screen}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
+    let (host, s3) = (Host::new(), S3Server::start().await);
+    let first = Agent::with_s3(&s3, "prod").with("--s3-region", "us-east-1");
+    let first = first.with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
+    assert_shows(&first.run(&["setup"]).await.fails(2).stderr, &["--yes"]);
+    first.run(&["setup", "--yes"]).await.ok();
+    let before = host.read(SETTINGS) + "# A note\nQUORATE_BACKUP_DELTA_EVERY=5s\n";
+    fs::write(host.path(SETTINGS), &before).expect("written");
+
+    let unchanged = host.agent().run(&["setup", "--dry-run"]).await.ok();
+    assert_shows(&unchanged.stdout, &["need no changes"]);
+    let changed = host.agent().with("--schedule", "@daily");
+    let planned = changed.run(&["setup", "--dry-run"]).await.ok();
+    let diff = "  - QUORATE_BACKUP_SCHEDULE=\"0 * * * *\"\n  + QUORATE_BACKUP_SCHEDULE=@daily\n\n";
+    assert_shows(&planned.stdout, &[diff]);
+    assert_eq!(host.read(SETTINGS), before);
+
+    let applied = changed.run(&["setup", "--yes"]).await.ok().stdout;
+    let kept = applied.lines().find_map(|line| line.strip_prefix("kept the previous file as "));
+    assert_eq!(host.read(kept.expect(&applied)), before);
+    assert_eq!(host.read(SETTINGS), before.replace("\"0 * * * *\"", "@daily"));
+
+    // The backup fails after the files have been written.
+    let broken = before + "QUORATE_BACKUP_COMPRESSION=gzip\n";
+    fs::write(host.path(SETTINGS), &broken).expect("written");
+    changed.run(&["setup", "--yes"]).await.fails(7);
+    assert_eq!(host.read(SETTINGS), broken);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_services_settings_apply_only_to_its_own_store_and_only_if_trusted() {
+    let root = tempfile::tempdir().expect("a temporary directory");
+    let file = root.path().join(SETTINGS);
+    fs::create_dir_all(root.path().join("etc/default")).expect("created");
+    fs::write(&file, "QUORATE_BACKUP_CONFIG='/dev/null'\r\nQUORATE_BACKUP_KEEP_LAST=3\r\n")
+        .expect("written");
+    let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
+    let print = async |agent: Agent| agent.run(&["run", "--print-config"]).await.ok();
+    assert_shows(&print(agent.clone()).await.stdout, &["\nkeep-last = 3\n"]);
+    let own = agent.clone().with_variable("QUORATE_BACKUP_KEEP_LAST", "4");
+    assert_shows(&print(own).await.stdout, &["\nkeep-last = 4\n"]);
+    let other = agent.clone().with("--store", "file:///other");
+    assert_shows(&print(other).await.stdout, &["\n# keep-last = 0\n"]);
+
+    fs::set_permissions(&file, fs::Permissions::from_mode(0o666)).expect("changed");
+    let untrusted = print(agent).await;
+    assert_shows(&untrusted.stdout, &["\n# keep-last = 0\n"]);
+    assert_shows(&untrusted.stderr, &["other users can write to"]);
+}

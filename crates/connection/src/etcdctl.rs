@@ -1,0 +1,61 @@
+//! etcdctl's connection variables, for a tool whose own settings have other names.
+
+use std::path::PathBuf;
+
+use quorate_client::{Config, Credentials, Tls};
+use quorate_input::{split_list, tidy};
+
+/// The value of `ETCDCTL_<NAME>` without stray quotes and whitespace, or `None` if it is unset or empty.
+pub fn etcdctl_variable(name: &str) -> Option<String> {
+    let value = std::env::var(format!("ETCDCTL_{name}")).ok()?;
+    Some(tidy(&value).value.to_owned()).filter(|value| !value.is_empty())
+}
+
+#[derive(Clone, Debug, Default)]
+pub struct EtcdctlVariables {
+    pub endpoints: Vec<String>,
+    pub tls: Option<Tls>,
+    pub credentials: Option<Credentials>,
+}
+
+impl EtcdctlVariables {
+    pub fn from_env() -> Self {
+        let [ca, cert, key] =
+            ["CACERT", "CERT", "KEY"].map(|it| etcdctl_variable(it).map(PathBuf::from));
+        let endpoints = etcdctl_variable("ENDPOINTS").unwrap_or_default();
+        Self {
+            endpoints: split_list(&endpoints).map(str::to_owned).collect(),
+            tls: (ca.is_some() || cert.is_some()).then(|| Tls { ca, cert, key, ..Tls::default() }),
+            credentials: credentials(),
+        }
+    }
+
+    /// Adds the TLS files and the login that `config` lacks.
+    ///
+    /// TLS files would switch an endpoint without a scheme to TLS, so they are added only for `https` endpoints and for
+    /// etcdctl's own. A login would replace the identity in a client certificate, so it is not added to one.
+    pub fn complete(&self, mut config: Config) -> Config {
+        if config.tls.as_ref().is_none_or(|tls| tls.cert.is_none()) {
+            config.credentials = config.credentials.or_else(|| self.credentials.clone());
+        }
+        let is_https = |url: &String| url.starts_with("https://") || url.starts_with("unixs:");
+        if config.endpoints == self.endpoints || config.endpoints.iter().any(is_https) {
+            config.tls = config.tls.or_else(|| self.tls.clone());
+        }
+        config
+    }
+}
+
+/// `ETCDCTL_USER` with `ETCDCTL_PASSWORD`, or in the form `name:password`. Spaces and quotes may be part of a password.
+fn credentials() -> Option<Credentials> {
+    let secret = |name| {
+        let value = std::env::var(name).ok()?;
+        Some(value.trim_end_matches(['\r', '\n']).to_owned()).filter(|value| !value.is_empty())
+    };
+    let user = secret("ETCDCTL_USER")?;
+    let (user, password) = match secret("ETCDCTL_PASSWORD") {
+        Some(password) => (user, password),
+        None => user.split_once(':').map(|(user, password)| (user.into(), password.into()))?,
+    };
+    Some(Credentials::Password { user, password })
+}

@@ -1,0 +1,181 @@
+//! Chooses the cluster when no endpoint is configured.
+
+use std::time::Duration;
+
+use quorate_client::{Client, Config, Obstacle, Patience, Tls, diagnose};
+use quorate_installation::{DetectError, Installation, ProblemKind, detect};
+
+use crate::etcdctl::EtcdctlVariables;
+
+/// The default endpoint is on loopback, where a response takes milliseconds.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The choice for a tool that has no configured endpoint. Make it once, so that a reconnect cannot change the cluster.
+#[derive(Clone, Debug, Default)]
+pub struct Target {
+    /// The detected member, if it is the choice.
+    pub member: Option<Installation>,
+    /// What the operator should be told about the choice, one sentence each.
+    pub notes: Vec<String>,
+    /// Empty if the default endpoint is the choice.
+    endpoints: Vec<String>,
+    inherited: EtcdctlVariables,
+}
+
+/// The message ends with a line that starts with `hint: `.
+#[derive(Debug, thiserror::Error)]
+pub enum TargetError {
+    #[error(transparent)]
+    Detect(#[from] DetectError),
+    #[error(
+        "the member {0} has no client URL that is reachable from this host\n\
+         hint: name the cluster with --endpoints"
+    )]
+    Unreachable(String),
+}
+
+impl TargetError {
+    /// What failed, and what to do about it.
+    pub fn message_and_hint(&self) -> (String, String) {
+        let text = self.to_string();
+        let (message, hint) = text.rsplit_once("\nhint: ").unwrap_or((&text, ""));
+        (message.to_owned(), hint.to_owned())
+    }
+}
+
+/// How the default endpoint responded.
+#[derive(PartialEq)]
+enum Response {
+    Works,
+    /// It accepts connections and does not respond. It may be a member that is only overloaded.
+    Hangs,
+    Fails,
+}
+
+impl Target {
+    /// The member on this host, whatever listens on the default endpoint.
+    ///
+    /// # Errors
+    /// There is no single usable member.
+    pub async fn local() -> Result<Target, TargetError> {
+        // Detection may wait for a container runtime.
+        let detection = tokio::task::spawn_blocking(detect).await.unwrap_or_default();
+        let warnings = detection.problems.iter().filter(|it| it.kind == ProblemKind::Warning);
+        let warnings: Vec<_> = warnings.map(ToString::to_string).collect();
+        let member = detection.single()?;
+        // The other URLs lead to the same member.
+        let Some(endpoint) = member.endpoints.first().cloned() else {
+            return Err(TargetError::Unreachable(member.to_string()));
+        };
+        let mut notes = vec![format!("using this host's member {member} at {endpoint}")];
+        notes.extend(warnings);
+        Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
+    }
+
+    /// Applies steps 3 and 4 of [the rule](crate), for a choice that will be saved. Any user can listen on the default endpoint.
+    ///
+    /// # Errors
+    /// `ETCDCTL_ENDPOINTS` is not set, and there is no single usable member.
+    pub async fn without_default(inherited: EtcdctlVariables) -> Result<Target, TargetError> {
+        let endpoints = inherited.endpoints.clone();
+        if endpoints.is_empty() {
+            return Ok(Target { inherited, ..Target::local().await? });
+        }
+        let notes = vec![format!("using ETCDCTL_ENDPOINTS={}", endpoints.join(","))];
+        Ok(Target { member: None, notes, endpoints, inherited })
+    }
+
+    /// Applies steps 2 to 4 of [the rule](crate). `config` has the default endpoint and the operator's other settings.
+    ///
+    /// If this host has no member, the default endpoint remains, and the tool reports why that fails.
+    ///
+    /// # Errors
+    /// The default endpoint fails, and this host has several members or one that the user may not use.
+    pub async fn choose(
+        config: &Config,
+        inherited: EtcdctlVariables,
+    ) -> Result<Target, TargetError> {
+        let response = probe(config).await;
+        let default = config.endpoints.join(",");
+        if !inherited.endpoints.is_empty() {
+            if response == Response::Fails {
+                return Target::without_default(inherited).await;
+            }
+            let note = format!(
+                "using the default endpoint {default}, because a server listens there. \
+                 To use ETCDCTL_ENDPOINTS instead, pass it with --endpoints"
+            );
+            return Ok(Target { notes: vec![note], ..Target::default() });
+        }
+        if response == Response::Works {
+            return Ok(Target::default());
+        }
+        match Target::local().await {
+            Ok(local) if response == Response::Fails || local.is_at(&default) => {
+                Ok(Target { inherited, ..local })
+            }
+            Err(TargetError::Detect(DetectError::NotFound(problems))) => {
+                let mut notes = vec![format!("no member was found on this host; trying {default}")];
+                notes.extend(problems.iter().map(ToString::to_string));
+                Ok(Target { notes, ..Target::default() })
+            }
+            Err(error) if response == Response::Fails => Err(error),
+            _ => Ok(Target::default()),
+        }
+    }
+
+    /// Whether the default endpoint in `config` fails while this host has, or may have, a member elsewhere or behind TLS.
+    pub async fn would_differ(config: &Config) -> bool {
+        let chosen = Target::choose(config, EtcdctlVariables::default()).await;
+        chosen.map_or(true, |target| target.member.is_some_and(|member| member.pid.is_some()))
+    }
+
+    fn is_at(&self, default: &str) -> bool {
+        let address = |url: &str| url.rsplit("://").next().map(str::to_owned);
+        self.endpoints.iter().any(|endpoint| address(endpoint) == address(default))
+    }
+
+    /// Replaces the default endpoint in `config`, and adds the credentials that the operator did not give.
+    pub fn apply(&self, mut config: Config) -> Config {
+        if self.endpoints.is_empty() {
+            return config;
+        }
+        config.endpoints.clone_from(&self.endpoints);
+        let mut config = self.inherited.complete(config);
+        if let Some(detected) = self.member.as_ref().and_then(|member| member.tls.clone()) {
+            let given = config.tls.unwrap_or_default();
+            let (cert, key) = match given.cert {
+                Some(_) => (given.cert, given.key),
+                None => (detected.cert, detected.key),
+            };
+            config.tls = Some(Tls { ca: given.ca.or(detected.ca), cert, key, ..given });
+        }
+        config
+    }
+
+    /// The detected member's separate metrics URLs.
+    pub fn metrics_urls(&self) -> &[String] {
+        self.member.as_ref().map_or(&[], |member| &member.metrics_urls)
+    }
+}
+
+async fn probe(config: &Config) -> Response {
+    // A login needs a quorum, but a status request does not.
+    let config = Config {
+        credentials: None,
+        dial_timeout: PROBE_TIMEOUT,
+        request_timeout: Some(PROBE_TIMEOUT),
+        patience: Patience::OneRound,
+        ..config.clone()
+    };
+    // If the operator's TLS files are unusable, the tool's own connection reports that.
+    let Ok(client) = Client::connect(config.clone()).await else { return Response::Works };
+    if client.maintenance().status().await.map_or_else(|error| error.etcd().is_some(), |_| true) {
+        return Response::Works;
+    }
+    match diagnose(&config, &config.endpoints.join(","), PROBE_TIMEOUT).await {
+        None => Response::Works,
+        Some(Obstacle::NoAnswer | Obstacle::NoConnection) => Response::Hangs,
+        Some(_) => Response::Fails,
+    }
+}

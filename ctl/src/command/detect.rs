@@ -1,0 +1,113 @@
+//! `detect`: prints how etcd or Quorate is installed on this host.
+
+use crate::failure::{Failure, Outcome, exit};
+use crate::print::{Format, Printer};
+use crate::terminal::print_line;
+use quorate_cluster::plan::shell_word;
+use quorate_installation::{Control, Detection, Installation, Server};
+use std::path::Path;
+
+/// Shows the members on this host: endpoints, credentials, data directory and service
+///
+/// Reads static pod manifests, systemd units, k3s and RKE2 configs, containers and running
+/// processes. It connects to no member and changes nothing. Most installations need sudo.
+/// The exit code is 1 if no member was found.
+#[derive(clap::Args, Debug)]
+pub struct Args {}
+
+pub fn run(printer: &Printer) -> Outcome {
+    let detection = quorate_installation::detect();
+    match printer.format {
+        Format::Simple | Format::Table => print_text(&detection),
+        Format::Json => print_line(
+            serde_json::to_string(&detection)
+                .map_err(|error| Failure::new(exit::ERROR, error.to_string()))?,
+        ),
+        Format::Fields | Format::Protobuf => {
+            return Err(Failure::new(exit::BAD_FEATURE, "detect prints only simple and json"));
+        }
+    }
+    match detection.installations.is_empty().then(|| detection.single()) {
+        Some(Err(error)) => Err(Failure::new(exit::ERROR, error.to_string())),
+        _ => Ok(()),
+    }
+}
+
+fn print_text(detection: &Detection) {
+    for (index, member) in detection.installations.iter().enumerate() {
+        print_line(format!("{}{member}", if index == 0 { "" } else { "\n" }));
+        for (label, value) in rows(member).into_iter().filter(|(_, value)| !value.is_empty()) {
+            print_line(format!("  {label:<12} {}", value.replace(char::is_control, "\u{fffd}")));
+        }
+    }
+    // Without a member, the error lists the problems.
+    if !detection.installations.is_empty() && !detection.problems.is_empty() {
+        print_line("\nNotes:");
+        detection.problems.iter().for_each(|problem| print_line(format!("  {problem}")));
+    }
+}
+
+fn rows(member: &Installation) -> Vec<(&'static str, String)> {
+    let server = match member.server {
+        Server::Etcd => "etcd",
+        Server::Quorate => "Quorate",
+        Server::Unknown => "",
+    };
+    let quota = member.quota_bytes.map(|bytes| format!("{bytes} bytes"));
+    let owner = member.owner.map(|owner| format!("user {}, group {}", owner.uid, owner.gid));
+    let (stop, start) = commands(member);
+    vec![
+        ("server", server.to_owned()),
+        ("found in", member.evidence.join(", ")),
+        ("endpoints", member.endpoints.join(", ")),
+        ("peer URLs", member.peer_urls.join(", ")),
+        ("metrics", member.metrics_urls.join(", ")),
+        ("WAL", member.wal_dir.as_deref().map(quote).unwrap_or_default()),
+        ("runs as", owner.unwrap_or_default()),
+        ("quota", quota.unwrap_or_else(|| "2 GiB (default)".to_owned())),
+        ("stop", stop),
+        ("start", start),
+        ("connect", flags(member)),
+    ]
+}
+
+/// How to stop and start the member.
+fn commands(member: &Installation) -> (String, String) {
+    let both = |program: &str, name: &str| {
+        let name = shell_word(name.as_bytes());
+        (format!("{program} stop {name}"), format!("{program} start {name}"))
+    };
+    match &member.control {
+        Control::StaticPod { manifest } => {
+            let beside = manifest.parent().unwrap_or(manifest).with_file_name("etcd.yaml");
+            let parked = quote(member.parked_manifest.as_ref().unwrap_or(&beside));
+            let manifest = quote(manifest);
+            (format!("mv {manifest} {parked}"), format!("mv {parked} {manifest}"))
+        }
+        Control::Embedded { unit, .. } if member.kind == quorate_installation::Kind::Rke2 => {
+            let (stop, start) = both("systemctl", unit);
+            (format!("{stop}   # etcd's container keeps running"), start)
+        }
+        Control::Systemd { unit } | Control::Embedded { unit, .. } => both("systemctl", unit),
+        Control::Container { runtime, name } => both(runtime, name),
+        Control::Unmanaged => {
+            let stop = member.pid.map(|pid| format!("kill {pid}")).unwrap_or_default();
+            (stop, "unknown: no unit, manifest or container started this process".to_owned())
+        }
+    }
+}
+
+/// The flags that select this member in every tool.
+fn flags(member: &Installation) -> String {
+    let Some(endpoint) = member.endpoints.first() else { return String::new() };
+    let mut flags = format!("--endpoints {}", shell_word(endpoint.as_bytes()));
+    let files = member.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]);
+    for (flag, file) in ["cacert", "cert", "key"].into_iter().zip(files) {
+        flags.extend(file.as_deref().map(|file| format!(" --{flag} {}", quote(file))));
+    }
+    flags
+}
+
+fn quote(path: &Path) -> String {
+    shell_word(path.as_os_str().as_encoded_bytes())
+}
