@@ -118,7 +118,7 @@ fn a_call_that_works_against_the_default_endpoint_keeps_its_target() -> Result<(
     assert_eq!((&member["kind"], &member["server"]), (&json!("debian"), &json!("quorate")));
 
     // An ordinary user's server, on the default endpoint.
-    host.run("systemd-run --uid admin --working-directory /tmp /usr/bin/etcd --name scratch")?;
+    host.run("cd /tmp; setsid --fork sudo -u admin etcd --name scratch &> /dev/null < /dev/null")?;
     wait_for("the user's server", || host.run("quoratectl put a b"))?;
     shows(host, backup, &["(scratch)", "exit 0"])?;
     shows(host, &format!("{variables}; {backup}"), &["(scratch)", "pass it with --endpoints"])?;

@@ -60,8 +60,11 @@ pub(crate) fn reachable(
 fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<Address> {
     let at = |host: &str, port| Address { is_tls: listener.is_tls, host: host.to_owned(), port };
     let dial = |ip: IpAddr, port| match ip {
-        // Go listens on both address families, whichever wildcard is given.
-        _ if ip.is_unspecified() => vec![at("127.0.0.1", port), at("localhost", port)],
+        // Go listens on both address families, whichever wildcard is given. The certificate of `--auto-tls` names only the
+        // wildcard, which Linux connects to loopback.
+        _ if ip.is_unspecified() => {
+            ["127.0.0.1", "localhost", "0.0.0.0"].map(|host| at(host, port)).to_vec()
+        }
         _ if ip == Ipv4Addr::LOCALHOST => vec![at("127.0.0.1", port), at("localhost", port)],
         _ if ip == Ipv6Addr::LOCALHOST => vec![at("[::1]", port), at("localhost", port)],
         IpAddr::V4(ip) => vec![at(&ip.to_string(), port)],

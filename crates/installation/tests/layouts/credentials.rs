@@ -29,7 +29,7 @@ fn the_endpoint_and_the_ca_match_the_servers_certificate() {
     host.run(Running { command: COMMAND, ..Running::default() });
     host.ca("/tls/clients.crt");
     let servers = host.ca("/tls/ca.crt");
-    for name in ["127.0.0.1", "localhost", "kv.example"] {
+    for name in ["127.0.0.1", "localhost", "0.0.0.0", "kv.example"] {
         host.issue(&servers, "/tls/server.crt", Leaf { names: &[name], ..Leaf::default() });
         assert_eq!(host.single().endpoints, [format!("https://{name}:2379")]);
     }
