@@ -71,7 +71,9 @@ fn a_kubeadm_node_needs_no_flags() -> Result<()> {
     shows(host, "quorate-backup-agent backup now --store file:///root/b", &[found, "exit 0"])?;
     shows(host, "sudo -u admin quorate-tui --once", &["permission denied", "with sudo", "exit 1"])?;
 
-    let member = detect_stopped(host, "mv /etc/kubernetes/manifests/etcd.yaml /root")?;
+    // A kubelet that has never reached an API server does not stop a pod whose manifest is gone.
+    host.run("systemctl stop kubelet; mv /etc/kubernetes/manifests/etcd.yaml /root")?;
+    let member = detect_stopped(host, &format!("kill {}", detect(host)?["pid"]))?;
     assert_eq!(member["tls"]["key"], "/etc/kubernetes/pki/etcd/healthcheck-client.key");
     assert_eq!(member["metrics_urls"], json!(["http://127.0.0.1:2381"]));
     assert_eq!(member["parked_manifest"], "/root/etcd.yaml");
