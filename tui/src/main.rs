@@ -123,7 +123,7 @@ impl Start {
                 }
                 return print_once(session, flags).await;
             }
-            self.show(&file).await
+            Box::pin(self.show(&file)).await
         });
         // A hung DNS lookup must not delay the exit.
         runtime.shutdown_background();
