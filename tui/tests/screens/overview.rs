@@ -128,3 +128,13 @@ fn percentiles_name_their_true_window() {
         assert!(text.contains(window), "{window:?} is missing: {text}");
     }
 }
+
+/// Each sample member serves 1,361.9 requests per second.
+#[test]
+fn requests_are_summed_over_the_members() {
+    let shows = |cluster, rate| Session::new(cluster, 80, 24).text().contains(rate);
+    assert!(shows(samples::healthy(), "REQUESTS 4,086/s"));
+    assert!(shows(samples::one_down(), "REQUESTS 2,724/s"));
+    assert!(shows(samples::unreachable(), "REQUESTS >=2,724/s"));
+    assert!(shows(samples::etcd_3_4(), "WRITES 1,310 rev/s"));
+}

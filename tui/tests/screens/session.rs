@@ -180,6 +180,9 @@ fn past(round: u64, now: &ClusterSnapshot) -> ClusterSnapshot {
         member.fsync_p99 = ms(1.5 + 2.0 * wave(46) + 2.0 * (at % 3) as f64 + spike);
         member.linearizable_read = ms(0.8 + 0.5 * at as f64 + wave(14 + 6 * at as u64));
         member.puts_per_second = Value::Known(puts);
+        let mut load = samples::load();
+        load.methods.values_mut().for_each(|method| method.per_second *= 0.6 + 0.5 * wave(34));
+        member.load = Value::Known(load);
         member.db_size = Value::Known((400 << 20) + round * (150 << 10));
     }
     cluster

@@ -147,7 +147,7 @@ fn defragmentation_fails_no_write() {
         terminal.wait_for("y confirm");
         let before = n_written.load(Ordering::SeqCst);
         terminal.press("y");
-        terminal.wait_for("3 of 3 steps");
+        terminal.wait_for("4 of 4 steps");
         is_over.store(true, Ordering::SeqCst);
         runtime.block_on(load).expect("the load ends").expect("no write fails");
         assert!(n_written.load(Ordering::SeqCst) > before, "no write succeeded during the action");

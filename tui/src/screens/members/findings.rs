@@ -17,6 +17,8 @@ use crate::widgets::{Panel, split_top};
 /// The columns before a finding's text: the border, the selection marker and the symbol.
 const INDENT: usize = 5;
 const BORDER_ROWS: usize = 2;
+/// If one cause affects more rules than this, they are counted instead of named.
+const RULES_NAMED_MAX: usize = 5;
 
 /// The heights that the panel needs, including its borders.
 pub struct Heights {
@@ -173,7 +175,11 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
         }
     };
     for (rules, first) in groups {
-        let text = format!("not checked: {} ({})", rules.join(", "), first.reason);
+        let what = match rules.len() {
+            ..=RULES_NAMED_MAX => rules.join(", "),
+            n_rules => several(n_rules as u64, "rule"),
+        };
+        let text = format!("not checked: {what} ({})", first.reason);
         lines.extend(remark(symbols.unsure, theme.info, &text));
     }
     lines

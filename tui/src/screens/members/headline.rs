@@ -11,6 +11,7 @@ use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
 
 use super::cells::figure;
 use super::rating::mark;
+use super::trends::request_rate;
 use crate::app::{World, verdict, votes};
 use crate::style::{Align, Appearance, Area, ago, count, distinct, rate};
 use crate::widgets::Panel;
@@ -116,11 +117,20 @@ fn metric_tiles(world: &World) -> Vec<Tile> {
     let (cluster, look) = (&*world.cluster, &world.look);
     let text = |text| (text, look.theme.text);
     let revision = figure(&cluster.revision, look, |n| count(n.unsigned_abs()));
+    let requests = request_rate(cluster);
+    // Without metrics, the writes are the only sign of load.
+    let (requests_rank, writes_rank) = if requests.is_some() { (2, 6) } else { (6, 2) };
     let mut tiles = vec![
         Tile::new("LEADER", LEADER_WIDTH, 1, leader(cluster, look)),
-        Tile::new("TERM", 7, 6, text(figure(&cluster.term, look, |n| count(*n)))),
-        Tile::new("REVISION", 15, 7, text(revision)),
-        Tile::new("WRITES", 15, 2, text(writes(cluster, look))),
+        Tile::new("TERM", 7, 7, text(figure(&cluster.term, look, |n| count(*n)))),
+        Tile::new("REVISION", 15, 8, text(revision)),
+        Tile::new(
+            "REQUESTS",
+            11,
+            requests_rank,
+            text(requests.unwrap_or_else(|| look.symbols.unknown.into())),
+        ),
+        Tile::new("WRITES", 15, writes_rank, text(writes(cluster, look))),
         Tile::new("ALARMS", 11, 3, alarms(cluster, look)),
     ];
     if world.settings.backup_source.is_some() {

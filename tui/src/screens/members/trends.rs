@@ -6,7 +6,7 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Span;
 
-use quorate_cluster::model::Measure;
+use quorate_cluster::model::{ClusterSnapshot, Measure};
 
 use crate::app::World;
 use crate::screens::charts::{MeasureChart, filled_span};
@@ -34,28 +34,57 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     }
 }
 
+/// Draws the requests to all members, and the puts. A recording of an older release has only the puts.
 fn draw_load(span: Duration, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (look, theme) = (&world.look, &world.look.theme);
     let time = TimeAxis::new(world, span, rect.width);
-    // Every member applies every put, so the cluster's rate is the highest one, not the sum.
-    let mut samples = vec![None; time.n_samples];
-    for member in &world.cluster.members {
-        let own =
-            world.timeline.series().columns(Measure::Puts, member.id, time.range, time.n_samples);
-        for (highest, value) in samples.iter_mut().zip(own) {
-            *highest = highest.iter().copied().chain(value).reduce(f64::max);
-        }
-    }
-    let now = world.cluster.puts_per_second.known().map(|puts| format!("{}/s", rate(*puts)));
-    let puts = Trace {
-        name: Span::styled("puts", theme.text),
-        value: Span::styled(now.unwrap_or_else(|| look.symbols.unknown.into()), theme.strong),
+    let trace = |name, value: Option<String>, samples, shape, style| Trace {
+        name: Span::styled(name, theme.text),
+        value: Span::styled(value.unwrap_or_else(|| look.symbols.unknown.into()), theme.strong),
         samples,
-        shape: Shape::Area,
-        style: theme.key,
+        shape,
+        style,
         is_on_top: false,
     };
-    let (panel, unit) = (Panel::new("WRITES", look), Unit::PerSecond);
-    Plot { panel, time, unit, traces: vec![puts], limit: None, cursor: None }
-        .draw(world, buffer, rect);
+    let requests = combined(Measure::Requests, |sum, value| sum + value, time, world);
+    // Every member applies every put, so the cluster's rate is the highest one, not the sum.
+    let puts = combined(Measure::Puts, f64::max, time, world);
+    let puts_now = world.cluster.puts_per_second.known().map(|puts| format!("{}/s", rate(*puts)));
+    let (title, traces) = if requests.iter().any(Option::is_some) {
+        let requests =
+            trace("requests", request_rate(&world.cluster), requests, Shape::Area, theme.key);
+        (
+            "REQUESTS",
+            vec![requests, trace("puts", puts_now, puts, Shape::Line, theme.series(1, true))],
+        )
+    } else {
+        ("WRITES", vec![trace("puts", puts_now, puts, Shape::Area, theme.key)])
+    };
+    let (panel, unit) = (Panel::new(title, look), Unit::PerSecond);
+    Plot { panel, time, unit, traces, limit: None, cursor: None }.draw(world, buffer, rect);
+}
+
+/// Combines the members' samples. A sample is a gap only if no member has it.
+fn combined(
+    measure: Measure,
+    combine: fn(f64, f64) -> f64,
+    time: TimeAxis,
+    world: &World,
+) -> Vec<Option<f64>> {
+    let mut samples = vec![None; time.n_samples];
+    for member in &world.cluster.members {
+        let own = world.timeline.series().columns(measure, member.id, time.range, time.n_samples);
+        for (all, value) in samples.iter_mut().zip(own) {
+            *all = all.iter().copied().chain(value).reduce(combine);
+        }
+    }
+    samples
+}
+
+/// The requests per second to all members. It is marked as a lower bound if a living member's rate is unknown.
+pub fn request_rate(cluster: &ClusterSnapshot) -> Option<String> {
+    let living = || cluster.members.iter().filter(|member| member.state.is_alive());
+    let sum = living().filter_map(|member| Measure::Requests.of(member)).reduce(|a, b| a + b)?;
+    let is_partial = living().any(|member| member.load.known().is_none());
+    Some(format!("{}{}/s", if is_partial { ">=" } else { "" }, rate(sum)))
 }
