@@ -17,7 +17,8 @@ pub fn definition(program: &'static str) -> clap::Command {
 
 /// Commands that etcdctl lacks. They are removed when invoked as `etcdctl`, where they would make
 /// its abbreviations ambiguous.
-const OWN_COMMANDS: [&str; 6] = ["detect", "doctor", "hashkv", "migrate", "generate", "repair"];
+const OWN_COMMANDS: [&str; 7] =
+    ["detect", "doctor", "du", "hashkv", "migrate", "generate", "repair"];
 
 /// Quorate's own read-only commands use this host's member if the default endpoint fails. etcdctl's
 /// commands need `--local`, so that an old script never gains access to a cluster that it could not
