@@ -19,7 +19,7 @@ pub struct Prerequisite {
 pub const MAKE: Prerequisite =
     Prerequisite { program: "make", package: "make", why: "building the server's allocator" };
 
-const PREREQUISITES: [Prerequisite; 20] = [
+const PREREQUISITES: [Prerequisite; 21] = [
     Prerequisite {
         program: "cc",
         package: "build-essential",
@@ -54,6 +54,7 @@ const PREREQUISITES: [Prerequisite; 20] = [
     Prerequisite { program: "npm", package: "npm", why: "downloading the Node.js etcd3 client" },
     Prerequisite { program: "strace", package: "strace", why: "simulating a hung disk" },
     Prerequisite { program: "ssh-keygen", package: "openssh-client", why: "the test hosts' keys" },
+    Prerequisite { program: "faketime", package: "faketime", why: "simulating a wrong clock" },
     Prerequisite { program: "jq", package: "jq", why: "commands in the backup guide" },
     Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
 ];

@@ -12,6 +12,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 
 use super::{Comparison, Gap, MemberHash};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
+use crate::plan::Target;
 
 /// A compaction can spoil an attempt, and a difference is confirmed by a further one.
 const ATTEMPTS: usize = 4;
@@ -84,7 +85,8 @@ async fn attempt(
     }
     let applied_by_all = voters.iter().filter_map(|member| member.revision.known().copied()).min();
     let revision = applied_by_all.filter(|_| !use_latest).unwrap_or(LATEST);
-    let requests = voters.iter().map(|member| hash(client, member, revision, deadline));
+    let requests =
+        voters.iter().map(|member| hash(client, Target::of(cluster, member), revision, deadline));
     for result in join_all(requests).await {
         match result {
             Ok(hash) => comparison.hashes.push(hash),
@@ -105,16 +107,18 @@ enum HashError {
 
 async fn hash(
     client: &Client,
-    member: &MemberSnapshot,
+    target: Target,
     revision: i64,
     deadline: Instant,
 ) -> Result<MemberHash, HashError> {
     let failed = |reason: String, remedy: &str| HashError::Failed(Gap::new(reason, remedy));
-    let name = member.label();
-    let request = async {
-        let client = client.at(member.endpoint.as_deref().unwrap_or_default())?;
-        client.with_timeout(None).maintenance().hash_kv(revision).await
-    };
+    let name = target.label();
+    let member = timeout_at(deadline, target.connect(client)).await.ok().and_then(Result::ok);
+    let member = member.ok_or_else(|| {
+        let remedy = "Run this from a host that can reach the member's advertised client URL.";
+        failed(format!("cannot confirm a connection to {name}"), remedy)
+    })?;
+    let request = async { member.with_timeout(None).maintenance().hash_kv(revision).await };
     let response = timeout_at(deadline, request).await.map_err(|_| {
         let remedy = "etcd may not respond until it has finished. At a quiet time, run `quoratectl doctor` with a longer --hash-timeout.";
         failed(format!("{name} did not finish hashing in time"), remedy)
@@ -127,12 +131,8 @@ async fn hash(
         _ => failed(format!("{name} returned no hash: {}", error.message()), "Check its log."),
     })?;
     let header = response.header.unwrap_or_default();
-    if header.member_id != member.id.0 {
-        let remedy = "Pass the members' own client URLs to --endpoints, not a load balancer.";
-        return Err(failed(format!("another member responded instead of {name}"), remedy));
-    }
     Ok(MemberHash {
-        member: member.id,
+        member: target.id(),
         revision: if revision == LATEST { header.revision } else { revision },
         // A store that was never compacted reports -1 or 0.
         compact_revision: response.compact_revision.max(0),

@@ -1,17 +1,21 @@
 //! Rules about space: alarms, the quota, fragmentation.
 
+use super::consistency::consistency;
 use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
-use crate::plan::{Operation, QUOTA_HEADROOM_LIMIT, reclaimable_space};
+use crate::plan::{Operation, QUOTA_HEADROOM_LIMIT, is_quorate, reclaimable_space};
 
-pub(super) fn alarm(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+const SHRINK_A_LEARNER: &str = "A running learner cannot be defragmented. Compact the history, stop the learner, run \
+    `quoratectl defrag --data-dir DIR` on its host, and start it again.";
+
+pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
         return Verdict::NotKnown("no member is responding".into());
     };
-    Verdict::Checked(alarms.iter().map(|alarm| of_alarm(snapshot, alarm)).collect())
+    Verdict::Checked(alarms.iter().map(|alarm| of_alarm(snapshot, thresholds, alarm)).collect())
 }
 
-fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
+fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) -> Finding {
     let member = snapshot.member(alarm.member);
     let who = member.map_or_else(|| alarm.member.to_string(), |m| m.label());
     let title = format!("alarm {} on {who}", alarm.kind.word());
@@ -31,6 +35,17 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
             no_space(snapshot, finding)
         }
         AlarmKind::Corrupt => {
+            let finding = finding.evidence(
+                "the members' data differs, so all writes are rejected; if the leader is the one that differs, etcd \
+                 names a follower",
+            );
+            // A comparison of all voters knows better than the alarm which member to replace.
+            if matches!(consistency(snapshot, thresholds), Verdict::Checked(found) if !found.is_empty())
+            {
+                return finding.advice(
+                    "Do not restart the whole cluster. Follow the finding about different data. Its repair also disarms this alarm.",
+                );
+            }
             let cure = Operation::CureCorruption {
                 member: alarm.member,
                 name: None,
@@ -42,7 +57,6 @@ fn of_alarm(snapshot: &ClusterSnapshot, alarm: &Alarm) -> Finding {
                 cure,
             );
             finding
-                .evidence("its data differs from the other members' data")
                 .advice("Do not restart the whole cluster. Compare the members' hashes, replace the member that differs, then disarm the alarm.")
                 .remedy(cure)
         }
@@ -70,11 +84,21 @@ fn sizes(member: &MemberSnapshot) -> String {
 /// Compaction only helps if there is history or free space. It changes nothing if all data is live.
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     let title = "reclaim space and re-enable writes";
+    let learner = match snapshot
+        .members
+        .iter()
+        .any(|member| member.is_learner && !is_quorate(member))
+    {
+        true => {
+            " A running learner cannot be defragmented. If it is full, remove it before you disarm."
+        }
+        false => "",
+    };
     match live_data(snapshot) {
         Some(live) => live.with_advice(snapshot, finding, ", then disarm the alarm"),
         None => finding
             .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
-             quota alone does not clear the alarm.")
+             quota alone does not clear the alarm.".to_owned() + learner)
             .remedy(Remedy::by_plan(snapshot, title, Operation::MakeRoom))
             .remedy(raise_the_quota(", then disarm the alarm")),
     }
@@ -136,11 +160,11 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     if alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
         return Verdict::fine();
     }
-    let full: Vec<(&MemberSnapshot, u64, u64)> = snapshot
+    let (learners, full): (Vec<_>, Vec<(&MemberSnapshot, u64, u64)>) = snapshot
         .members
         .iter()
         .filter_map(|member| Some((member, *member.db_size.known()?, *member.db_quota.last()?)))
-        .collect();
+        .partition(|(member, ..)| member.is_learner);
     let share = |size: u64, quota: u64| size as f64 / quota.max(1) as f64;
     let severity = |share: f64| match share {
         share if share >= thresholds.quota_critical => Some(Severity::Critical),
@@ -154,7 +178,24 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         let most = alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
         Some(nearly_full(snapshot, wanted, &alike, most * 100.0))
     });
-    Verdict::Checked(findings.collect())
+    let learners = learners.iter().filter_map(|&(learner, size, quota)| {
+        Some(full_learner(learner, severity(share(size, quota))?, share(size, quota)))
+    });
+    Verdict::Checked(findings.chain(learners).collect())
+}
+
+/// A plan cannot shrink a learner's database, and deleting keys would not shrink it either.
+fn full_learner(learner: &MemberSnapshot, severity: Severity, share: f64) -> Finding {
+    let (severity, risk) = match is_quorate(learner) {
+        true => (Severity::Info, "it can raise the NOSPACE alarm once it is promoted"),
+        false => (severity, "at 100 % it raises the NOSPACE alarm, which stops all writes"),
+    };
+    let title = format!("learner {} has used {:.0} % of its quota", learner.label(), share * 100.0);
+    Finding::new("quota", severity, title)
+        .about([learner.id])
+        .evidence(risk)
+        .advice(SHRINK_A_LEARNER)
+        .chart(Measure::DbSize)
 }
 
 /// Members hold the same data and fill up together, so one finding covers them all.
@@ -204,7 +245,11 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
         let act = Operation::Defragment { members: vec![member.id] };
         let finding = Finding::new("fragmentation", Severity::Info, title)
             .about([member.id])
-            .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)))
+            .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)));
+        if member.is_learner {
+            return Some(finding.advice(SHRINK_A_LEARNER).chart(Measure::DbSize));
+        }
+        let finding = finding
             .advice("Defragment one member at a time, the leader last. An etcd member blocks requests while it is defragmented.")
             .remedy(Remedy::by_plan(snapshot, "defragment the member", act))
             .chart(Measure::DbSize);

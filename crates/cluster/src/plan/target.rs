@@ -53,7 +53,7 @@ impl Target {
         self.member
     }
 
-    pub(super) fn label(&self) -> &str {
+    pub(crate) fn label(&self) -> &str {
         &self.label
     }
 

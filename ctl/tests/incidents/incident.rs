@@ -1,0 +1,202 @@
+//! One row of the catalogue, and the procedure that every row goes through.
+
+use serde_json::Value;
+
+use crate::lab::{Lab, Server, eventually};
+use crate::operator::{Diagnosis, Tool, text};
+
+pub type Action = fn(&mut Lab);
+
+pub struct Incident {
+    pub stage: Action,
+    /// The rule that must report it.
+    pub rule: &'static str,
+    /// Words that the finding's title or evidence must contain.
+    pub cause: &'static str,
+    /// The members that the finding must name, and no others.
+    pub members: Members,
+    pub fix: Fix,
+    /// The servers that cannot have this incident, each with the reason.
+    pub impossible: &'static [(Server, &'static str)],
+}
+
+#[derive(Debug)]
+pub enum Members {
+    Named(Vec<&'static str>),
+    /// A member that has raised an alarm. Which one reaches its quota first is a matter of chance.
+    Alarmed,
+}
+
+impl<const N: usize> From<[&'static str; N]> for Members {
+    fn from(names: [&'static str; N]) -> Self {
+        Self::Named(names.to_vec())
+    }
+}
+
+impl Members {
+    fn are(&self, named: &[String], lab: &Lab) -> bool {
+        match self {
+            Self::Named(expected) => named == expected.as_slice(),
+            Self::Alarmed => matches!(named, [only] if lab.alarmed().contains(only)),
+        }
+    }
+}
+
+pub enum Fix {
+    /// Run the commands of the remedy whose title contains these words.
+    Commands(&'static str),
+    /// The advice must contain these words, which describe this action.
+    ByHand(&'static str, Action),
+    /// Like `ByHand`, for a count since the member started. The finding stays, but the count must stop growing.
+    StopsCounting(&'static str, Action),
+}
+
+/// Runs `check` on the server whose turn it is, or on all of them in a full run.
+pub fn on_servers(name: &str, turn: usize, servers: &[Server], check: impl Fn(Lab) + Sync) {
+    let turn = turn % servers.len();
+    std::thread::scope(|scope| {
+        for &server in testbed::thorough(&servers[turn..=turn], servers) {
+            let check = &check;
+            let run = move || {
+                check(Lab::new(server));
+                println!("{name} on {server:?}: ok");
+            };
+            std::thread::Builder::new()
+                .name(format!("{name} on {server:?}"))
+                .spawn_scoped(scope, run)
+                .unwrap();
+        }
+    });
+}
+
+impl Incident {
+    pub fn run(&self, name: &str, turn: usize) {
+        let mut servers = Server::ALL.to_vec();
+        for (server, reason) in self.impossible {
+            println!("{name} on {server:?}: impossible, because {reason}");
+            servers.retain(|other| other != server);
+        }
+        on_servers(name, turn, &servers, |lab| self.stage_and_fix(lab));
+    }
+
+    fn stage_and_fix(&self, mut lab: Lab) {
+        (self.stage)(&mut lab);
+        let (finding, on_dashboard) = both_tools(|tool| eventually(|| self.find(tool, &lab)));
+        println!(
+            "{:?}: {} | {} | {}",
+            lab.server, finding["title"], finding["evidence"], finding["advice"]
+        );
+        let offers = [&finding, &on_dashboard];
+        if let Fix::ByHand(words, action) | Fix::StopsCounting(words, action) = self.fix {
+            for offer in offers {
+                assert!(
+                    text(&offer["advice"]).contains(words),
+                    "the advice lacks {words:?}: {offer:#}"
+                );
+            }
+            action(&mut lab);
+        }
+        if let Fix::Commands(title) = self.fix {
+            let [commands, _] = offers.map(|offer| commands_of(offer, title));
+            lab.follow(&commands);
+        }
+        both_tools(|tool| {
+            eventually(|| match self.fix {
+                Fix::StopsCounting(..) => self.has_stopped_counting(tool, &lab),
+                _ => self.has_ended(tool, &lab.diagnose(tool), &finding),
+            });
+        });
+        lab.assert_writable();
+    }
+
+    fn find(&self, tool: Tool, lab: &Lab) -> Result<Value, String> {
+        let diagnosis = lab.diagnose(tool);
+        let is_right = |finding: &&Value| {
+            self.is_cause(finding) && self.members.are(&diagnosis.members_of(finding), lab)
+        };
+        let Some(finding) = diagnosis.findings().iter().find(is_right) else {
+            let Self { rule, cause, members, .. } = self;
+            return Err(format!(
+                "{tool:?} does not report {rule} {cause:?} on {members:?}:\n{}",
+                diagnosis.summary()
+            ));
+        };
+        let is_all_clear = tool == Tool::Doctor && diagnosis.exit_code == 0;
+        assert!(!is_all_clear || finding["severity"] == "info", "exit code 0 despite {finding:#}");
+        Ok(finding.clone())
+    }
+
+    fn is_cause(&self, finding: &Value) -> bool {
+        let names_cause =
+            ["title", "evidence"].iter().any(|field| text(&finding[field]).contains(self.cause));
+        finding["rule"] == self.rule && names_cause
+    }
+
+    fn has_stopped_counting(&self, tool: Tool, lab: &Lab) -> Result<(), String> {
+        let count = || {
+            let finding = self.find(tool, lab)?;
+            Ok::<u64, String>(
+                text(&finding["evidence"]).split(' ').next().unwrap().parse().unwrap(),
+            )
+        };
+        let (before, after) = (count()?, count()?);
+        if before == after {
+            Ok(())
+        } else {
+            Err(format!("the count has grown from {before} to {after}"))
+        }
+    }
+
+    /// The finding is gone or less severe, its rule was really checked, and the fix has not caused a new problem.
+    fn has_ended(&self, tool: Tool, diagnosis: &Diagnosis, original: &Value) -> Result<(), String> {
+        let remains = |finding: &Value| {
+            let is_as_severe = finding["severity"] != "info" || original["severity"] == "info";
+            (self.is_cause(finding) && is_as_severe) || is_new_problem(finding)
+        };
+        let mut skipped = diagnosis.json["not_checked"].as_array().unwrap().iter();
+        match diagnosis.findings().iter().any(remains)
+            || skipped.any(|skipped| skipped["rule"] == self.rule)
+        {
+            true => Err(format!(
+                "{tool:?} still reports the incident after the fix:\n{}",
+                diagnosis.summary()
+            )),
+            false => Ok(()),
+        }
+    }
+}
+
+/// Rules that measure the speed of the host, which other tests can really slow down.
+pub const HOST_RULES: [&str; 3] = ["fsync", "commit", "read-latency"];
+
+/// Rules that keep reporting an incident's elections and delayed messages after it has ended.
+const AFTERMATH_RULES: [&str; 2] = ["leader-changes", "peer-latency"];
+
+/// A warning, or a replacement member without the cluster's quota.
+fn is_new_problem(finding: &Value) -> bool {
+    let is_excused = HOST_RULES.iter().chain(&AFTERMATH_RULES).any(|rule| finding["rule"] == *rule);
+    let is_warning = finding["severity"] != "info" && !is_excused;
+    is_warning || finding["subject"] == "quotas"
+}
+
+/// The results for `doctor` and for the dashboard, which run at the same time.
+pub fn both_tools<T: Send>(run: impl Fn(Tool) -> T + Sync) -> (T, T) {
+    std::thread::scope(|scope| {
+        let name = std::thread::current().name().unwrap().to_owned();
+        let dashboard =
+            std::thread::Builder::new().name(name).spawn_scoped(scope, || run(Tool::Dashboard));
+        (run(Tool::Doctor), dashboard.unwrap().join().unwrap())
+    })
+}
+
+fn commands_of<'a>(finding: &'a Value, title: &str) -> Vec<&'a str> {
+    let mut remedies = finding["remedies"].as_array().unwrap().iter();
+    let remedy = remedies.find(|remedy| text(&remedy["title"]).contains(title));
+    let commands =
+        remedy.and_then(|remedy| remedy["commands"].as_array()).filter(|lines| !lines.is_empty());
+    commands
+        .unwrap_or_else(|| panic!("no commands to {title:?}: {finding:#}"))
+        .iter()
+        .map(text)
+        .collect()
+}

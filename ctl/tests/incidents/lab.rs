@@ -1,0 +1,304 @@
+//! A cluster of real processes that an incident can break, and everything else that runs beside it.
+
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, Config, Patience, Tls};
+use tempfile::TempDir;
+use testbed::{Pki, Process, Version, free_ports, reference};
+use tokio::runtime::Runtime;
+
+/// How long any condition may take. Generous, because the host may be busy.
+pub const PATIENCE: Duration = Duration::from_secs(90);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Server {
+    Etcd35,
+    Etcd37,
+    Quorate,
+}
+
+impl Server {
+    pub const ALL: [Server; 3] = [Server::Etcd35, Server::Etcd37, Server::Quorate];
+
+    pub fn program(self) -> PathBuf {
+        match self {
+            Server::Etcd35 => reference(Version::V3_5_1, "etcd"),
+            Server::Etcd37 => reference(Version::V3_7_4, "etcd"),
+            Server::Quorate => built("quorate-server"),
+        }
+    }
+}
+
+/// One of this workspace's binaries.
+pub fn built(name: &str) -> PathBuf {
+    let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name(name);
+    assert!(path.is_file(), "{} is missing. Run `cargo build -p {name}`.", path.display());
+    path
+}
+
+pub fn free_url(scheme: &str) -> String {
+    format!("{scheme}://127.0.0.1:{}", free_ports(1).unwrap()[0])
+}
+
+/// The host and port of a URL.
+pub fn address(url: &str) -> &str {
+    url.split_once("://").unwrap().1
+}
+
+/// Repeats `attempt` until it succeeds, and panics with its last error if it never does.
+pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
+    let deadline = Instant::now() + PATIENCE;
+    loop {
+        match attempt() {
+            Ok(value) => return value,
+            Err(error) => assert!(Instant::now() < deadline, "{error}"),
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+}
+
+pub struct Member {
+    pub name: String,
+    pub client_url: String,
+    /// The advertised peer URL.
+    pub peer_url: String,
+    pub data_dir: PathBuf,
+    pub process: Process,
+}
+
+impl Member {
+    /// Sets a flag for the next start. It overrides an earlier value.
+    pub fn set(&mut self, flag: &str, value: impl std::fmt::Display) {
+        self.process.add_argument(&format!("--{flag}={value}"));
+    }
+
+    pub fn kill(&mut self) {
+        self.process.kill().unwrap();
+    }
+
+    pub fn stop(&mut self) {
+        if self.process.is_running() {
+            self.process.stop(PATIENCE).unwrap();
+        }
+    }
+
+    pub fn start(&mut self) {
+        self.process.start().unwrap();
+    }
+
+    pub fn restart(&mut self) {
+        self.stop();
+        self.start();
+        self.process.wait_ready(PATIENCE).unwrap();
+    }
+}
+
+pub struct Lab {
+    pub server: Server,
+    /// Named `m1`, `m2` and so on.
+    pub members: Vec<Member>,
+    /// What the operator passes as `--endpoints`. Empty means every member's client URL.
+    pub endpoints: Vec<String>,
+    /// The operator's other flags for both tools.
+    pub tool_flags: Vec<String>,
+    pub tool_variables: Vec<(String, String)>,
+    pub pki: Option<Pki>,
+    /// How the test's own clients connect.
+    pub tls: Option<Tls>,
+    /// The process that causes the incident, if there is one.
+    pub culprit: Option<Process>,
+    /// Balancers, and members that printed commands have started.
+    pub bystanders: Vec<Process>,
+    /// The clients that cause the incident.
+    pub clients: tokio::task::JoinSet<()>,
+    /// Controls the network to `m3`, if peer traffic passes through proxies.
+    pub link: Option<crate::network::Link>,
+    pub runtime: Runtime,
+    // Last, so that it is deleted once nothing writes to it.
+    dir: TempDir,
+}
+
+impl Lab {
+    pub fn new(server: Server) -> Lab {
+        let mut runtime = tokio::runtime::Builder::new_multi_thread();
+        Lab {
+            server,
+            members: Vec::new(),
+            endpoints: Vec::new(),
+            tool_flags: Vec::new(),
+            tool_variables: Vec::new(),
+            pki: None,
+            tls: None,
+            culprit: None,
+            bystanders: Vec::new(),
+            clients: tokio::task::JoinSet::new(),
+            link: None,
+            runtime: runtime.worker_threads(1).enable_all().build().unwrap(),
+            dir: tempfile::tempdir().unwrap(),
+        }
+    }
+
+    pub fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+
+    /// Starts `n` members with these flags.
+    pub fn cluster(&mut self, n: usize, flags: &[&str]) {
+        self.lay_out(n, "http", flags);
+        self.start_all();
+    }
+
+    /// Configures `n` members without starting them.
+    pub fn lay_out(&mut self, n: usize, scheme: &str, flags: &[&str]) {
+        for _ in 0..n {
+            self.configure_member(scheme, flags);
+        }
+        let initial = self.initial_cluster();
+        self.members.iter_mut().for_each(|member| member.set("initial-cluster", &initial));
+    }
+
+    fn configure_member(&mut self, scheme: &str, flags: &[&str]) -> &mut Member {
+        let name = format!("m{}", self.members.len() + 1);
+        let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        let mut member = Member {
+            client_url: free_url(scheme),
+            peer_url: free_url(scheme),
+            data_dir: self.dir().join(&name),
+            process: Process::new(&name, self.dir(), &self.server.program(), &flags),
+            name,
+        };
+        for (flag, value) in [
+            ("name", member.name.clone()),
+            ("data-dir", member.data_dir.display().to_string()),
+            ("listen-client-urls", member.client_url.clone()),
+            ("advertise-client-urls", member.client_url.clone()),
+            ("listen-peer-urls", member.peer_url.clone()),
+            ("initial-advertise-peer-urls", member.peer_url.clone()),
+        ] {
+            member.set(flag, value);
+        }
+        self.members.push(member);
+        self.members.last_mut().unwrap()
+    }
+
+    pub fn initial_cluster(&self) -> String {
+        let pair = |member: &Member| format!("{}={}", member.name, member.peer_url);
+        self.members.iter().map(pair).collect::<Vec<_>>().join(",")
+    }
+
+    /// Starts the members that are not running, and waits until all are ready.
+    pub fn start_all(&mut self) {
+        for member in &mut self.members {
+            if !member.process.is_running() {
+                member.start();
+            }
+        }
+        for member in &mut self.members {
+            member.process.wait_ready(PATIENCE).unwrap();
+        }
+    }
+
+    /// Adds a member to the running cluster without starting it.
+    pub fn add_member(&mut self, is_learner: bool, flags: &[&str]) {
+        let cluster = self.client(0).cluster();
+        let urls = vec![self.configure_member("http", flags).peer_url.clone()];
+        let initial = self.initial_cluster();
+        let member = self.members.last_mut().unwrap();
+        member.set("initial-cluster", initial);
+        member.set("initial-cluster-state", "existing");
+        // Rejected until all members have been connected for five seconds.
+        eventually(|| {
+            let added = match is_learner {
+                true => self.runtime.block_on(cluster.member_add_learner(urls.clone())),
+                false => self.runtime.block_on(cluster.member_add(urls.clone())),
+            };
+            added.map_err(|error| error.to_string())
+        });
+    }
+
+    pub fn member(&mut self, name: &str) -> &mut Member {
+        self.members.iter_mut().find(|member| member.name == name).unwrap()
+    }
+
+    pub fn client_urls(&self) -> Vec<String> {
+        self.members.iter().map(|member| member.client_url.clone()).collect()
+    }
+
+    /// A client of the member at this index.
+    pub fn client(&self, at: usize) -> Client {
+        let config = Config {
+            tls: self.tls.clone(),
+            patience: Patience::UntilTimeout,
+            request_timeout: Some(PATIENCE),
+            ..Config::new([&self.members[at].client_url])
+        };
+        self.runtime.block_on(Client::connect(config)).unwrap()
+    }
+
+    pub fn status(&self, at: usize) -> pb::StatusResponse {
+        self.runtime.block_on(self.client(at).maintenance().status()).unwrap()
+    }
+
+    /// Writes a key through `m1`, and returns the revision.
+    pub fn put(&self, key: &str, value: Vec<u8>) -> quorate_client::Result<i64> {
+        let response = self.runtime.block_on(self.client(0).kv().put(put_request(key, value)))?;
+        Ok(response.header.unwrap().revision)
+    }
+
+    /// The names of the members that have raised an alarm.
+    pub fn alarmed(&self) -> Vec<String> {
+        let alarms =
+            self.runtime.block_on(self.client(0).maintenance().alarm_list()).unwrap().alarms;
+        let has_alarm = |at: &usize| {
+            let id = self.status(*at).header.unwrap().member_id;
+            alarms.iter().any(|alarm| alarm.member_id == id)
+        };
+        (0..self.members.len()).filter(has_alarm).map(|at| self.members[at].name.clone()).collect()
+    }
+
+    /// Waits until a write succeeds.
+    pub fn assert_writable(&self) {
+        eventually(|| self.put("/writable", Vec::new()).map_err(|error| error.to_string()));
+    }
+
+    /// Makes the member at this index the leader.
+    pub fn elect(&self, at: usize) {
+        let id = self.status(at).header.unwrap().member_id;
+        eventually(|| {
+            let leads = |at: &usize| {
+                let status = self.status(*at);
+                status.leader == status.header.unwrap().member_id
+            };
+            let leader = (0..self.members.len()).find(leads).ok_or("there is no leader")?;
+            let moved = self.runtime.block_on(self.client(leader).maintenance().move_leader(id));
+            moved.map_err(|error| error.to_string())
+        });
+    }
+
+    /// Starts a process whose output goes to a log in the lab's directory.
+    pub fn spawn(&self, name: &str, program: &Path, arguments: &[&str]) -> Process {
+        let arguments: Vec<String> = arguments.iter().map(|word| (*word).to_owned()).collect();
+        let mut process = Process::new(name, self.dir(), program, &arguments);
+        process.start().unwrap();
+        process
+    }
+
+    /// Makes `etcd gateway` the operator's only endpoint.
+    pub fn use_balancer(&mut self) {
+        let url = free_url("http");
+        let members = self.client_urls().join(",");
+        let arguments =
+            ["gateway", "start", "--endpoints", &members, "--listen-addr", address(&url)];
+        self.bystanders.push(self.spawn("gateway", &Server::Etcd37.program(), &arguments));
+        eventually(|| {
+            std::net::TcpStream::connect(address(&url)).map_err(|error| error.to_string())
+        });
+        self.endpoints = vec![url];
+    }
+}
+
+pub fn put_request(key: &str, value: Vec<u8>) -> pb::PutRequest {
+    pb::PutRequest { key: key.to_owned().into(), value: value.into(), ..Default::default() }
+}

@@ -1,0 +1,18 @@
+//! The incident catalogue. Every incident is staged on real servers. A freshly started `quoratectl doctor` and dashboard
+//! must both name its cause and its member, and the fix that they offer must end it.
+//!
+//! By default each incident runs on one server, in rotation. `cargo xtask test --full` runs it on all three.
+
+#![allow(
+    clippy::unwrap_used,
+    clippy::print_stdout,
+    reason = "a test fails by panicking, and logs what it does"
+)]
+
+mod catalogue;
+mod healthy;
+mod incident;
+mod lab;
+mod network;
+mod operator;
+mod staging;

@@ -1,0 +1,169 @@
+//! What the operator does: starts a tool, reads its findings, and runs the commands that it prints.
+
+use std::io::{BufRead, BufReader};
+use std::path::Path;
+use std::process::{Command, Stdio};
+
+use serde_json::Value;
+use testbed::{Version, reference};
+
+use crate::lab::{Lab, PATIENCE, built, eventually};
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tool {
+    Doctor,
+    Dashboard,
+}
+
+/// The JSON output of one run of a tool.
+pub struct Diagnosis {
+    pub json: Value,
+    pub exit_code: i32,
+}
+
+impl Diagnosis {
+    pub fn findings(&self) -> &[Value] {
+        self.json["findings"].as_array().unwrap()
+    }
+
+    /// The names of the members that a finding is about. A member that has never started has an empty name.
+    pub fn members_of(&self, finding: &Value) -> Vec<String> {
+        let members = self.json["members"].as_array().unwrap().iter();
+        let named =
+            members.filter(|member| finding["members"].as_array().unwrap().contains(&member["id"]));
+        named.map(|member| text(&member["name"]).to_owned()).collect()
+    }
+
+    /// One line per finding and skipped rule, for a failed assertion.
+    pub fn summary(&self) -> String {
+        let describe = |finding: &Value| {
+            let [severity, rule, title, evidence, advice] =
+                ["severity", "rule", "title", "evidence", "advice"]
+                    .map(|field| text(&finding[field]));
+            format!(
+                "  {severity} {rule} {:?}: {title} | {evidence} | {advice}\n",
+                self.members_of(finding)
+            )
+        };
+        let skipped = self.json["not_checked"].as_array().unwrap().iter();
+        let skipped =
+            skipped.map(|rule| format!("  not checked {}: {}\n", rule["rule"], rule["reason"]));
+        self.findings().iter().map(describe).chain(skipped).collect()
+    }
+}
+
+pub fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
+
+impl Lab {
+    /// Starts the tool afresh, so that it has no history.
+    pub fn diagnose(&self, tool: Tool) -> Diagnosis {
+        let mut command = match tool {
+            Tool::Doctor => self.tool("quoratectl", &["doctor", "-w", "json"]),
+            Tool::Dashboard => self.tool("quorate-tui", &["--output", "json"]),
+        };
+        let output = command.output().unwrap();
+        let json = serde_json::from_slice(&output.stdout);
+        let json = json.unwrap_or_else(|error| panic!("{command:?}: {error}: {output:?}"));
+        Diagnosis { json, exit_code: output.status.code().unwrap() }
+    }
+
+    fn tool(&self, name: &str, arguments: &[&str]) -> Command {
+        let endpoints =
+            if self.endpoints.is_empty() { &self.client_urls() } else { &self.endpoints };
+        let mut command = self.command(&built(name));
+        command.args(arguments).arg(format!("--endpoints={}", endpoints.join(",")));
+        command.args(&self.tool_flags).envs(self.tool_variables.iter().cloned());
+        command
+    }
+
+    /// A command in the operator's environment, with the tools and the cluster's server on `PATH`.
+    pub fn command(&self, program: &Path) -> Command {
+        let mut command = Command::new(program);
+        command
+            .env_clear()
+            .env("HOME", self.dir())
+            .env("PATH", self.path())
+            .current_dir(self.dir());
+        command
+    }
+
+    fn path(&self) -> String {
+        let programs =
+            [built("quoratectl"), self.server.program(), reference(Version::V3_7_4, "etcdctl")];
+        let dirs = programs.map(|program| program.parent().unwrap().display().to_string());
+        format!("{}:{}", dirs.join(":"), std::env::var("PATH").unwrap())
+    }
+
+    /// Runs a shell command, and returns its output if it fails.
+    pub fn try_shell(&self, line: &str) -> Result<(), String> {
+        let output = self.command(Path::new("bash")).args(["-c", line]).output().unwrap();
+        if output.status.success() { Ok(()) } else { Err(format!("{line}\n{output:?}")) }
+    }
+
+    pub fn shell(&self, line: &str) {
+        self.try_shell(line).unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    /// Runs a remedy's commands in order, exactly as printed.
+    pub fn follow(&mut self, commands: &[&str]) {
+        let mut awaits_new_member = false;
+        for line in commands {
+            println!("$ {line}");
+            if is_start_command(line) {
+                self.start_as_printed(line);
+                awaits_new_member = true;
+            } else if line.contains(" repair ") {
+                self.repair(line);
+            } else if awaits_new_member {
+                // The instructions say to continue once it has caught up.
+                eventually(|| self.try_shell(line));
+            } else {
+                self.shell_when_connected(line);
+            }
+        }
+    }
+
+    /// A cluster rejects membership changes until its members have been connected for five seconds.
+    fn shell_when_connected(&self, line: &str) {
+        eventually(|| match self.try_shell(line) {
+            Err(error) if !error.contains("unhealthy cluster") => panic!("{error}"),
+            outcome => outcome,
+        });
+    }
+
+    /// Runs `quoratectl repair`, and carries out its manual step when it asks.
+    fn repair(&mut self, line: &str) {
+        let mut command = self.command(Path::new("bash"));
+        let mut child = command.args(["-c", line]).stdout(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
+        while let Some(line) = lines.next() {
+            println!("{line}");
+            let Some(step) = line.strip_prefix("Waiting for the manual step: make sure ") else {
+                continue;
+            };
+            let (name, rest) = step.split_once(' ').unwrap();
+            assert!(
+                rest.starts_with("has stopped, move its data directory aside and keep it"),
+                "{step}"
+            );
+            let old = self.member(name);
+            old.kill();
+            std::fs::rename(&old.data_dir, old.data_dir.with_extension("divergent")).unwrap();
+            self.start_as_printed(lines.next().unwrap().trim());
+        }
+        assert!(child.wait().unwrap().success(), "{line}");
+    }
+
+    fn start_as_printed(&mut self, line: &str) {
+        let script = format!("cd {} && PATH={} exec {line}", self.dir().display(), self.path());
+        let mut process = self.spawn("replacement", Path::new("bash"), &["-c", &script]);
+        process.wait_ready(PATIENCE).unwrap();
+        self.bystanders.push(process);
+    }
+}
+
+fn is_start_command(line: &str) -> bool {
+    line.starts_with("etcd ") || line.starts_with("quorate-server ")
+}

@@ -1,0 +1,67 @@
+//! Members whose data differs.
+
+use crate::lab::{Lab, Server, eventually};
+
+/// Restores `m1` and `m2` from the snapshot `new.db`, and `m3` from `old.db`, as one cluster.
+fn restore_unequally(lab: &mut Lab, flags: &[&str]) {
+    lab.members.clear();
+    let mut flags = flags.to_vec();
+    if lab.server == Server::Quorate {
+        // Otherwise m3 notices the difference and refuses to start.
+        flags.push("--feature-gates=InitialCorruptCheck=false");
+    }
+    lab.lay_out(3, "http", &flags);
+    let tool = if lab.server == Server::Quorate { "quoratectl" } else { "etcdutl" };
+    for (member, file) in lab.members.iter().zip(["new.db", "new.db", "old.db"]) {
+        let (name, initial, peer_url) = (&member.name, lab.initial_cluster(), &member.peer_url);
+        lab.shell(&format!(
+            "rm -rf {name} && {tool} snapshot restore {file} --name {name} --data-dir {name} \
+             --initial-cluster {initial} --initial-advertise-peer-urls {peer_url}"
+        ));
+    }
+    lab.start_all();
+}
+
+fn save(lab: &Lab, colour: &str, file: &str) {
+    lab.put("/colour", colour.into()).unwrap();
+    lab.shell(&format!(
+        "quoratectl --endpoints {} snapshot save {file}",
+        lab.members[0].client_url
+    ));
+}
+
+/// `m3` lacks the last revision. Its hash equals the others' at every revision that it has.
+pub fn older_snapshot(lab: &mut Lab) {
+    lab.cluster(1, &[]);
+    save(lab, "red", "old.db");
+    save(lab, "green", "new.db");
+    restore_unequally(lab, &[]);
+    lab.elect(0);
+}
+
+/// All members have the same revision, so only their hashes differ.
+fn different_value(lab: &mut Lab, flags: &[&str]) {
+    for (colour, file) in [("red", "old.db"), ("green", "new.db")] {
+        lab.members.clear();
+        lab.shell("rm -rf m1");
+        lab.cluster(1, &[]);
+        save(lab, colour, file);
+    }
+    restore_unequally(lab, flags);
+}
+
+pub fn divergent_leader(lab: &mut Lab) {
+    different_value(lab, &[]);
+    lab.elect(2);
+}
+
+/// The servers' own periodic check finds the difference. `m3` leads, so etcd's alarm blames another member.
+pub fn corrupt_alarm(lab: &mut Lab) {
+    let flag = match lab.server {
+        Server::Etcd35 => "--experimental-corrupt-check-time=1s",
+        Server::Etcd37 | Server::Quorate => "--corrupt-check-time=1s",
+    };
+    different_value(lab, &[flag]);
+    lab.elect(2);
+    eventually(|| if lab.alarmed().is_empty() { Err("no CORRUPT alarm".into()) } else { Ok(()) });
+}

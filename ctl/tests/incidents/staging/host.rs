@@ -1,0 +1,116 @@
+//! Incidents of a member's host: its disk, its network, its clock and its limits.
+
+use std::path::Path;
+use std::time::Duration;
+
+use rustix::process::{Pid, Resource, Rlimit, prlimit};
+use testbed::Process;
+
+use super::load::ordinary_traffic;
+use crate::lab::{Lab, address, built, eventually};
+use crate::network::Condition;
+
+/// Delays every sync of `m3` with strace, which unlike a preloaded library also works on Go programs.
+fn delay_syncs(lab: &mut Lab, delay: &str) {
+    lab.cluster(3, &[]);
+    lab.elect(0);
+    let pid = lab.member("m3").process.pid().unwrap().to_string();
+    let inject = format!("inject=fsync,fdatasync:delay_enter={delay}");
+    let arguments =
+        ["-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", &inject, "-p", &pid];
+    let strace = lab.spawn("strace", Path::new("strace"), &arguments);
+    eventually(
+        || if strace.log_text().contains("attached") { Ok(()) } else { Err(strace.log_end()) },
+    );
+    lab.culprit = Some(strace);
+    ordinary_traffic(lab, Duration::from_millis(100));
+}
+
+pub fn slow_disk(lab: &mut Lab) {
+    delay_syncs(lab, "600ms");
+}
+
+pub fn stalled_disk(lab: &mut Lab) {
+    delay_syncs(lab, "600s");
+}
+
+/// Moving to another disk takes a restart.
+pub fn replace_disk(lab: &mut Lab) {
+    lab.culprit = None;
+    lab.member("m3").restart();
+}
+
+pub fn slow_peer(lab: &mut Lab) {
+    lab.cluster_with_link(Condition::Delay(Duration::from_millis(70)));
+}
+
+/// Go reads the clock without libc, and a time namespace does not move the wall clock. So the tools' clock is the one
+/// that is wrong, which looks the same as all members being wrong together.
+pub fn skewed_clock(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    lab.tool_variables = shifted_clock("-90s");
+}
+
+/// The variables that shift a process's wall clock.
+fn shifted_clock(offset: &str) -> Vec<(String, String)> {
+    let variables = [
+        ("LD_PRELOAD", "/usr/$LIB/faketime/libfaketimeMT.so.1"),
+        ("FAKETIME", offset),
+        ("FAKETIME_DONT_FAKE_MONOTONIC", "1"),
+    ];
+    variables.map(|(name, value)| (name.to_owned(), value.to_owned())).to_vec()
+}
+
+/// The backup agent took a backup three days ago, and was then killed.
+pub fn stale_backup(lab: &mut Lab) {
+    lab.cluster(1, &[]);
+    let status = lab.dir().join("status.json");
+    lab.tool_variables = vec![("QUORATE_BACKUP_STATUS_FILE".into(), status.display().to_string())];
+    let agent = backup_agent(lab, &shifted_clock("-75h"));
+    eventually(|| {
+        let status =
+            std::fs::read(&status).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let has_backup = |status: &serde_json::Value| status["last_success_at"].is_string();
+        status.filter(has_backup).ok_or_else(|| agent.log_end())
+    });
+}
+
+pub fn start_backup_agent(lab: &mut Lab) {
+    lab.bystanders.push(backup_agent(lab, &[]));
+}
+
+fn backup_agent(lab: &Lab, variables: &[(String, String)]) -> Process {
+    let (dir, url) = (lab.dir().display(), &lab.members[0].client_url);
+    let arguments = [
+        "run".to_owned(),
+        format!("--endpoints={url}"),
+        format!("--store=file://{dir}/backups"),
+        format!("--status-file={dir}/status.json"),
+    ];
+    let agent = Process::new("agent", lab.dir(), &built("quorate-backup-agent"), &arguments);
+    let mut agent =
+        variables.iter().fold(agent, |agent, (name, value)| agent.with_variable(name, value));
+    agent.start().unwrap();
+    agent
+}
+
+/// Idle connections take most of the descriptors that `m3` may open.
+pub fn few_descriptors(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    let target = address(&lab.member("m3").client_url).to_owned();
+    let connections: Vec<_> =
+        (0..400).map(|_| std::net::TcpStream::connect(&target).unwrap()).collect();
+    let hold = async move {
+        let _open = connections;
+        std::future::pending::<()>().await;
+    };
+    lab.clients.spawn_on(hold, lab.runtime.handle());
+    limit_descriptors(lab, 500);
+}
+
+pub fn limit_descriptors(lab: &mut Lab, limit: u64) {
+    let pid = Pid::from_raw(lab.member("m3").process.pid().unwrap().try_into().unwrap());
+    // Only the soft limit, so that it can be raised again without privileges.
+    let maximum = rustix::process::getrlimit(Resource::Nofile).maximum;
+    prlimit(pid, Resource::Nofile, Rlimit { current: Some(limit), maximum }).unwrap();
+}

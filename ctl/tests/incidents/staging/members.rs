@@ -1,0 +1,141 @@
+//! Incidents of liveness, membership, leadership and releases.
+
+use std::time::Duration;
+
+use rustix::process::Signal;
+use testbed::{Version, reference};
+
+use crate::lab::{Lab, Member, Server, eventually, put_request};
+use crate::network::Condition;
+
+pub fn crash(lab: &mut Lab) {
+    lab.cluster(3, &["--quota-backend-bytes=8589934592"]);
+    lab.put("/kept", b"value".to_vec()).unwrap();
+    lab.member("m3").kill();
+}
+
+pub fn lose_disk(lab: &mut Lab) {
+    crash(lab);
+    std::fs::remove_dir_all(&lab.member("m3").data_dir).unwrap();
+}
+
+pub fn hang(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    lab.elect(0);
+    lab.member("m3").process.signal(Signal::STOP).unwrap();
+}
+
+pub fn kill_and_restart(lab: &mut Lab) {
+    lab.member("m3").kill();
+    lab.start_all();
+}
+
+pub fn lose_quorum(lab: &mut Lab) {
+    crash(lab);
+    lab.member("m2").kill();
+}
+
+pub fn partition(lab: &mut Lab) {
+    lab.cluster_with_link(crate::network::HEALTHY);
+    lab.set_link(Condition::Partition);
+}
+
+pub fn add_without_starting(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    lab.endpoints = lab.client_urls();
+    lab.add_member(false, &[]);
+}
+
+pub fn forget_learner(lab: &mut Lab) {
+    lab.cluster(2, &[]);
+    lab.add_member(true, &[]);
+    lab.start_all();
+}
+
+pub fn add_voter(lab: &mut Lab) {
+    lab.add_member(false, &[]);
+    lab.start_all();
+}
+
+/// `m3` has lost its data and bootstrapped a cluster of its own. The operator lists it first, and one other member.
+pub fn split(lab: &mut Lab) {
+    crash(lab);
+    let stray = lab.member("m3");
+    let (real, alone) = (stray.data_dir.clone(), format!("m3={}", stray.peer_url));
+    stray.set("data-dir", real.with_extension("empty").display());
+    stray.set("initial-cluster", alone);
+    lab.start_all();
+    lab.endpoints = [2, 0].map(|at| lab.members[at].client_url.clone()).to_vec();
+}
+
+/// Stops the stray server, and starts the member with its real data directory.
+pub fn stop_stray(lab: &mut Lab) {
+    let member = lab.member("m3");
+    let real = member.data_dir.display().to_string();
+    member.set("data-dir", real);
+    member.restart();
+}
+
+pub fn writes_without_quorum(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    lab.elect(0);
+    let client = lab.client(0).with_timeout(Some(Duration::from_secs(20)));
+    lab.members[1..].iter_mut().for_each(Member::kill);
+    let kv = client.kv();
+    let puts = (0..20).map(|_| kv.put(put_request("/lost", Vec::new())));
+    let results = lab.runtime.block_on(futures::future::join_all(puts));
+    assert!(results.iter().all(Result::is_err));
+}
+
+/// Five elections in a few seconds, which are over before the tools start.
+pub fn elections(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    for _ in 0..5 {
+        let status = eventually(|| {
+            Some(lab.status(0)).filter(|status| status.leader != 0).ok_or("no leader".into())
+        });
+        let leader =
+            (0..3).find(|at| lab.status(*at).header.unwrap().member_id == status.leader).unwrap();
+        lab.members[leader].process.signal(Signal::STOP).unwrap();
+        eventually(|| {
+            let now = lab.status((leader + 1) % 3).leader;
+            if now == 0 || now == status.leader { Err("no new leader".into()) } else { Ok(()) }
+        });
+        lab.members[leader].process.signal(Signal::CONT).unwrap();
+        lab.assert_writable();
+    }
+}
+
+pub fn raise_timeouts(lab: &mut Lab) {
+    for member in &mut lab.members {
+        member.set("heartbeat-interval", 300);
+        member.set("election-timeout", 3000);
+        member.restart();
+    }
+}
+
+/// `m3` still runs the previous minor release.
+pub fn unfinished_upgrade(lab: &mut Lab) {
+    let previous = if lab.server == Server::Etcd35 { Version::V3_4_23 } else { Version::V3_6_18 };
+    lab.lay_out(3, "http", &["--logger=zap"]);
+    lab.members
+        .iter_mut()
+        .for_each(|member| member.process.set_program(&reference(previous, "etcd")));
+    lab.start_all();
+    upgrade(lab, &["m1", "m2"]);
+}
+
+pub fn upgrade(lab: &mut Lab, names: &[&str]) {
+    let program = lab.server.program();
+    for name in names {
+        lab.member(name).process.set_program(&program);
+        lab.member(name).restart();
+    }
+}
+
+pub fn upgrade_to_3_6(lab: &mut Lab) {
+    for member in &mut lab.members {
+        member.process.set_program(&reference(Version::V3_6_18, "etcd"));
+        member.restart();
+    }
+}
