@@ -10,22 +10,7 @@ use testbed::{Version, reference};
 use super::quorate_server;
 
 #[test]
-fn systemd_runs_quorate() -> Result<()> {
-    check(Plan::new(Layout::Systemd, quorate_server()))
-}
-
-#[test]
-fn kubeadm_runs_etcd() -> Result<()> {
-    check(Plan::new(Layout::Kubeadm, reference(Version::V3_6_18, "etcd")))
-}
-
-#[test]
-fn podman_runs_etcd() -> Result<()> {
-    check(Plan { api_servers: 0, ..Plan::new(Layout::Podman, reference(Version::V3_7_4, "etcd")) })
-}
-
-#[test]
-#[ignore = "takes several minutes"]
+#[ignore = "runs with --full; the recovery tests use every layout too"]
 fn every_layout_runs_every_server() -> Result<()> {
     let releases = [Version::V3_5_1, Version::V3_6_18, Version::V3_7_4];
     for server in
