@@ -134,7 +134,8 @@ impl Context<'_> {
     }
 }
 
-/// `None` if no quorum confirms it. Such a member can still be backed up, since it may be the only survivor.
+/// The member's revision, or `None` if no quorum confirms it. The member can still be backed up, since it may be the
+/// only survivor.
 async fn confirmed_revision(client: &Client, state: &MemberState) -> Option<i64> {
     let read = async { linearizable_read(&client.at(&state.endpoint)?).await };
     let warn = |error| {

@@ -43,7 +43,7 @@ pub struct Survey {
     pub states: Vec<MemberState>,
     /// Endpoints that did not answer, with the reason.
     pub silent: Vec<(String, String)>,
-    /// All members, as one of them knows the list.
+    /// The member list, as reported by one member.
     pub members: Vec<MemberFacts>,
     /// Alarms, as `NOSPACE member 8e9e05c52164694d`.
     pub alarms: Vec<String>,

@@ -69,7 +69,7 @@ impl Catalogue {
         self.read_at + CLOCK_SKEW_MAX
     }
 
-    /// Such a date comes from a wrong clock and says nothing about age.
+    /// Whether the date is in the future. Such a date comes from a wrong clock and says nothing about age.
     pub fn is_in_future(&self, at: Timestamp) -> bool {
         at > self.latest_plausible_time()
     }
@@ -117,7 +117,7 @@ impl Catalogue {
         self.of_timeline(timeline).filter(|backup| self.is_in_future(backup.started_at))
     }
 
-    /// The start of the newest backup that is known to have held the cluster's current state.
+    /// The start time of the newest backup that is known to have been up to date when it was taken.
     pub fn last_success(&self, timeline: Option<&str>) -> Option<Timestamp> {
         let current = self.valid_backups(timeline).filter(|backup| backup.has_quorum());
         current.map(|backup| backup.started_at).filter(|at| !self.is_in_future(*at)).max()

@@ -1,4 +1,4 @@
-//! Writes pins, and describes the key loss that they can stand for.
+//! Writes pins, and describes a key loss: the disappearance of most of a cluster's keys.
 //!
 //! The agent pins the last backups from before a key loss. Those pins are also the alert: it lasts until an operator removes them.
 
@@ -28,9 +28,9 @@ pub struct KeyLoss {
     /// The timeline of the last backup before the loss.
     pub timeline: String,
     pub keys_before: u64,
-    /// The pinned backups, the one to restore last.
+    /// The pinned backups. The last one in the list is the one to restore.
     pub pinned: Vec<BackupId>,
-    /// The loss came with the next timeline, so the last pinned backup is its own timeline's newest.
+    /// The keys were lost when the next timeline began, so the last pinned backup is the newest of its timeline.
     pub ended_timeline: bool,
     pub current_timeline: String,
     pub keys_now: u64,

@@ -28,8 +28,8 @@ pub fn replaced_by<'a>(catalogue: &'a Catalogue, new: &str) -> Vec<&'a str> {
     all
 }
 
-/// The timeline that a cluster follows when it takes its first backup: the one that it was restored from, else the one that was live at
-/// its addresses.
+/// The predecessor of a cluster that takes its first backup. This is the timeline that it was restored from or, failing
+/// that, the one that was live at the same addresses.
 pub(crate) fn predecessor<'a>(catalogue: &'a Catalogue, first: &Manifest) -> Option<&'a str> {
     let is_source =
         |timeline: &&str| catalogue.notes(timeline).successors.contains(&first.cluster_id);

@@ -19,8 +19,8 @@ use crate::policy::parse_duration;
 use crate::resolve::{find_backup, restorable_revision, select_timeline};
 use crate::store::SnapshotStore;
 
-/// How far the store's record of the recording may lag, beyond `--delta-every`. It covers the 30 s between two checkpoints and a
-/// takeover by another agent.
+/// How far the recorder's checkpoint may lag, in addition to `--delta-every`. This allows for the 30 s between two
+/// checkpoints, and for a takeover by another agent.
 const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 
 #[derive(Args, Debug)]
@@ -160,7 +160,7 @@ impl CheckCommand {
     }
 }
 
-/// Until when the recording is confirmed, and the recorder's interval.
+/// The time up to which deltas are confirmed complete, and the recorder's interval.
 type Recording = (Option<Timestamp>, SignedDuration);
 
 /// The newest checkpoint may be in an earlier timeline: a recorder that died before a rollback is still missing after it.

@@ -90,7 +90,7 @@ impl Daemon {
             }
         }
         self.last_failure = complete.err();
-        // Both are safe to interrupt, and are repeated after the next backup.
+        // Pruning and the drill are safe to interrupt, and are repeated after the next backup.
         let maintenance = async {
             self.expect_next_backup(manifest, "pruning");
             self.refresh_timeline().await;

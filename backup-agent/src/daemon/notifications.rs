@@ -44,7 +44,7 @@ impl Notifications {
         }
     }
 
-    /// Ends a failure that this agent has reported, because another agent has taken over.
+    /// Sends a recovery notification for a failure that this agent reported, because another agent has taken over.
     pub(super) fn taken_over_by(&self, holder: &str) {
         if self.is_failing.swap(false, Ordering::Relaxed) {
             self.send(Event::new(Kind::BackupRecovered, format!("{holder} has taken over")));
@@ -57,7 +57,7 @@ async fn deliver(
     connections: watch::Receiver<Arc<Connections>>,
     status: StatusFile,
 ) {
-    // Retries of a failed backup are posted only until one post has arrived.
+    // Repeated failures of a backup are posted only until one notification has been delivered.
     let mut is_failure_posted = false;
     let mut post_error = None;
     while let Some(event) = events.recv().await {

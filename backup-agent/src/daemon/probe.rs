@@ -60,7 +60,8 @@ async fn probe(client: &Client, known: Option<u64>) -> Contact {
     let mut best = Contact { reach: Reachability::Nothing, cluster_id: known };
     while let Some(answer) = answers.next().await {
         let Ok(Some(answer)) = answer else { continue };
-        // Among equals the known cluster wins, so that a stray endpoint cannot make the agent alternate between two leases.
+        // If endpoints are equally healthy, prefer the known cluster, so that a stray endpoint cannot make the agent
+        // alternate between two leases.
         if answer.reach == Reachability::Quorum
             && known.is_none_or(|id| answer.cluster_id == Some(id))
         {

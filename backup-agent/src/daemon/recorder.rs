@@ -60,7 +60,7 @@ impl Recorder {
                 Interruption::Outdated => continue,
                 Interruption::Broken(error) => {
                     tracing::warn!(endpoint, %error, "recording interrupted, reconnecting");
-                    // One member that restarts is no failure, as long as another one takes over.
+                    // A member restart is not a failure, as long as the recorder can switch to another member.
                     n_failures += 1;
                     if n_failures > endpoints.len() {
                         self.status.update(|status| status.recording_error = Some(error));

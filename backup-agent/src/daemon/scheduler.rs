@@ -184,7 +184,8 @@ impl Daemon {
         result
     }
 
-    /// The watchdog reports `otherwise` unless the next expectation is set within `--overdue-after` of `at`.
+    /// Sets the watchdog's deadline to `at` plus `--overdue-after`. If no later call replaces it in time, the watchdog
+    /// reports `otherwise`.
     pub(super) fn expect(&self, at: Timestamp, otherwise: String) {
         let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
         self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));

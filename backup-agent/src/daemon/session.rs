@@ -34,7 +34,7 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often the recorder checks that the store can still restore what it has written.
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
-/// How long a watch may be silent while it owes events.
+/// How long a watch may deliver nothing while events are known to be outstanding.
 const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// HashKV reads the member's whole database.
@@ -104,7 +104,7 @@ impl<'a> Session<'a> {
         let mut session =
             Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
         let Err(interruption) = session.follow().await;
-        // Whatever has been proved belongs to this timeline, no matter what the cluster does next.
+        // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
         }

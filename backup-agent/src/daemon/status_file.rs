@@ -22,7 +22,7 @@ pub enum DaemonState {
     Stopped,
 }
 
-/// The agent's part among the agents of one cluster.
+/// The agent's role among the agents of one cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Role {

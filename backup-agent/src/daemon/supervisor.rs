@@ -108,7 +108,8 @@ impl Daemon {
                 return self.status.update(|status| {
                     (status.role, status.lease_error) = (decision.role, decision.error);
                     (status.active_agent, status.standby_problem) = (None, None);
-                    // These would grow old, and raise alerts, if this agent neither records nor drills.
+                    // Clear these times. If this agent neither records nor runs drills, they would become stale and
+                    // trigger alerts.
                     (status.recorded_at, status.recorded_revision) = (None, None);
                     status.last_proved_at = None;
                 });
@@ -129,7 +130,7 @@ impl Daemon {
     }
 }
 
-/// Keeps the role in the status current, and ends the term when another agent has the lease.
+/// Keeps the role in the status current, and stops this agent's active work when another agent has the lease.
 async fn follow(
     mut decisions: watch::Receiver<Decision>,
     status: StatusFile,

@@ -137,7 +137,7 @@ pub struct Proof {
     pub answers: Vec<HashAnswer>,
 }
 
-/// Summary of a proof.
+/// The overall result of the cross-check.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Verdict {
@@ -234,7 +234,7 @@ impl Manifest {
         self.lineage.as_ref().is_none_or(|lineage| lineage.has_quorum)
     }
 
-    /// How the timeline started, if this backup started it and another one came before.
+    /// How the timeline started. Only for the first backup of a timeline that has a predecessor.
     pub fn new_timeline(&self) -> Option<&Origin> {
         let origin = self.lineage.as_ref()?.origin.as_ref()?;
         (origin.began_at == self.captured_at() && origin.parent.is_some()).then_some(origin)

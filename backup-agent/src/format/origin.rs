@@ -35,7 +35,8 @@ pub struct Origin {
     /// The newest revision that both are known to share. The real fork can be later.
     pub fork_revision: Option<i64>,
     pub began_at: Timestamp,
-    /// The timeline whose retention slots this one shares. Timelines that are merely unproved must not each keep a full set.
+    /// The timeline that this one is counted with for retention. Otherwise every timeline that started only because
+    /// continuity could not be verified would keep a full set of backups.
     pub series: String,
 }
 

@@ -38,9 +38,9 @@ pub struct Question {
 /// The restored state and its timeline, or the error message.
 pub type Answer = Result<(State, String), String>;
 
-/// The life of a cluster between two restores or wipes.
+/// An era: the life of a cluster between two restores or wipes.
 struct Era {
-    /// The state at each revision from 1 on, and the lowest clock reading since it came about.
+    /// The state at each revision from 1 on, with the lowest clock reading seen since that revision was written.
     states: Vec<(State, Timestamp)>,
     compact_revision: i64,
     is_wiped: bool,
@@ -264,7 +264,7 @@ impl Oracle {
         self.holds_at(promise, Timestamp::MAX)
     }
 
-    /// Damage voids a recorded state, unless an intact backup lies between the two.
+    /// A damaged delta cancels the promise for a recorded state, unless an intact backup lies between the delta and that state.
     fn holds_at(&self, promise: &Promise, time: Timestamp) -> bool {
         let Promise { timeline, position: (_, revision), .. } = promise;
         let is_bridged = |last: i64| {

@@ -34,7 +34,7 @@ pub enum Link {
 }
 
 impl World {
-    /// One round of the recorder, with the backup that it may ask for. The oracle hears of every confirmation.
+    /// One round of the recorder, with the backup that it may ask for. Every confirmation is reported to the oracle.
     pub async fn record(&mut self, agent: usize) -> Verdict {
         self.wake(agent).await?;
         let is_healthy = self.is_healthy();

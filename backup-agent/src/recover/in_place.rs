@@ -38,7 +38,7 @@ pub struct HostPlan {
     pub control_plane: Option<ControlPlane>,
     /// Where a survivor's log ended when the plan was made.
     pub log_end: Option<(u64, u64)>,
-    /// It was started without data and has founded a cluster of its own, whose quorum does not count.
+    /// The member was started without data and has formed a new cluster. That cluster's quorum does not block the recovery.
     pub is_standalone: bool,
 }
 
@@ -157,7 +157,7 @@ impl InPlace {
     }
 }
 
-/// What a recovery or a rejoin keeps of a member, and what could bring its old settings back.
+/// Notes for the operator: which of the member's old files are kept, and what could restore its old settings.
 pub fn leftovers(id: &str, member: &MemberSetup) -> Vec<String> {
     let name = member.name();
     let mut lines = vec![format!(

@@ -18,7 +18,8 @@ use crate::system::durable::sync_parent;
 const FORMAT_VERSION: u32 = 2;
 /// The pseudo-step that records the rollback of an in-place recovery.
 pub(super) const ROLLBACK: &str = "rollback";
-/// The pseudo-step that ends an in-place recovery. Its steps alone cannot tell, because they depend on the store of each run.
+/// The pseudo-step that ends an in-place recovery. The real steps cannot mark the end, because they vary with the store
+/// that each run is given.
 pub(super) const FINISH: &str = "finish";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

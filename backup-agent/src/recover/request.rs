@@ -119,7 +119,7 @@ pub struct RecoverRequest {
     /// The backend quota in bytes, if the default is too small for the data.
     #[serde(default)]
     pub quota_bytes: Option<u64>,
-    /// The highest revision that another source may have beyond this one; 0 for none.
+    /// The highest revision that another source may have, if that is newer than this source. Otherwise 0.
     #[serde(default)]
     pub known_revision: i64,
     /// The server binary in the printed start commands.

@@ -73,8 +73,9 @@ pub fn is_in_use(data_dir: &DataDir) -> bool {
         .any(|path| matches!(FileLock::try_take(path, Access::Shared), Ok(None)))
 }
 
-/// Reads a member that may be running, for the plan. Without a quorum it applies nothing, so its files are at rest. Its API would not do:
-/// etcd serves no client after a restart without quorum. The data is read again, under its lock, once the member is stopped.
+/// Reads a member that may be running, for the plan. Without a quorum it applies nothing, so its files do not change.
+/// Its API cannot be used instead: etcd serves no client after a restart without quorum. The data is read again, under
+/// its lock, once the member is stopped.
 pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> {
     let read = || -> Result<_, StoppedError> {
         if stopped(data_dir).owner()? == Owner::Etcd {
@@ -96,7 +97,7 @@ pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> 
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
-/// Mirrors a directory with symbolic links. The reader never writes through them, and locks a file of its own.
+/// Mirrors a directory with symbolic links. The reader never writes through them, and locks a separate file.
 fn link_without_lock(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::create_dir_all(to)?;
     for entry in std::fs::read_dir(from)? {

@@ -63,7 +63,7 @@ pub struct Workspace {
     pub print_line: fn(&str),
     /// Members that start hooks have started on this host.
     pub left_running: Mutex<LeftRunning>,
-    /// What was read whole in this run.
+    /// Results of reading large files in this run.
     pub cache: StepCache,
 }
 

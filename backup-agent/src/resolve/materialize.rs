@@ -86,7 +86,7 @@ impl<'a> Attempts<'a> {
         tracing::warn!(%object, %error, "object is not usable, planning without it");
         std::fs::remove_dir_all(&self.scratch_dir)
             .map_err(AgentError::io("remove", &self.scratch_dir))?;
-        // A running agent joins small deltas, so a missing object may have a successor.
+        // A running agent merges small deltas, so a missing object may have been replaced by a merged one.
         if matches!(self.request.store.stat(&object).await, Ok(None)) {
             self.catalogue = Catalogue::read(self.request.store).await?;
         }

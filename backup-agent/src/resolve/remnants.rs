@@ -30,12 +30,12 @@ impl Remnants {
         Ok(Self { revisions, found })
     }
 
-    /// A revision in which the delta cannot be the base's history.
+    /// Returns a revision at which the delta contradicts the base backup, if there is one.
     pub(super) fn contradiction(&self, delta: &Delta) -> Option<i64> {
         if self.revisions.is_empty() || delta.after > self.revisions.end() + TAIL_LENGTH as i64 {
             return None;
         }
-        // The base has at most the recorded events, and at least those that a compaction keeps.
+        // The base must have no event that the delta lacks, and must have every event that survives a compaction.
         let has_more = |whole: &Fingerprint| {
             let found = self.found.get(&whole.revision);
             found.is_some_and(|found| found.n_events >= whole.n_events && found != whole)

@@ -103,7 +103,8 @@ pub fn resolve(
     }
 }
 
-/// The same state, built on the newest backup from before `since`, or on the oldest one that deltas connect with it.
+/// Plans the same state from an older base: the newest backup before `since`, or else the oldest backup with unbroken
+/// deltas up to that state.
 pub(super) fn extend_back(catalogue: &Catalogue, mut plan: Plan, since: Timestamp) -> Plan {
     let (revision, time) = match plan.stop {
         Stop::Revision(revision) => (revision, Timestamp::MAX),
@@ -269,8 +270,9 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
 
 /// The deltas that lead from a backup towards `revision` without a gap.
 ///
-/// Several agents may have recorded the same revisions. Deltas that were written by `time` come first, the furthest-reaching of them;
-/// otherwise the one that was written soonest, because its dates are the most precise.
+/// Several agents may have recorded the same revisions. Among the deltas written by `time`, the one that reaches
+/// furthest is chosen. If there is none, the earliest written one is chosen, because its timestamps are the most
+/// precise.
 fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp) -> Vec<DeltaName> {
     let mut remaining = catalogue.deltas_of(&base.cluster_id).peekable();
     let (mut at, mut chain, mut open) = (base.snapshot.revision, Vec::new(), Vec::new());

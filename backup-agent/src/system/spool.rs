@@ -69,7 +69,7 @@ fn sweep(parent: &Path) {
 mod tests {
     use super::*;
 
-    /// A live spool is left alone by the next run, a dead one is removed, and a dropped one removes itself.
+    /// The next run keeps a spool that is in use and removes an abandoned one. Dropping a spool removes it.
     #[test]
     fn only_abandoned_spools_are_removed() {
         let parent = tempfile::tempdir().expect("a temporary directory");

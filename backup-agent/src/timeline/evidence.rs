@@ -23,7 +23,7 @@ pub struct Evidence {
     samples: BTreeSet<Fingerprint>,
     /// The HashKV of each backup of the highest revision. They differ by compaction, and dates do not show which one is current.
     pub kv_hashes: Vec<KvHash>,
-    /// That revision and its number of keys.
+    /// The highest backed-up revision, and its number of keys.
     n_keys: Option<(i64, u64)>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
@@ -58,7 +58,7 @@ pub enum Continuity {
 impl Evidence {
     pub fn of(catalogue: &Catalogue, timeline: &str) -> Self {
         let mut evidence = Self { tip: catalogue.tip(timeline), ..Self::default() };
-        // A backup whose snapshot is damaged is still a witness of the history. A disputed one is not.
+        // A backup with a damaged snapshot still counts as evidence of the history. A disputed backup does not.
         let mut backups: Vec<_> =
             catalogue.manifests(timeline).filter(|it| it.is_valid_backup()).collect();
         backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
@@ -192,8 +192,9 @@ impl Evidence {
         // After a compaction only surviving rows can be compared. No stored delta spans the compacted range, so none is misapplied.
         let compacted = history.compact_revision();
         let has_ancestor = compacted >= self.tip && overlap.shared.is_some();
-        // Deltas would join two histories that differ only in what a recent compaction has erased. That includes deltas that a paused
-        // agent has yet to upload. So on a recorded timeline, the proof needs a whole tail or an equal HashKV.
+        // Two histories may differ only in revisions that a recent compaction erased, and deltas would then mix them.
+        // That includes deltas that a paused agent has yet to upload. So a timeline with deltas needs either a complete
+        // tail of fingerprints or an equal HashKV.
         let joint = if compacted > self.tip { revision } else { self.tip };
         let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted);
         let is_weak = self.is_recorded && lacks_tail(compacted, joint) && !is_hashed;

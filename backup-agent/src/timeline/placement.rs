@@ -11,7 +11,7 @@ use crate::format::origin::{Cause, Lineage, Origin};
 use crate::format::timeline_name::next;
 use crate::snapshot::History;
 
-/// Below this many keys, halving within a timeline is ordinary use.
+/// With fewer keys than this, losing half of them within a timeline is normal and not reported as a key loss.
 const KEY_LOSS_MIN_KEYS: u64 = 10;
 /// How many backups from before a key loss are pinned. The second is there in case the first is damaged.
 const KEY_LOSS_PINS: usize = 2;
@@ -167,7 +167,8 @@ fn protect_from_key_loss(
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct SurvivorTimeline<'a> {
     pub timeline: &'a str,
-    /// The survivor shares a revision with it, or the cluster has no other. Otherwise it is merely not ruled out.
+    /// True if the survivor shares a revision with the timeline, or the cluster has no other timeline. If false, the
+    /// timeline is only a possible match.
     pub is_matched: bool,
 }
 

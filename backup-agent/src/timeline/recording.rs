@@ -44,7 +44,7 @@ pub struct ClusterPosition {
     pub revision: i64,
     /// Read after `revision`.
     pub raft_index: Option<u64>,
-    /// 0 until a watch has been rejected with it.
+    /// The compact revision. 0 until a rejected watch has reported it.
     pub compact_revision: i64,
 }
 
@@ -228,7 +228,7 @@ impl Recording {
             && revision >= self.cursor
     }
 
-    /// Whether the watch has delivered everything up to a revision, proof included.
+    /// Whether the watch has delivered everything up to a revision, including the replayed events that verify continuity.
     pub fn has_reached(&self, revision: i64) -> bool {
         self.is_proved && self.cursor >= revision
     }

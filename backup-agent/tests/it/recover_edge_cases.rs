@@ -70,7 +70,7 @@ async fn recovers_with_password_auth(version: &str) {
     let mut cluster = Cluster::start(version, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
     cluster.enable_auth(PASSWORD).await;
-    // Whatever was acknowledged is on two members; the first may be the third.
+    // Every acknowledged write is on two of the three members, but the first member may not be one of them.
     tokio::time::sleep(Duration::from_millis(500)).await;
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");

@@ -25,8 +25,8 @@ async fn n_keys(client: &Client, prefix: &str) -> usize {
     pairs.keys().filter(|key| key.starts_with(prefix.as_bytes())).count()
 }
 
-/// Of two survivors of five, the stale one is listed first and the other is chosen. On a terminal, the operator sees why and can override
-/// it. The report shows the possible data loss and the step durations.
+/// Two of five members survive. The stale one is listed first, but the other is chosen. On a terminal, the operator
+/// sees why and can override it. The report shows the possible data loss and the step durations.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_more_up_to_date_survivor_is_chosen() {
     let mut cluster = Cluster::start(QUORATE, 5).await;

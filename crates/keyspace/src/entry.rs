@@ -16,7 +16,7 @@ pub struct Entry {
     pub lease: i64,
     /// The length of the value.
     pub size: u64,
-    /// Revisions cannot be compared between clusters or timelines, so values are compared by this.
+    /// The value's hash. Values are compared by hash, because revisions are not comparable across clusters or timelines.
     pub(crate) digest: [u8; 16],
     /// With `mod_revision`, locates the value in a file.
     pub(crate) sub_revision: i64,

@@ -11,7 +11,7 @@ use crate::{Change, ChangeKind, Progress, Result, Selection, View};
 
 /// Deletions belong together if they are at most this far apart.
 const GROUP_GAP_MS: i64 = 2000;
-/// The same in revisions, where the time is unknown.
+/// The maximum gap in revisions, used when the times are unknown.
 const GROUP_GAP_REVISIONS: i64 = 10;
 
 #[derive(Clone, Debug)]
@@ -71,7 +71,7 @@ struct Builder {
     events: BTreeMap<(i64, u64), Event>,
     count: u64,
     revision: i64,
-    /// The deletions of earlier revisions that later ones may still join.
+    /// The open group: deletions from earlier revisions, which later deletions may still join.
     group: Option<Event>,
     /// The keys written since `group` began.
     written: HashSet<Bytes>,

@@ -79,8 +79,8 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         Some(number) => number,
         None => {
             require_empty(directory, options)?;
-            // Write `CURRENT` first. A directory with databases but no `CURRENT` has then provably lost it, and its
-            // databases are not mistaken for strays.
+            // Write `CURRENT` first. If a directory has databases but no `CURRENT`, the file must have been lost, so
+            // the databases must not be removed as leftovers.
             make_current(directory, options, NO_GENERATION)?;
             NO_GENERATION
         }

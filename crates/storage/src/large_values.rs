@@ -7,7 +7,7 @@
 const PAGE: usize = 4096;
 /// Overhead of a page that holds a single row, in bytes.
 const PAGE_OVERHEAD: usize = 12;
-/// Up to one part in this many of a value's size may be wasted, because each extra piece costs an extra row.
+/// At most `1 / SPARE` of a value's size may be wasted. Some waste is allowed, because each extra piece costs an extra row.
 const SPARE: usize = 16;
 
 /// Length of the next piece when `rest` bytes of the value remain. Returns `rest` if splitting would save little.

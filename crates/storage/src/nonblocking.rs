@@ -12,7 +12,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 enum Mode {
     Blocking,
     Nonblocking,
-    /// Nonblocking, and a read has given up.
+    /// The thread is in nonblocking mode, and a read would have blocked.
     GaveUp,
 }
 

@@ -45,8 +45,8 @@ const FORMAT_VERSION_WITH_OPTIONAL: u64 = 3;
 /// All pieces of split values except the first. The key is the keyspace, then the row's key, then the piece number.
 const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces");
 
-/// How many rows `get_many` steps over before searching from the root again. Halved after every search that stepping
-/// did not avoid. A step costs a tenth of a search.
+/// How many rows `get_many` steps over before searching from the root again. Halved whenever stepping fails to reach
+/// the key. A step costs a tenth of a search.
 const STEPS_MAX: usize = 8;
 
 /// Minimum run of adjacent new rows for which a cursor pays off. A cursor rebuilds their first page and all pages above

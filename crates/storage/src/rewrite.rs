@@ -151,7 +151,7 @@ impl Replacement {
             let place = keyspace.name();
             return Err(StorageError::BadReplacement(format!("a key in {place} is empty")));
         }
-        // `install` writes the mark's rows.
+        // Skip the rows that store the applied mark, because `install` writes them.
         if keyspace == Keyspace::Meta && mark::is_mark_key(&key) {
             return Ok(());
         }
@@ -244,8 +244,8 @@ fn next_generation(shared: &Shared) -> Result<Generation, StorageError> {
 }
 
 impl Current {
-    /// Makes the staged `next` the live generation. Readers still use the old one. It is returned, because closing it
-    /// is slow and needs no lock.
+    /// Makes the staged `next` the live generation. Readers still use the old one. Closing the old generation is slow,
+    /// so it is returned for the caller to close outside the lock.
     fn exchange(&mut self, shared: &Shared, next: Generation) -> Result<Generation, StorageError> {
         shared.check()?;
         if let Err(error) = generation::switch_current(&shared.path, &shared.options) {

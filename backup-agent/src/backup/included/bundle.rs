@@ -50,7 +50,7 @@ pub async fn pack(options: &TakeOptions, spool: &Path) -> Result<Option<Included
     .await
 }
 
-/// An unreadable file must not cost the snapshot, and must not go unnoticed. So the run fails after the backup is stored.
+/// An unreadable file must not prevent the backup, but must be noticed. So the backup is stored first, and then the run fails.
 pub fn require_complete(backup: &Manifest) -> Result<()> {
     let Some(included) = backup.included.as_ref().filter(|it| !it.missing.is_empty()) else {
         return Ok(());

@@ -113,7 +113,7 @@ impl Point {
         self.from_file.as_deref().or(self.from_data_dir.as_deref())
     }
 
-    /// What to resolve so that the result holds `self`, and the changes up to `until`.
+    /// The restore target that includes this point and the changes up to `until`.
     fn target(&self, catalogue: &Catalogue, until: Option<i64>) -> Result<Target> {
         let scope = self.cluster_id.as_deref();
         let base = match (self.time, &self.from_backup, self.revision) {

@@ -23,12 +23,12 @@ use crate::system::spool::Spool;
 
 /// The maximum number of sources shown. A store may have thousands of backups.
 const SHOWN_MAX: usize = 12;
-/// The default answer, which ends the list.
+/// The default answer, which selects no further data directory.
 const NONE: &str = "none";
 
 pub struct ChosenSource {
     pub origin: Origin,
-    /// The highest revision that another source may have beyond it; 0 for none.
+    /// The highest revision that another source may have, if that is newer than this source. Otherwise 0.
     pub known_revision: i64,
 }
 

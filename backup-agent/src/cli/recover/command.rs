@@ -166,7 +166,8 @@ impl RecoverCommand {
         self.finish(workspace, sources, None, output).await
     }
 
-    /// Shows the plan, asks for confirmation, runs the plan and reports. `earlier` is a journal that makes way for this recovery.
+    /// Shows the plan, asks for confirmation, runs the plan and reports. `earlier` is the journal of a previous
+    /// recovery, which is archived.
     pub(super) async fn finish(
         &self,
         workspace: Workspace,

@@ -16,7 +16,8 @@ use crate::recover::{
 };
 
 impl RecoverCommand {
-    /// A call that an earlier release accepted with a source or a target never edits an installation.
+    /// Whether to recover in place. Flags that selected a manual recovery in earlier releases still do, so existing
+    /// scripts never edit an installation.
     pub(super) fn works_in_place(&mut self) -> bool {
         let has_manual_flags = !self.from_data_dir.is_empty()
             || self.data_dir.is_some()

@@ -214,7 +214,8 @@ impl RecoverCommand {
     }
 }
 
-/// A survivor's data is stored while the cluster is stopped, which is too late to learn that the store is read-only.
+/// Test write access now. The survivor's data is uploaded while the cluster is stopped, which is too late to find a
+/// read-only store.
 async fn check_writable(store: &dyn SnapshotStore) -> Result<()> {
     store.put_bytes(PROBE, "written by quorate-backup-agent recover\n".into()).await?;
     // Credentials that cannot delete are enough for a recovery.
@@ -252,7 +253,8 @@ fn host_plan(host: &SurveyedHost, survivors: &[Survivor<'_>], source: &Inventory
     let survivor = survivors.iter().find(|it| it.host.ssh == host.ssh);
     let facts = host.survey.member.as_ref().and_then(|member| member.facts());
     let is_standalone = facts.is_some_and(|facts| {
-        // A single-node cluster that is not behind its own backup is the original.
+        // If the backup is of this same single-node cluster and is not newer, the member is the original and not a
+        // newly founded cluster.
         let is_original = source.members().len() == 1
             && facts.cluster_id == cluster_of(source.cluster_id())
             && facts.revision_max() >= source.revision_max();

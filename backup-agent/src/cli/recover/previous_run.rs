@@ -50,7 +50,8 @@ impl RecoverCommand {
         Ok(())
     }
 
-    /// Whether the flags name another source, or name any while the earlier one has not been read successfully.
+    /// Whether the flags ask for a new source: either a different one, or any source if the earlier one was never read
+    /// successfully.
     fn changes_source(&self, journal: &Journal) -> Result<bool> {
         if self.from_data_dir.is_empty() && self.from_backup.is_none() && self.from_file.is_none() {
             return Ok(false);
@@ -70,7 +71,7 @@ impl RecoverCommand {
             }
             (SourceRequest::Backup { .. }, None) => false,
         };
-        // `latest` and a file name can stand for other data than before.
+        // `latest` or the same file name may now refer to different data.
         let may_differ = self.from_data_dir.is_empty() && !journal.has_snapshot();
         Ok(!is_same || may_differ)
     }

@@ -174,7 +174,7 @@ pub(super) fn survivors(
     // Revision 1 is an empty store.
     alone.retain(|it| !has_named_source && it.facts.revision_max() > 1);
     let highest = found.iter().map(|it| it.facts.revision_max()).max().unwrap_or_default();
-    // One that is ahead may be the result of an earlier recovery.
+    // Keep a single-member cluster with a higher revision, because it may be the result of an earlier recovery.
     alone.retain(|it| it.facts.revision_max() > highest);
     found.append(&mut alone);
     let is_unrelated = |it: &&Survivor<'_>| {

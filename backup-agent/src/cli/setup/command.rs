@@ -67,7 +67,7 @@ fn definition() -> Command {
     SetupFlags::augment_args(Command::new("setup"))
 }
 
-/// What the questions share.
+/// The state shared by all prompts.
 pub(super) struct Dialogue {
     pub settings: Settings,
     /// The flags and variables. They are not asked for again, unless they turn out to be wrong.
@@ -184,7 +184,7 @@ fn confirm(no_enable: bool) -> Result<()> {
     }
 }
 
-/// Writes the files and proves them with a backup. If that fails, the previous files are restored.
+/// Writes the files and tests them by taking a backup. If that fails, the previous files are restored.
 fn install(changes: &Changes, directories: &[PathBuf], settings: &Settings) -> Result<()> {
     let installed = changes.apply().and_then(|()| {
         directories.iter().try_for_each(|directory| systemd::give_to_service(directory))?;

@@ -56,7 +56,8 @@ impl Change {
         changes.extend(
             raised.map(|it| Self { name: "quota-backend-bytes", value: Some(it.to_string()) }),
         );
-        // A running member reports the settings that it was started with, and the operator may have tried this one since.
+        // Check the files too. A running member reports its startup settings, and the operator may have added
+        // `force-new-cluster` since.
         let mut lines = member.files.values().flat_map(|text| text.lines()).map(str::trim_start);
         let is_forced = lines.any(|line| {
             let line = line.to_lowercase().replace('_', "-");

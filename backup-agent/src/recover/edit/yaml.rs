@@ -8,7 +8,8 @@ pub fn parse(text: &str) -> Result<Value, String> {
     serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())
 }
 
-/// Returns `edited` if it means `intended`. For an unusual layout it does not, and the whole document is written anew.
+/// Returns `edited` if it parses to `intended`. Otherwise, as can happen with an unusual layout, serializes the whole
+/// document again.
 pub fn verified(edited: String, intended: &Value) -> Result<String, String> {
     match parse(&edited).is_ok_and(|parsed| parsed == *intended) {
         true => Ok(edited),

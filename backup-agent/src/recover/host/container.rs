@@ -217,7 +217,8 @@ impl Container<'_> {
         }
         let is_held = set_restart_policy(runtime, name, "no")?;
         program::run(runtime, &["stop", name])?;
-        // `podman-restart.service` would start it at the next boot, so a copy without the policy is kept instead.
+        // `podman-restart.service` would start the old container at the next boot, so keep a copy without the restart
+        // policy instead.
         if !is_held && spec.restart_policy == "always" {
             self.create(&old_name(id, name), spec, "no")?;
             program::run(runtime, &["rm", name])?;

@@ -27,7 +27,8 @@ pub fn kept_path(id: &str, member: &MemberSetup) -> PathBuf {
     aside(member, &format!("{BEFORE}-{id}"))
 }
 
-/// A rename cannot leave a mount, so there the data stays inside the data directory.
+/// Where the old data is moved. A rename cannot cross file systems, so if the data directory is a mount point, the data
+/// stays inside it.
 fn aside(member: &MemberSetup, label: &str) -> PathBuf {
     match member.is_mount_point {
         true => member.real_data_dir.join(label),
@@ -35,7 +36,7 @@ fn aside(member: &MemberSetup, label: &str) -> PathBuf {
     }
 }
 
-/// Pairs the places of the member's data with where they are moved to.
+/// Pairs each of the member's data paths with the path that it is moved to.
 fn moves(member: &MemberSetup, label: &str) -> Vec<(PathBuf, PathBuf)> {
     let own = (member.data_dir().member(), aside(member, label).join("member"));
     let wal =
@@ -137,7 +138,7 @@ pub fn put_back(id: &str, member: &MemberSetup) -> Result<String> {
     })
 }
 
-/// A restore that is built beside the member's place, and moved there once it has the right owner.
+/// Restored data that is built next to its final location, and moved there once it has the right owner.
 pub struct StagedRestore {
     pub staged: DataDir,
     target: DataDir,

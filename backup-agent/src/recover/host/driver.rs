@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
     let installation = &member.installation;
-    // The operator restarts k3s and RKE2, so they are not held.
+    // The operator restarts k3s and RKE2, so do not record them as kept stopped by this recovery.
     if !matches!(installation.control, Control::Embedded { .. }) {
         state::hold(id, installation)?;
     }
@@ -39,7 +39,7 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
         }
         Control::Unmanaged => {}
     }
-    // The lock on the data is the proof, whatever the supervisor reports.
+    // The member has stopped only once its database lock is released, whatever the supervisor reports.
     let began = Instant::now();
     while is_in_use(&member.data_dir()) {
         if began.elapsed() >= RELEASE_TIMEOUT {
@@ -63,8 +63,8 @@ pub fn release(member: &MemberSetup, should_start: bool) -> Result<String> {
     match &member.installation.control {
         Control::StaticPod { manifest } => {
             static_pod::start(manifest)?;
-            // A kubelet that has not reached an API server since it started never finishes deleting the old pod, and does not start
-            // the edited one until it has. On a replacement host it may not be running at all.
+            // A kubelet that has not reached an API server since it started never finishes deleting the old pod. That
+            // blocks the start of the edited pod. On a replacement host, the kubelet may not be running at all.
             let restarted = should_start.then(|| systemd::systemctl(&["restart"], KUBELET));
             if let Some(Err(error)) = restarted {
                 tracing::warn!(%error, "if the member does not start, restart the kubelet");

@@ -57,8 +57,8 @@ pub async fn serve() -> Result<()> {
         .map_err(AgentError::io("write", Path::new("standard output")))
 }
 
-/// The caller keeps standard input open until it has the reply. Without a caller, this operation could run after its own retry, and undo
-/// what later operations have done. Operations are safe to interrupt.
+/// The caller keeps standard input open until it has the reply. Exit if the caller is gone: otherwise this operation
+/// could run after its own retry, and undo later operations. Operations are safe to interrupt.
 fn exit_when_the_caller_is_gone() {
     std::thread::spawn(|| {
         // An error also means that the connection is lost.

@@ -94,8 +94,8 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
 }
 
 impl Rejoin {
-    /// Returns `None` if the member is a healthy voter already. `replace` has the names or IDs of failed members that may be removed. If
-    /// it is `None`, a single failed member may.
+    /// Returns `None` if the member is a healthy voter already. `replace` has the names or IDs of failed members that
+    /// may be removed. If `replace` is `None`, a single failed member may be removed.
     pub async fn plan(
         access: &Access,
         (survey, control_plane): (&MemberSurvey, Option<ControlPlane>),
@@ -187,7 +187,7 @@ pub(super) fn describe(member: &MemberFacts) -> String {
     format!("{} ({name}, {})", member.id, member.peer_urls.join(","))
 }
 
-/// A member of a working cluster is only taken out of it if the cluster to join has replaced that one.
+/// A member may leave a working cluster only if the cluster that it joins has replaced that cluster.
 fn reject_other_cluster(survey: &MemberSurvey, cluster: &LiveCluster) -> Result<()> {
     let old = survey.facts().map_or(&[][..], |facts| &facts.members);
     let new_urls: Vec<_> = cluster.members.iter().flat_map(|member| &member.peer_urls).collect();

@@ -22,7 +22,7 @@ impl Rejoin {
         let waiting = |what: &str| Waiting::new(what, wait, print_line);
         let (client, own) = (self.client(access).await?, MemberTarget::of(&self.member));
         let (id, member) = (self.id.clone(), self.member.clone());
-        // Once it is added, it may be a voter already, and must not be stopped again.
+        // A member that an earlier run added may already be a voter, and must not be stopped again.
         let member_id = match self.added(&client).await? {
             Some(added) => member_id(&added),
             None => {

@@ -98,7 +98,8 @@ async fn keep(workspace: &Workspace) -> Result<()> {
     let content = workspace.content().await?;
     let member = workspace.inventory.source_member();
     let catalogue = Catalogue::read(store.as_ref()).await?;
-    // In another timeline, deltas could later be applied to it, which would give a state that never existed.
+    // Store the snapshot only in its own timeline. Another timeline's deltas could be applied to it, producing a state
+    // that never existed.
     let Some(kept_as) = workspace.source_timeline(&catalogue).await? else { return Ok(()) };
     if let Some(newest) = catalogue.newest_of(&kept_as) {
         compare_with(newest, &workspace.snapshot(), content)?;

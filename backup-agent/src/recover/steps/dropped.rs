@@ -12,7 +12,7 @@ use crate::recover::workspace::Workspace;
 pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
     match dropped_learners(workspace).await {
         Err(error @ AgentError::Refused { .. }) => Err(error),
-        // The step that needs the cluster reports that it does not answer.
+        // If the cluster does not respond, the step that needs it reports that later.
         _ => Ok(()),
     }
 }

@@ -1,5 +1,6 @@
-//! Step `prepare-snapshot`, for k3s and RKE2. They manage their etcd's membership and keep their own state in it, so their reset procedure
-//! has to do the restore. It does not raise the revision, so the snapshot already has it raised.
+//! Step `prepare-snapshot`, for k3s and RKE2. They manage their etcd's membership and keep their own state in it, so
+//! their reset procedure has to do the restore. That procedure does not bump the revision, so this step bumps it in the
+//! snapshot.
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};

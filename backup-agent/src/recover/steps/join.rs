@@ -94,7 +94,7 @@ impl Step for Join {
         Ok(format!("member {:x} is a voter and has applied {applied} entries", voter.id))
     }
 
-    /// The whole cluster is given up, so there is no membership to change.
+    /// Undo abandons the whole new cluster, so the member does not need to be removed from it.
     async fn undo(&self, workspace: &Workspace) -> Result<String> {
         if let Some(in_place) = &workspace.request.in_place {
             return set_aside::revert(workspace, in_place, self.index).await;

@@ -26,7 +26,7 @@ fn two_lost(lab: &mut Lab) -> Result<[usize; 3]> {
     ensure!(shown.contains("Not reached: node2, node3") && shown.contains("existing"));
     lab.wait_for_voters(&[0])?;
     let (fourth, fifth) = (lab.add_replacement()?, lab.add_replacement()?);
-    // This one was started too early, and has founded a cluster of its own.
+    // This replacement is started too early, and forms a separate cluster.
     lab.start_member(fourth)?;
     lab.wait_for_voters(&[fourth])?;
     for host in [fourth, fifth] {
@@ -102,7 +102,7 @@ fn old_majority_returns(lab: &mut Lab) -> Result<[usize; 3]> {
     Ok([0, 1, 2])
 }
 
-/// The only survivor is on another host than the wizard.
+/// The only survivor is not on the host that runs `recover`.
 fn lose_all_but_the_second(lab: &mut Lab) -> Result<String> {
     power_off(lab, &[0, 2])?;
     [0, 2].into_iter().try_for_each(|host| lab.wipe(host))?;
@@ -119,7 +119,7 @@ fn wizard_killed(lab: &mut Lab) -> Result<[usize; 3]> {
         Duration::from_millis(step % 3 * 100),
     )? {
         step += 1;
-        // Once something is stopped, it resumes without --ssh.
+        // Once the recovery has begun to stop services, it can be resumed without --ssh.
         if step > 3 {
             command = format!("recover --yes {WAIT} {STORE}");
         }
@@ -184,7 +184,8 @@ fn check(layout: Layout, server: PathBuf, disaster: Disaster) -> Result<()> {
     Ok(())
 }
 
-/// A module with one test for each disaster. The one before the semicolon belongs to the default sample.
+/// Generates a module with one test per disaster. The disaster before the semicolon runs by default, and the others
+/// only with `--full`.
 macro_rules! cases {
     ($name:ident, $layout:ident, $server:expr) => {
         cases!($name, $layout, $server,

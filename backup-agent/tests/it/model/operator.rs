@@ -260,7 +260,7 @@ impl<'a> Operator<'a> {
             Corruption::Delete => std::fs::remove_file(&file),
         };
         self.oracle.damaged(name);
-        // A running agent takes a store without any manifest for an unmounted disk, and asks to be restarted.
+        // A running agent treats a store without manifests as an unmounted disk, and asks to be restarted.
         if self.catalogue().await.backups.is_empty() {
             self.stop();
         }

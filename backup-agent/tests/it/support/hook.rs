@@ -1,4 +1,4 @@
-//! What an operator would give as `--start-hook`.
+//! A test script for `--start-hook`.
 
 use std::path::PathBuf;
 use std::process::Command;

@@ -16,7 +16,7 @@ use super::{Certificate, CertificateRole as Role, Certificates, Gap};
 use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, host_and_port, is_loopback};
 use crate::text::printable;
 
-/// A certificate that expires this soon is likely to be replaced while somebody watches.
+/// A certificate that expires this soon is likely to be replaced during this session.
 const URGENT: SignedDuration = SignedDuration::from_hours(24);
 
 pub(super) async fn inspect(

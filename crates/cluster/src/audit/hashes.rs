@@ -14,7 +14,7 @@ use super::{Comparison, Gap, MemberHash};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 use crate::plan::Target;
 
-/// A compaction can spoil an attempt, and a difference is confirmed by a further one.
+/// Several attempts are needed: a compaction can invalidate one, and a mismatch must be confirmed by another.
 const ATTEMPTS: usize = 4;
 
 /// Lets every member apply the compaction that spoiled an attempt.
@@ -44,7 +44,7 @@ pub(super) async fn compare(
         let cluster = snapshots.borrow().clone();
         match attempt(client, &cluster, use_latest, deadline).await {
             Some(found) if differs(&found) && unconfirmed.is_none() => unconfirmed = Some(found),
-            // An attempt that lacks members cannot refute the difference.
+            // An attempt in which some members did not respond cannot disprove an earlier mismatch.
             Some(found) => {
                 let is_fuller = |first: &Comparison| first.hashes.len() > found.hashes.len();
                 return unconfirmed.filter(is_fuller).unwrap_or(found);

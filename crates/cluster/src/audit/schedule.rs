@@ -12,16 +12,16 @@ use tokio::time::{Instant, timeout};
 use super::{Audit, BackupSource, Dated, anonymous, backup, certificates, hashes};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
-/// Each run costs the members a few log lines about rejected connections, or a scan of their database.
+/// The interval between runs. It is long because each run makes the members log rejected connections or scan their database.
 const PAUSE: Duration = Duration::from_hours(1);
 
-/// The pause while a certificate needs attention or the hashes differ, so that a fix is noticed.
+/// The shorter interval while a certificate needs attention or the hashes differ, so that a fix is noticed soon.
 const PAUSE_WHILE_URGENT: Duration = Duration::from_secs(30);
 
 /// Backups are typically hourly, and each request to an object store costs money.
 const BACKUP_PAUSE: Duration = Duration::from_secs(60);
 
-/// How often a waiting check looks for members that came or went.
+/// How often a waiting check looks for membership changes.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
 #[derive(Debug, Clone)]
@@ -189,7 +189,7 @@ fn dated<T>(result: T) -> Option<Dated<T>> {
     Some(Dated { at: Timestamp::now(), result })
 }
 
-/// A member's ID, whether it is a learner, and its state if it is silent.
+/// A member's ID, whether it is a learner, and its state if it is not responding.
 type Attendance = (MemberId, bool, Option<String>);
 
 fn attendance(cluster: &ClusterSnapshot) -> Vec<Attendance> {

@@ -78,7 +78,7 @@ pub(super) fn has_lapsed_peer_certificate(
     })
 }
 
-/// Certificates are usually issued and renewed together, so alike ones share a finding.
+/// Certificates are usually issued and renewed together, so those with the same problem share a finding.
 fn findings(
     cluster: &ClusterSnapshot,
     all: &[Certificate],

@@ -95,7 +95,7 @@ fn voters<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> usize {
     members.filter(|member| !member.is_learner).count()
 }
 
-/// Names the odd members only if a majority of all voters agrees in every kind of evidence.
+/// Names the diverged members only if every kind of evidence shows a majority of all voters in agreement.
 fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
     let evidence: Vec<&str> = splits.iter().map(|split| split.evidence.as_str()).collect();
     let evidence = evidence.join(". ");

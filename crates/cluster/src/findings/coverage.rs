@@ -11,7 +11,7 @@ const FIX_FINDINGS: &str = "Fix the findings first.";
 
 const CHECK_AGAIN: &str = "Check again in a moment.";
 
-/// The gap of a rule that could not run at all.
+/// The coverage gap for a rule that could not run at all.
 pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
     let is_working = cluster.is_serving.known() == Some(&true);
     let is_blind = cluster.members.iter().all(|member| member.metrics_url.known().is_none());
@@ -22,7 +22,7 @@ pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
     }
 }
 
-/// The gap of a check that runs in the background and has no result yet.
+/// The coverage gap for a background check that has no result yet.
 pub(super) fn not_audited(cluster: &ClusterSnapshot) -> Gap {
     match cluster.members.is_empty() {
         true => Gap::new("member list unknown", FIX_FINDINGS),

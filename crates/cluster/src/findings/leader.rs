@@ -56,7 +56,7 @@ pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     }
 }
 
-/// A member that fails reads while another one serves them, unless a stall already explains that.
+/// Reports a member that fails reads while another one serves them, unless a stall already explains that.
 fn reads_fail(member: &MemberSnapshot) -> Option<Finding> {
     let MemberState::Impaired { fault: Fault::ReadsFail { reason } } = &member.state else {
         return None;

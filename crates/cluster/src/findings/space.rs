@@ -39,7 +39,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) 
                 "the members' data differs, so all writes are rejected; if the leader is the one that differs, etcd \
                  names a follower",
             );
-            // A comparison of all voters knows better than the alarm which member to replace.
+            // Comparing all voters identifies the member to replace more reliably than the alarm does.
             if matches!(consistency(snapshot, thresholds), Verdict::Checked(found) if !found.is_empty())
             {
                 return finding.advice(

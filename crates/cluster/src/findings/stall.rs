@@ -18,7 +18,7 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             false => Verdict::Checked(findings),
         };
     };
-    // Followers' proposals wait for the leader, so only the leader's point to a cause.
+    // Followers' proposals wait for the leader, so only pending proposals on the leader indicate a cause.
     if findings.is_empty() && !cluster.is_quorum_lost() {
         findings.extend(not_committing(leader));
     }

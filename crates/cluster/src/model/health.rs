@@ -115,8 +115,8 @@ mod tests {
         classify(&FailureEvidence { addresses, peers, since, loopback_is_theirs: false })
     }
 
-    /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never given
-    /// up, and it is never dead unless its own host refuses the connection.
+    /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never
+    /// considered down, and no member is considered dead unless its own host refuses the connection.
     #[test]
     fn no_response_alone_never_means_dead() {
         let origins = [Origin::Given, Origin::Advertised, Origin::PeerHost];

@@ -1,4 +1,4 @@
-//! One look at a cluster: polls only for as long as further rounds can change the result.
+//! Takes a one-shot snapshot of a cluster. Polls only for as long as further rounds can change the result.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,7 +17,7 @@ const WINDOW_MIN: Duration = Duration::from_secs(1);
 /// Time for the peers to report that they have lost contact with a member.
 const PEER_REPORT_TIME: Duration = Duration::from_secs(3);
 
-/// Time for the peers' reports on a silent member, and for a stall to reach its threshold.
+/// Time for the peers' reports on an unresponsive member, and for a stall to reach its threshold.
 const DIAGNOSIS_TIME: Duration = Duration::from_secs(7);
 
 impl Collector {

@@ -17,8 +17,8 @@ const COMMITS_MAX: usize = 128;
 /// How a responding member keeps up with the log.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Progress {
-    /// Whether it had nothing to apply between the last two polls. Only then do its applied index and its revision
-    /// describe the same instant, because Status reads them one after the other.
+    /// Whether the member had nothing to apply between the last two polls. Only then do its applied index and its
+    /// revision describe the same instant, because Status reads them one after the other.
     pub is_at_rest: bool,
     /// Whether the member itself reports a stalled disk. Only Quorate does.
     pub is_disk_stalled: bool,

@@ -81,7 +81,8 @@ impl Scraper {
         let mut listed_error = None;
         if member.is_some() && !self.metrics_urls.is_empty() {
             if !is_pausing {
-                // Set first, so that a URL that times out cannot keep the endpoint itself from ever being tried.
+                // Set the state before searching. Otherwise a URL that times out would prevent the endpoint itself from
+                // ever being tried.
                 self.set(State::NotListed(Instant::now()));
                 let searches =
                     self.metrics_urls.iter().map(|url| self.search(url, member, 1).boxed());
@@ -156,7 +157,7 @@ impl Scraper {
     }
 }
 
-/// Whether nothing contradicts that the page is `member`'s.
+/// Whether the page may belong to `member`, that is, nothing shows that it belongs to another one.
 fn is_of(scrape: &Scrape, member: Option<MemberId>) -> bool {
     scrape.member_id.zip(member).is_none_or(|(page, member)| page == member)
 }

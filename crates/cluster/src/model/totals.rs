@@ -1,4 +1,4 @@
-//! What a member's counters reveal about the time since it started, so that one look needs no history.
+//! Statistics derived from a member's counters since it started, so that a one-shot check needs no history.
 
 use std::time::Duration;
 

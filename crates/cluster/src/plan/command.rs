@@ -84,7 +84,7 @@ impl<'a> Etcdctl<'a> {
     }
 }
 
-/// Prompts once for the password that each `etcdctl` would ask for. It stays inside the subshell.
+/// Prompts once for the password that each `etcdctl` would ask for. The password stays inside the subshell.
 const ASK_PASSWORD: &str = "printf 'Password: ' >&2; stty -echo; read -r ETCDCTL_PASSWORD; stty echo; echo >&2; export ETCDCTL_PASSWORD";
 
 /// Joins commands so that the shell reads all of them before running the first. Otherwise a password prompt would
@@ -105,8 +105,8 @@ pub fn script(commands: &[impl AsRef<str>]) -> String {
     if !asks || is_simple { all } else { format!("({ASK_PASSWORD}\n{all})") }
 }
 
-/// A server must be started on its own host, and the later commands have to wait for it. Both are commented out, so
-/// pasting neither starts the server here nor continues without it.
+/// Formats a plan that starts a server on another host. The start command and the commands after it are commented out,
+/// so that pasting neither starts the server here nor continues without it.
 fn elsewhere(before: &[&str], start: &str, after: &[&str]) -> String {
     let quiet =
         |lines: &[&str]| lines.iter().map(|line| format!("\n#   {line}")).collect::<String>();

@@ -86,7 +86,8 @@ async fn fingerprint_all(
     Ok((floor, try_join_all(asked).await?))
 }
 
-/// The revision that a majority had reached in the first round, and the one that a majority had not passed in the second.
+/// Returns the bounds of a healthy revision. A majority was at or above the lower bound in the first round, and a
+/// majority was at or below the upper bound in the second.
 fn majority_range(first: &[i64], second: &[i64]) -> (i64, i64) {
     let (mut first, mut second) = (first.to_vec(), second.to_vec());
     first.sort_unstable_by(|one, other| other.cmp(one));
@@ -174,7 +175,7 @@ impl<'a> Comparison<'a> {
                     .into(),
             );
         };
-        // The replacement gets its data from the leader, and a divergent leader hands over to any follower.
+        // The replacement gets its data from the leader. A diverged leader might transfer leadership to another diverged member.
         if others.len() > 1 && leader.and_then(find).is_some() {
             return Err(format!(
                 "the data of {} differs from the majority's, and one of them is the leader. Transfer leadership to {} first",

@@ -1,4 +1,4 @@
-//! Defragmentation: one member at a time, followers first, no learners. An etcd leader hands over before its turn.
+//! Defragmentation: one member at a time, followers first, no learners. An etcd leader transfers leadership first.
 
 use super::checks::{
     all_close, all_healthy, is_quorate, none_defragmenting, quorum, serving, voters,
@@ -147,7 +147,8 @@ mod tests {
     use crate::model::{Value, samples};
     use std::time::Duration;
 
-    /// Followers come in the order of their names. Only an etcd leader hands over, to a member that is already done.
+    /// Followers come in the order of their names. Only an etcd leader transfers leadership, to a member that is
+    /// already defragmented.
     #[test]
     fn the_leader_comes_last() {
         let mut cluster = samples::healthy();

@@ -40,7 +40,8 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
     }
     let etcdctl = Etcdctl::of(cluster);
     steps.extend(defragment::steps(cluster, &members));
-    // Sizes can only be checked now. etcd frees compacted pages on a later write, and accepts none before the disarm.
+    // Sizes can only be checked after defragmenting. etcd frees compacted pages on the next write, but accepts no
+    // writes until the alarm is disarmed.
     steps.push(Step {
         what: "verify that every voter's database is below 90% of its quota".into(),
         command: size_check_command(cluster, &etcdctl),

@@ -154,7 +154,7 @@ impl Runner {
         Self { is_read_only: true, ..self }
     }
 
-    /// Tells the runner where the members serve their metrics, which confirm that a silent member is down.
+    /// Tells the runner where the members serve their metrics, which are needed to confirm that an unresponsive member is down.
     pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
         Self { metrics_urls, ..self }
     }

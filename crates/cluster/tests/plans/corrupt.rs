@@ -122,7 +122,7 @@ async fn repair_needs_a_majority_and_handles_the_leader() {
             "{record:#?}"
         );
 
-        // Only the state goes back. The member replays its log on top of it.
+        // Roll back only the database. The member replays its log on top of it.
         (0..3).for_each(|at| cluster.stop(at));
         shell(&format!(
             "rm -r {0}/member/snap && cp -a {1}/member/snap {0}/member",

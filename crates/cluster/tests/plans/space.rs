@@ -9,7 +9,7 @@ use testbed::thorough;
 
 use super::*;
 
-/// All members are defragmented, the leader last, and no write fails meanwhile. An etcd leader hands over first.
+/// All members are defragmented, the leader last, and no write fails meanwhile. An etcd leader transfers leadership first.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_defragmentation_under_load() {
     for server in both() {

@@ -16,7 +16,7 @@ pub enum Difference {
         old: Entry,
         new: Entry,
     },
-    /// It may have been written again with the same content.
+    /// The content is the same, although the key may have been rewritten.
     Unchanged(Entry),
 }
 

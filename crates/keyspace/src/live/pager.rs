@@ -14,8 +14,8 @@ use crate::selection::{KeyRange, successor};
 const PAGE_BYTES: u64 = 2 << 20;
 /// The first page is small, because the size of the values is still unknown.
 const FIRST_LIMIT: u64 = 4;
-/// etcd cannot limit a response by size, so this bounds the surprise when large values follow small ones. It is the
-/// page size of `kubectl`.
+/// etcd cannot limit a response by size, so this bounds the response size when large values follow small ones. It is
+/// the page size of `kubectl`.
 const LIMIT_MAX: u64 = 500;
 /// A window with more keys than this is narrowed.
 const WINDOW_KEYS_MAX: u64 = 8 * LIMIT_MAX;

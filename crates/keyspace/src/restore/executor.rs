@@ -34,7 +34,7 @@ pub struct Outcome {
     pub skipped: Vec<(Bytes, SkipReason)>,
     /// Keys that another client created and deleted just before this run created them.
     pub recreated: Vec<Bytes>,
-    /// Why keys like those may have gone unnoticed.
+    /// Set if the check for `recreated` keys was incomplete, with the reason.
     pub unchecked: Option<&'static str>,
 }
 

@@ -80,7 +80,7 @@ impl Record {
         self.before.as_ref().map_or(0, |kv| kv.mod_revision)
     }
 
-    /// Whether `current` is what this step, and no other write, would have made of the key.
+    /// Whether `current` is exactly the result of this step, with no other write to the key.
     pub fn is_result(&self, current: Option<&Entry>) -> bool {
         let (Some(after), Some(current)) = (&self.after, current) else {
             return self.after.is_none() && current.is_none();

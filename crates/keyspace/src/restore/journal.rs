@@ -66,7 +66,8 @@ impl Journal {
             self.append(&Frame { record: Some(record), ..Frame::default() }.to_bytes())?;
             progress.report(Unit::Keys, index as u64 + 1, plan.steps.len() as u64);
         }
-        // These come before the seal, because their records are guarded by revisions that the plan never saw.
+        // Mark conflicts before writing the seal. Their records carry newer revisions than the plan saw, so their
+        // guards would pass.
         self.mark(&conflicts, Status::Conflict, 0)?;
         self.seal = Seal { cluster_id: plan.target.cluster_id(), revision: plan.target.revision() };
         self.append(&Frame { seal: Some(self.seal), ..Frame::default() }.to_bytes())?;
@@ -135,7 +136,7 @@ impl Journal {
         self.steps.iter().filter(|step| is_open(step.status)).count()
     }
 
-    /// Revisions guard the writes, and they mean nothing in another cluster or after a rollback.
+    /// Checks that this is the plan's cluster. The revision guards are meaningless in another cluster or after a rollback.
     pub(super) fn check_cluster(&self, cluster: &LiveView) -> Result<()> {
         let (expected, found) = (self.seal.cluster_id, cluster.cluster_id());
         let reached =

@@ -47,7 +47,7 @@ pub struct Plan {
 /// Where the values to write are.
 pub(super) enum Values {
     View(View),
-    /// In the journal that is being undone. The list has the index there of each step.
+    /// The values are in the journal that is being undone. The list maps each step to its index in that journal.
     Journal(Journal, Vec<usize>),
 }
 
@@ -78,7 +78,7 @@ pub enum SkipReason {
     /// It had a lease, and the policy is [`LeasePolicy::Skip`].
     HadLease,
     LeaseExpired,
-    /// The source is not known to be of this cluster, where the same lease ID may belong to someone else.
+    /// The source may be from another cluster, so the same lease ID may belong to a different client here.
     ForeignLease,
     /// It is now attached to a lease that it did not have in the source, so a running client owns it.
     OtherOwner,

@@ -19,7 +19,7 @@ pub(super) struct Tree {
 
 #[derive(Default)]
 struct Slot {
-    /// The keys that are in no longer prefix of the tree.
+    /// The size of the keys that have this prefix but belong to none of its children.
     own: Size,
     children: usize,
 }
@@ -49,7 +49,7 @@ impl Tree {
         }
     }
 
-    /// Resets all sizes, and adds no more prefixes.
+    /// Resets all sizes and freezes the set of prefixes, for the second pass.
     pub fn restart(&mut self) {
         self.is_frozen = true;
         self.prefixes.values_mut().for_each(|slot| slot.own = Size::default());

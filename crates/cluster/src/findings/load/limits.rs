@@ -7,14 +7,14 @@ const MIB: f64 = 1024.0 * 1024.0;
 /// When load counts as a problem. The defaults leave room for a busy Kubernetes cluster.
 #[derive(Debug, Clone, PartialEq)]
 pub struct LoadLimits {
-    /// Reads with this mean response size are large at any rate. It is gRPC's default message limit.
+    /// Reads with this mean response size count as large, whatever the throughput. It is gRPC's default message limit.
     pub response_bytes: f64,
-    /// Above this rate, reads are large from [`LoadLimits::busy_response_bytes`] on.
+    /// Above this throughput, reads count as large if their mean size reaches [`LoadLimits::busy_response_bytes`].
     pub response_bytes_per_second: f64,
     pub busy_response_bytes: f64,
-    /// Writes that fill the whole quota faster are a storm. Kubernetes keeps up to ten minutes of history.
+    /// Writes that would fill the whole quota within this time are a write storm. Kubernetes keeps up to ten minutes of history.
     pub quota_fill_time: Duration,
-    /// Slower writes are no storm even with a small quota, and they do not explain a slow disk.
+    /// Writes below this rate are never a storm, even with a small quota, and do not explain a slow disk.
     pub written_bytes_per_second: f64,
     /// Above this rate, writes are a storm if [`LoadLimits::pending_proposals`] of them are waiting.
     pub writes_per_second: f64,

@@ -16,7 +16,7 @@ pub(super) const WRITE_STORM: &str = "write-storm";
 const READ_METHODS: [&str; 3] = ["Range", "RangeStream", "Txn"];
 const WRITE_METHODS: [&str; 3] = ["Put", "Txn", "DeleteRange"];
 
-/// The count of reads can be one too high, so this many prove that a large read was repeated.
+/// The minimum count that proves a large read was repeated, given that the count can be one too high.
 const REPEATED_READS: f64 = 3.0;
 
 /// How long a one-shot check waits for a suspicion to be confirmed.
@@ -82,7 +82,7 @@ impl LargeReads {
             // A watcher is catching up on large values.
             return None;
         }
-        // A single read cannot be told from our own.
+        // A single client read is indistinguishable from our own probe, so assume at least one.
         let count = count.max(1.0);
         let bytes_per_second = load.response_bytes_per_second?;
         let mean_bytes = bytes_per_second * seconds / count;

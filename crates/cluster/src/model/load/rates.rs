@@ -77,7 +77,7 @@ pub struct LeaseLoad {
     pub renewed_per_second: f64,
     /// Granted minus ended since the member started. No metric has the number of leases.
     pub added_since_start: u64,
-    /// Of the leases granted in the window or, without any, since the member started.
+    /// The mean TTL of the leases granted in the window or, if there were none, since the member started.
     pub mean_ttl_seconds: Option<f64>,
 }
 
@@ -102,7 +102,7 @@ impl MethodLoad {
     }
 }
 
-/// The load in data that an earlier release wrote.
+/// The default for data from earlier releases, which did not record the load.
 pub fn not_recorded() -> Value<MemberLoad> {
     Value::unknown("not recorded by the release that made this recording")
 }

@@ -92,7 +92,7 @@ impl LoadWindow {
         self.latest = self.rates();
         if let Some(load) = &mut self.latest {
             if scrape.is_quorate {
-                // Its counter has whole seconds only, so a short window would show either 0 % or far too much.
+                // The CPU counter has whole seconds only, so a short window would show either 0 % or far too much.
                 let cores = self.cpu_of_last_minute.per_second().ok();
                 load.cpu_cores = cores.filter(|_| load.window >= WINDOW);
             }
@@ -169,7 +169,7 @@ impl Value<MemberLoad> {
     }
 }
 
-/// A busy member can pass its old counts soon after a restart, so the start time is compared too.
+/// A busy member's counters can exceed their old values soon after a restart, so the start time is compared too.
 fn is_reset(before: &Sample, now: &Sample) -> bool {
     let counts = |c: &LoadCounters| [c.client_sent, c.cpu_seconds, c.puts, c.put_bytes, c.events];
     let mut pairs = counts(&before.counters).into_iter().zip(counts(&now.counters));
