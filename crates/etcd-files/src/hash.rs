@@ -89,7 +89,7 @@ impl NewestRevisions {
         self.live_keys() - u64::from(self.newest.contains_key(&self.keys.hash(&[])))
     }
 
-    /// The set for hashing at this revision.
+    /// The revisions at or below `compact_revision` that HashKV must include.
     pub fn keep_set(self, compact_revision: i64) -> KeepSet {
         KeepSet::new(self.newest.into_values(), compact_revision)
     }
@@ -119,8 +119,8 @@ impl KvHasher {
         let main = row.revision.main;
         let is_left_out = main > self.revision
             || (main <= self.compact_revision && !self.keep.contains(row.revision))
-            // Releases up to 3.5.15 deleted this tombstone and later ones keep it, so it must not
-            // affect the hash.
+            // etcd up to 3.5.15 deletes a tombstone at the compact revision, while newer releases keep it. It must
+            // therefore not affect the hash.
             || (main == self.compact_revision && row.is_tombstone);
         if !is_left_out {
             self.crc = crc32c::crc32c_append(self.crc, key);

@@ -165,8 +165,8 @@ fn digests_cover_every_bit() {
             match snap::decode(flipped.into(), Path::new("x.snap")) {
                 Err(error) => {
                     let reported = offset(&error, bytes.len()) as usize;
-                    // Corrupt data is reported at the start of the data. Before that, the invalid
-                    // field is reported.
+                    // Damage in the data is reported at the start of the data. Damage in an earlier field is reported
+                    // at that field.
                     assert!(
                         reported == begin || at < begin && reported <= bytes.len(),
                         "{version}: {error}"

@@ -71,7 +71,7 @@ struct Candidate {
 impl<'a> ReadView<'a> {
     /// A view of the published revision.
     pub(super) fn published(store: &'a Store) -> ReadView<'a> {
-        // With this read order, the compact revision can exceed the current one. The view then counts as overtaken.
+        // The two revisions are read separately, so the compact revision can exceed the current one. The view is then stale.
         let current = store.revision();
         ReadView { store, current, compact: store.compact_revision(), pending: None, meter: None }
     }

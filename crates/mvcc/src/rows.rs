@@ -89,7 +89,7 @@ impl Rows {
         order.sort_unstable_by_key(|position| revisions[*position]);
         let mut pairs = vec![P::default(); revisions.len()];
         for chunk in order.chunks(if meter.is_some() { ROWS_PER_CHECK } else { usize::MAX }) {
-            // The rows are already admitted; this checks the bytes fetched so far.
+            // The rows were already counted against the limit. This call only checks the bytes fetched so far.
             meter.map_or(Ok(()), |meter| meter.admit_rows(0))?;
             let keys: Vec<_> = chunk.iter().map(|position| revisions[*position].encode()).collect();
             let rows = self.backend.get_many(Keyspace::Key, &keys)?;

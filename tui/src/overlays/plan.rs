@@ -85,8 +85,8 @@ impl PlanDialog {
         vec![Request::Close, Request::Begin(self.act.clone(), Box::new(self.plan.clone()))]
     }
 
-    /// Whether a key copies the commands instead of being typed as the name. That is so only while the input is empty
-    /// and the name starts with another character.
+    /// Whether a key press copies the commands, instead of being typed into the confirmation field. It copies only
+    /// while the field is empty and the cluster name does not start with that letter.
     fn copies(&self, letter: char, key: KeyEvent, world: &World) -> bool {
         matches!(world.keymap.action(key), Some(Action::Copy | Action::CopyRow))
             && self.input.text().is_empty()

@@ -31,7 +31,7 @@ pub struct Findings {
     is_in_detail: bool,
     /// The selected remedy or link.
     item: Scroll,
-    /// The lines that the details are scrolled up from the selected item. Drawing limits it to the start of the text.
+    /// How many lines the details are scrolled above the selected item. Drawing clamps this at the start of the text.
     lift: std::cell::Cell<usize>,
     /// The displayed finding. Once resolved, it stays until another is selected.
     open: Option<Finding>,
@@ -145,7 +145,8 @@ impl Findings {
                 format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
             lines.extend(text(world.look.symbols.unsure, theme.info, &cause));
         }
-        // The audits may be an hour old, and their statements say so. Without findings there is room for every check.
+        // Always list the audit checks, because their text shows how old they are. List the other checks only if no
+        // finding is open.
         let is_listed =
             |rule| self.open.is_none() || ["consistency", "certificate"].contains(&rule);
         for passed in world.report.passed.iter().filter(|passed| is_listed(passed.rule)) {

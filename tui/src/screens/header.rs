@@ -1,6 +1,6 @@
 //! The header of every screen: the breadcrumb on the left, and the cluster status and mode on the right. On narrow
 //! terminals the middle of the breadcrumb is dropped, then the voter count. The status and mode always stay. The
-//! rule below the status says how many checks it does not cover.
+//! horizontal line below the status shows how many checks could not run.
 
 use std::collections::BTreeSet;
 use std::time::Duration;

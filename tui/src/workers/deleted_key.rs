@@ -16,8 +16,8 @@ use crate::query::{Deleted, KeyValue};
 /// The number of revisions scanned in full. More would be expensive, because the member reads all keys in the range.
 const FULL_SCAN_REVISIONS: i64 = 10_000;
 
-/// The delay between two progress notifications. In some etcd releases, one does not prove that the watch has caught
-/// up.
+/// The delay between two progress notifications. In some etcd releases, a single notification does not prove that the
+/// watch has caught up.
 const PROGRESS_DELAY: Duration = Duration::from_millis(250);
 
 /// If the full scan takes longer than this, fall back to sampling.

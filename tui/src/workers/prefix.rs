@@ -190,7 +190,8 @@ impl Reader<'_> {
         Ok(base)
     }
 
-    /// Bisects for the last byte at which `holds` is true of the key count. It must hold at `low` and not at `high`.
+    /// Binary search for the last byte value whose key count satisfies `holds`. `holds` must be true at `low` and false
+    /// at `high`.
     async fn turning_point(
         &mut self,
         base: &[u8],

@@ -23,10 +23,10 @@
 //! tear is then corruption. With less evidence, the tear is treated as crash damage and repaired.
 //! Corruption in the last batch or two therefore is indistinguishable from a crash.
 //!
-//! A record is verified against the stored checksum of its predecessor. The first one after a tear
-//! can only be verified by its successor. Only an unbroken chain counts, so remains of an older
-//! tail are never mistaken for successors. With `--unsafe-no-fsync`, a power loss can also leave
-//! such a log. Rejecting it is correct, because acknowledged writes are gone.
+//! A record is verified against the stored checksum of its predecessor. The first record after a tear can only be
+//! verified by its successor. Only an unbroken chain counts, so remains of an older tail are never mistaken for
+//! successors. With `--unsafe-no-fsync`, a power loss can also leave a log with a hole. Rejecting it is correct,
+//! because acknowledged writes are gone.
 
 use bytes::Bytes;
 

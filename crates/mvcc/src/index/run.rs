@@ -76,8 +76,8 @@ impl Reader {
     fn read(&mut self) -> usize {
         let mut rest = &self.bytes[self.offset..];
         if self.offset + LINE_BYTES > self.fetched {
-            // Prefetch by hand. No CPU tracks hundreds of streams, and cache lines that are requested together load in
-            // parallel.
+            // Prefetch explicitly, because the hardware prefetcher cannot follow hundreds of runs at once. Cache lines
+            // that are requested together load in parallel.
             std::hint::black_box(rest.iter().take(FETCH_BYTES).step_by(LINE_BYTES).copied().max());
             self.fetched = self.offset + FETCH_BYTES;
         }
@@ -197,7 +197,7 @@ fn sort(sort_entries: &mut [SortEntry], batch: &[u8]) {
     }
 }
 
-/// The first bytes of `rest` and their count, as a number with the same ordering.
+/// Packs the first bytes of `rest` and their count into a number that sorts in the same order as the bytes.
 pub(super) fn digit(rest: &[u8]) -> u64 {
     u64::from_be_bytes(padded(rest)) & !0xff | rest.len().min(DIGIT_BYTES) as u64
 }

@@ -2,15 +2,15 @@
 //! 2006).
 //!
 //! Each node stores the run that lost there, and where its key first differs from the winner's. The winning run's next
-//! row plays only the runs that lost to its predecessor, and the run encodes where it differs from that predecessor.
-//! Nearly every match is therefore decided by comparing two numbers, without reading a key.
+//! row is compared only with the runs that lost to the previous row. The run's encoding already says where these two
+//! rows differ. Nearly every match is therefore decided by comparing two numbers, without reading a key.
 
 use super::packed::{n_common, offset};
 use super::run::{DIGIT_BYTES, Reader, digit};
 
-/// A run and its offset-value code, relative to a base key that is not greater. From the highest bits: the inverted
-/// offset of the first difference, the digit there, and the run number. For the same base key, the smaller code has the
-/// smaller key, unless they tie.
+/// A run and its offset-value code, relative to a base key that is at most the run's key. The fields, from the highest
+/// bits down, are the inverted offset of the first difference, the digit at that offset, and the run number. For the
+/// same base key, the smaller code has the smaller key, unless offset and digit are equal.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Entrant(u128);
 

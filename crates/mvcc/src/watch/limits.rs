@@ -3,7 +3,7 @@
 /// The defaults are the production values.
 #[derive(Clone, Copy, Debug)]
 pub struct WatchLimits {
-    /// Event messages that may be queued for one connection. etcd allows 128. A message here is only a few words,
+    /// Event messages that may be queued for one connection. etcd allows 128. A message here takes little memory,
     /// because events are shared.
     pub queue_deliveries_max: usize,
     /// Bytes of events that may be queued for one connection. One message may overshoot.

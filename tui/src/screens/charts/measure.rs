@@ -19,7 +19,7 @@ use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
 /// Database growth is only shown after observing it for this long.
 const GROWTH_WINDOW_MIN: Duration = Duration::from_mins(2);
 
-/// The time range for a chart that cannot be zoomed: the longest one that this session has filled.
+/// The time range for a chart that cannot be zoomed: the longest range for which this session has data.
 pub fn filled_span(world: &World) -> Duration {
     let observed =
         world.interval.saturating_mul(world.cluster.round.try_into().unwrap_or(u32::MAX));

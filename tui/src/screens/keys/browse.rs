@@ -9,7 +9,7 @@ use crate::query::Entry;
 /// Rows kept in memory on each side of the selection. Tall terminals keep two screens' worth.
 const LINES_KEPT: usize = 600;
 
-/// Eviction starts only when this many times as many rows are loaded.
+/// Eviction starts only when the loaded rows exceed the number to keep by this factor.
 const SLACK: usize = 4;
 
 /// Screen rows not available to the tree.
@@ -110,8 +110,8 @@ impl Keys {
         let shown = self.list.shown(&rows);
         let selected = self.list.selected.as_ref();
         let now = if from_end.is_some() && from_end.as_ref() == selected {
-            // The gap itself was selected from below, so select the key next to where we came from. The rest of the
-            // gap keeps the same ID.
+            // The selection moved up onto the gap, so select the loaded key nearest to the previous selection. The rest
+            // of the gap keeps the same ID.
             (before + shown.len()).saturating_sub(n_before)
         } else {
             shown.iter().position(|row| Some(&row.id) == selected).unwrap_or(before)

@@ -15,7 +15,7 @@ use crate::widgets::{List, Row};
 /// How long writes are counted.
 const WATCH_SPAN: Duration = Duration::from_secs(10);
 
-/// What a row stands for. Every item but a key and the remainder can be opened as a page.
+/// What a row stands for. Every item can be opened as a page, except a single key and the row for the remaining keys.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Item {
     Prefix(Vec<u8>),

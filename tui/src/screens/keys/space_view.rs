@@ -171,7 +171,7 @@ impl Space {
     }
 }
 
-/// The prefixes below `node`, those of its own keys that are among the largest, and the remainder.
+/// The rows for `node`: one per child prefix, one per large key directly under it, and one for all remaining keys.
 fn shares(usage: &Usage, node: &Node) -> Vec<Share> {
     let prefixes = node.children.iter().map(|child| Share {
         item: Item::Prefix(child.prefix.clone()),

@@ -67,13 +67,13 @@ pub fn draw(screen: &LoadScreen, world: &World, buffer: &mut Buffer, rect: Rect)
     }
 }
 
-/// Returns the area below it.
+/// Draws the summary, and returns the area below it.
 fn draw_summary(scope: Scope<'_>, has_panels: bool, buffer: &mut Buffer, rect: Rect) -> Rect {
     let look = &scope.world.look;
     let groups = summary::groups(scope);
     let mut area = Area::new(buffer, rect, &look.symbols);
     let finding = summary::finding(area.width().saturating_sub(2), scope.world);
-    // On the lowest terminals the advice gives way to the table.
+    // On very short terminals, the advice is dropped to make room for the table.
     let room = usize::from(rect.height.saturating_sub(TABLE_HEIGHT + 3)).max(1);
     for line in finding.iter().take(if finding.len() <= room { room } else { 1 }) {
         area.spans(1, line);

@@ -45,7 +45,7 @@ impl<'a> Scope<'a> {
         self.loads().filter_map(value).reduce(|a, b| a + b)
     }
 
-    /// For replicated work, which every member reports in full.
+    /// The maximum over the members. Used for replicated work, which every member reports in full.
     pub fn max(self, value: impl Fn(&MemberLoad) -> Option<f64>) -> Option<f64> {
         self.loads().filter_map(value).reduce(f64::max)
     }

@@ -170,7 +170,7 @@ impl Column {
     }
 }
 
-/// The index at its widest, with the stale marker. It gains a digit so rarely that the table may shift when it does.
+/// The applied index in its widest form, with the stale marker. The table shifts when the index gains a digit, which is rare.
 fn index(member: &MemberSnapshot) -> String {
     member.applied_index.last().map(|index| format!("~{}", count(*index))).unwrap_or_default()
 }

@@ -95,8 +95,8 @@ fn draw_list(world: &World, buffer: &mut Buffer, rect: Rect, selected: Option<us
     n_hidden
 }
 
-/// The lines of each finding. The one at `focus` is expanded, and the others from the top while every title keeps a
-/// row.
+/// The lines of each finding. The finding at `focus` is always expanded. The others are expanded from the top down, as
+/// long as every title still fits.
 fn fitted(entries: Vec<Entry>, focus: usize, room: usize) -> Vec<Vec<Line<'static>>> {
     let focus_height = entries.get(focus).map_or(0, Entry::height);
     let mut spare = room.saturating_sub(focus_height + entries.len().saturating_sub(1));

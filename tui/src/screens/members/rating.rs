@@ -1,5 +1,5 @@
-//! Rates members and their values. A rating is the severity of the finding about it, so a colour always agrees with
-//! the rules and their thresholds.
+//! Rates members and their values. A rating is the severity of the related finding, so a colour always agrees with the
+//! rules and their thresholds.
 
 use ratatui::style::Style;
 use ratatui::text::Span;
@@ -30,14 +30,14 @@ fn worst(
     about_it.filter(|finding| is_relevant(finding)).map(|finding| finding.severity).min()
 }
 
-/// The severity of one of the member's values, or `None` if no rule objects to it.
+/// The severity of one of the member's values, or `None` if no rule flags it.
 pub fn severity(measure: Measure, member: &MemberSnapshot, world: &World) -> Option<Severity> {
     // A finding may rest on older measurements while the current value is unknown.
     measure.of(member)?;
     worst(member, world, |finding| RULES.contains(&(measure, finding.rule)))
 }
 
-/// The member's current value, preceded by a symbol if a rule objects to it.
+/// The member's current value, preceded by a symbol if a rule flags it.
 pub fn rated(measure: Measure, member: &MemberSnapshot, world: &World) -> Span<'static> {
     let look = &world.look;
     let Some(value) = measure.of(member) else {
