@@ -136,7 +136,7 @@ impl Status {
             (DaemonState::Stopped, _) => Some("the agent has stopped"),
             (_, Role::Starting) => Some("the agent is starting"),
             (_, Role::Standby) => self.standby_problem.as_deref(),
-            // A retry that is still running proves nothing yet.
+            // A retry that is still running does not clear the failure.
             _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
             _ => None,
         };

@@ -208,8 +208,9 @@ fn is_older(taken_at: Timestamp, now: Timestamp, days: u32) -> bool {
 /// Once this many backups follow a gap, the gap is accepted as real and not a clock jump.
 const BEHIND_GAP: usize = 3;
 
-/// The reference time for ages, given backup times, newest first. Normally it is now. After a gap longer than the age limit it is the
-/// time before the gap, so that a clock jump cannot delete recent backups.
+/// The time from which backup ages are measured. The backup times must be sorted newest first. Normally it is now.
+/// After a gap longer than the age limit it is the time before the gap, so that a clock jump cannot delete recent
+/// backups.
 pub fn retention_reference(
     taken: impl IntoIterator<Item = Timestamp>,
     now: Timestamp,

@@ -323,7 +323,7 @@ impl SnapshotStore for S3Store {
                 let abort = self.client.abort_multipart_upload().bucket(&self.bucket);
                 match abort.key(key).upload_id(id).send().await {
                     Ok(_) => n_swept += 1,
-                    // Another agent was faster.
+                    // Another agent has already aborted this upload.
                     Err(error) if error.code() == Some("NoSuchUpload") => {}
                     Err(error) => {
                         let action = "abort an unfinished upload";

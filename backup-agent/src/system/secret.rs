@@ -6,7 +6,7 @@ use quorate_input::decode;
 
 use crate::error::{AgentError, Result};
 
-/// The first line, without the marks that editors leave at the beginning and end of files.
+/// The first line, without a byte-order mark or a line ending.
 ///
 /// # Errors
 /// The file cannot be read, or its first line is empty.
@@ -31,7 +31,8 @@ pub fn read_text(path: &Path) -> Result<String> {
     })
 }
 
-/// The file of a systemd credential. A blank one counts as absent: the unit uses it as the default for an optional file.
+/// The file of a systemd credential. A blank file counts as absent, because the unit supplies a blank default for
+/// optional credentials.
 pub fn systemd_credential(name: &str) -> Option<PathBuf> {
     let path = PathBuf::from(std::env::var_os("CREDENTIALS_DIRECTORY")?).join(name);
     (!is_blank(&path)).then_some(path)

@@ -27,8 +27,8 @@ async fn wait_for_second_cluster(store: &Agent) {
     }
 }
 
-/// A running agent switches to the recovered cluster, even with password auth. Its old token has a higher Raft index, which the new members
-/// would wait for.
+/// A running agent switches to the recovered cluster, even with password auth. Its old auth token contains a Raft index
+/// that the new members have not reached, so requests with that token would hang.
 async fn an_agent_follows_a_recovery(version: &str) {
     let mut cluster = Cluster::start(version, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 300, 10).await;

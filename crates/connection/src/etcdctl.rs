@@ -33,7 +33,8 @@ impl EtcdctlVariables {
     /// Adds the TLS files and the login that `config` lacks.
     ///
     /// TLS files would switch an endpoint without a scheme to TLS, so they are added only for `https` endpoints and for
-    /// etcdctl's own. A login would replace the identity in a client certificate, so it is not added to one.
+    /// those from `ETCDCTL_ENDPOINTS`. The login is not added if there is a client certificate, because it would
+    /// override the certificate's identity.
     pub fn complete(&self, mut config: Config) -> Config {
         if config.tls.as_ref().is_none_or(|tls| tls.cert.is_none()) {
             config.credentials = config.credentials.or_else(|| self.credentials.clone());

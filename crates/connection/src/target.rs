@@ -72,7 +72,8 @@ impl Target {
         Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
     }
 
-    /// Applies steps 3 and 4 of [the rule](crate), for a choice that will be saved. Any user can listen on the default endpoint.
+    /// Chooses `ETCDCTL_ENDPOINTS`, or else this host's member (steps 3 and 4 of [the rule](crate)). This is for a
+    /// choice that will be saved. It skips the default endpoint, because any user can listen there.
     ///
     /// # Errors
     /// `ETCDCTL_ENDPOINTS` is not set, and there is no single usable member.
@@ -124,7 +125,8 @@ impl Target {
         }
     }
 
-    /// Whether the default endpoint in `config` fails while this host has, or may have, a member elsewhere or behind TLS.
+    /// Whether detection might choose a member instead of the default endpoint in `config`. That happens if the default
+    /// fails and this host may have a member at another address or behind TLS.
     pub async fn would_differ(config: &Config) -> bool {
         let chosen = Target::choose(config, EtcdctlVariables::default()).await;
         chosen.map_or(true, |target| target.member.is_some_and(|member| member.pid.is_some()))

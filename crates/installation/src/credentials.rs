@@ -51,7 +51,7 @@ fn server_ca(host: &Host, member: &Candidate) -> Option<PathBuf> {
     })
 }
 
-/// False only if the issuer is definitely another one. The connection will report an expired certificate.
+/// False only if the certificate definitely has a different issuer. Expiry is not checked, because the connection reports it.
 fn may_have_signed(roots: Chain, chain: &[CertificateDer<'_>]) -> bool {
     let Some((leaf, intermediates)) = chain.split_first() else { return true };
     let (Ok(cas), Ok(leaf)) = (TrustedCas::new(roots), ParsedCertificate::try_from(leaf)) else {
@@ -148,7 +148,7 @@ fn read_chain(host: &Host, member: &Candidate, file: &Path) -> Result<Chain, Rea
     certificates(host.read(file, member.launch.owner)?.as_bytes()).map_err(ReadError::Invalid)
 }
 
-/// Reports the error, and tells whether root could use the file.
+/// Reports the error, and returns whether root could use the file.
 fn is_only_denied(host: &Host, file: &Path, error: &ReadError) -> bool {
     match error {
         ReadError::Missing => {}

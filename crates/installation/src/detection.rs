@@ -71,7 +71,7 @@ pub enum ProblemKind {
 }
 
 impl Problem {
-    /// Whether an undetected member could be behind this problem.
+    /// Whether this problem may have prevented a member from being detected.
     fn may_hide_a_member(&self) -> bool {
         !matches!(self.kind, ProblemKind::Ignored | ProblemKind::Warning)
     }

@@ -4,7 +4,7 @@
 //!
 //! Each module in `sources` finds *candidates*: a command line, an environment and mounts, plus the way to start them. `merge`
 //! pairs them with the running processes and drops leftovers. `describe` turns each remaining one into an [`Installation`].
-//! Every file is read through `host`, which applies the trust rule.
+//! Every file is read through `host`, which ignores files that an ordinary user could have written.
 
 mod candidate;
 mod credentials;

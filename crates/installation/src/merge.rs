@@ -104,7 +104,7 @@ fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     candidate.settings = running.settings;
     candidate.launch.owner = running.launch.owner;
     candidate.launch.working_dir = running.launch.working_dir;
-    // RKE2 mounts single files at their host paths, and its client certificate not at all.
+    // RKE2 mounts individual files at their host paths, and does not mount its client certificate.
     let is_embedded = matches!(candidate.control, Control::Embedded { .. });
     for mount in running.launch.mounts.into_iter().filter(|_| !is_embedded) {
         if candidate.launch.mounts.iter().all(|known| known.container != mount.container) {
@@ -117,7 +117,7 @@ fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     }
 }
 
-/// A process that nothing else describes is a member of its own, if it is trusted.
+/// A trusted process that matches no other candidate counts as a separate member.
 fn unmanaged(host: &Host, process: &Process) -> Option<Candidate> {
     let (kind, reason) = match () {
         () if process.server.is_none() => return None,
@@ -178,7 +178,7 @@ fn without_leftovers(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> 
     })
 }
 
-/// Drops, and reports, each candidate for which some other candidate gives a reason.
+/// Drops and reports each candidate that another candidate makes redundant.
 fn drop_where(
     host: &Host,
     candidates: Vec<Candidate>,

@@ -5,7 +5,7 @@ use jiff::Timestamp;
 /// 2020-01-01, before k3s had embedded etcd.
 const EARLIEST_SECOND: i64 = 1_577_836_800;
 
-/// A number outside the plausible range is something else, for example `2026122601` for a date and an hour.
+/// A number outside the plausible range is not a Unix timestamp, for example `2026122601` for a date and an hour.
 pub(super) fn from_name(name: &str, now: Timestamp) -> Option<Timestamp> {
     let (_, last) = name.rsplit_once('-')?;
     let digits = last.split('.').next()?;

@@ -8,7 +8,7 @@ use std::path::{Component, Path, PathBuf};
 
 use super::tar;
 
-/// Far more than any configuration needs. It stops a data directory that was included by mistake.
+/// The size limit is far more than any configuration needs. It catches a data directory that was included by mistake.
 const ARCHIVE_BYTES_MAX: usize = 16 << 20;
 const PROBLEMS_MAX: usize = 10;
 
@@ -52,7 +52,7 @@ impl Archive {
             return self.add_directory(path, &metadata);
         }
         if !metadata.is_file() {
-            // A socket in an included directory has no content to lose.
+            // Skip sockets in an included directory, because they have no content.
             let is_named = self.ancestors.is_empty();
             return if is_named { Err(io::Error::other("not a regular file")) } else { Ok(()) };
         }

@@ -69,7 +69,7 @@ pub async fn upload(store: &dyn SnapshotStore, backup: &Manifest, spool: &Path) 
     download(store, backup, stored, &spool.join("included.read-back")).await
 }
 
-/// A lost archive does not keep the snapshot from being copied.
+/// A missing archive does not prevent the snapshot from being copied.
 pub async fn copy(
     backup: &Manifest,
     from: &dyn SnapshotStore,

@@ -172,7 +172,7 @@ impl RestoreKeysCommand {
                 "To restore every key, use --all-keys instead of a prefix.",
             ));
         }
-        // The newest state usually contains the mistake.
+        // Do not default to the newest state, because it usually contains the mistake that is being repaired.
         if point.time.is_none()
             && point.revision.is_none()
             && point.from_backup.is_none()

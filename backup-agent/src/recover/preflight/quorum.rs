@@ -13,7 +13,7 @@ use crate::recover::urls::{accepts_connections, is_loopback};
 use crate::recover::workspace::Access;
 use crate::restore::loopback_server::is_auth_error;
 
-/// A lost host costs this much time at every check, during the outage.
+/// Kept short, because every check waits this long for each lost host, which extends the outage.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 

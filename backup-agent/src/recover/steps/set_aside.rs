@@ -65,7 +65,7 @@ pub fn start_commands(in_place: &InPlace, index: usize) -> Vec<String> {
 pub async fn start(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<()> {
     let (host, member) = in_place.member(index);
     match index {
-        // This is the last moment at which only one cluster can accept writes.
+        // This is the last chance to prevent two clusters from accepting writes.
         0 => reject_old_quorum(workspace, in_place).await?,
         _ => drop(workspace.change(host, stop::set_aside(workspace, in_place, index)).await?),
     }

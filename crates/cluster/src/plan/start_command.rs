@@ -86,7 +86,8 @@ impl NewMember<'_> {
         self.cluster.members.iter().filter_map(|member| member.db_quota.last().copied()).max()
     }
 
-    /// The gates that are on at all other members. Quorate is left out, because naming a gate can make it stricter.
+    /// The feature gates that are enabled on all other members. `None` for Quorate, which can behave more strictly when
+    /// a gate is set explicitly.
     fn feature_gates(&self) -> Option<String> {
         let gates = self.others().next().filter(|first| !is_quorate(first))?.features.last()?;
         let is_on_all = |gate: &&String| {

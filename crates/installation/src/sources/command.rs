@@ -53,7 +53,7 @@ fn script_command(script: &str, environment: &BTreeMap<String, Setting>) -> Opti
     Some(expand_command(&words, |name| environment.get(name).map(|it| it.value.clone())))
 }
 
-/// Rewrites `--name=$NAME` to `--name=${NAME}`. A shell expands both, but systemd's rules only the second.
+/// Rewrites `--name=$NAME` to `--name=${NAME}`. A shell expands both, but systemd expands only the second.
 fn with_braces(word: &str) -> String {
     let mut parts = word.split('$');
     let mut text = parts.next().unwrap_or_default().to_owned();

@@ -22,7 +22,7 @@ use crate::launch::Launch;
 const PROGRAM_DIRS: [&str; 4] = ["/usr/local/bin", "/usr/bin", "/bin", "/snap/bin"];
 const TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_OUTPUT_BYTES: u64 = 64 << 20;
-/// What the start script of Bitnami's image sets, unless the container does.
+/// The default settings of the start script in Bitnami's image. The container's own settings override them.
 const BITNAMI_DEFAULTS: [(&str, &str); 2] =
     [("ETCD_DATA_DIR", "/bitnami/etcd/data"), ("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")];
 

@@ -102,7 +102,7 @@ impl Process {
         self.units().any(|it| it == unit)
     }
 
-    /// Any user of the Kubernetes cluster may be able to start a pod that runs as root.
+    /// Whether the process runs in a pod. Pods are not trusted, because any Kubernetes user may be able to start one as root.
     pub fn is_in_pod(&self) -> bool {
         self.is_contained && self.cgroups.contains("kubepods")
     }
@@ -110,7 +110,8 @@ impl Process {
     /// The member as it is running. `None` if its settings are unknown.
     pub fn candidate(&self, host: &Host) -> Option<Candidate> {
         let server = self.server.filter(|_| self.is_readable)?;
-        // Its unit may run a script. But a server that was started from cron or ssh is in their units, too.
+        // Match the unit by name, because it may start the server through a script. Other units do not count: a server
+        // started from cron or ssh also belongs to the unit of cron or sshd.
         let unit =
             self.units().find(|unit| unit.contains("etcd") || unit.contains("quorate-server"));
         let (kind, control) = match unit {
@@ -141,7 +142,7 @@ fn program_name(dir: &Path) -> Option<String> {
     };
     // An upgrade replaces the file while the server runs.
     let name = file_name(&executable).trim_end_matches(" (deleted)");
-    // A user can give `sudo` any arguments, and a hard link gives it any name.
+    // Ignore setuid programs: a user could hard-link `sudo` under a server's name and run it with any arguments.
     let is_setuid = || fs::metadata(&link).is_ok_and(|it| ownership(&it).1 & 0o4000 != 0);
     (server_named(name).is_none() || !is_setuid()).then(|| name.to_owned())
 }

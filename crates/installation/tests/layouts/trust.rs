@@ -70,7 +70,7 @@ fn a_manifest_planted_in_tmp_neither_steers_nor_blocks() {
         std::fs::read_to_string(host.path(MANIFEST)).unwrap().replace("/var/lib/etcd", "/etc");
     host.rename(MANIFEST, "/root/etcd.yaml");
     host.write("/tmp/etcd.yaml", &planted);
-    // Only root can give a file away.
+    // Only root can change a file's owner.
     if std::os::unix::fs::chown(host.path("/tmp/etcd.yaml"), Some(MALLORY), None).is_err() {
         host.chmod("/tmp/etcd.yaml", 0o666);
     }

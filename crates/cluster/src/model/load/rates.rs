@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Top;
 use crate::model::{MemberId, Value, span};
 
-/// The load on one member. The polling requests of this process are not included in the methods.
+/// The load on one member. The per-method rates exclude this process's own polling requests.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberLoad {
@@ -28,7 +28,7 @@ pub struct MemberLoad {
     pub writes_per_second: Option<f64>,
     /// The size of the keys and values that were put.
     pub written_bytes_per_second: Option<f64>,
-    /// The highest rate of responses or writes in the last minute, which the disk percentiles also cover.
+    /// The highest rate of responses or writes in the last minute. The disk latency percentiles cover the same minute.
     pub peak_bytes_per_second: f64,
     pub keys: Option<u64>,
     pub watchers: Option<u64>,
@@ -75,7 +75,7 @@ pub struct LeaseLoad {
     pub ended_per_second: f64,
     /// Only the leader renews leases.
     pub renewed_per_second: f64,
-    /// Granted minus ended since the member started. No metric has the number of leases.
+    /// Leases granted minus leases ended since the member started. No metric reports the total number of leases.
     pub added_since_start: u64,
     /// The mean TTL of the leases granted in the window or, if there were none, since the member started.
     pub mean_ttl_seconds: Option<f64>,
