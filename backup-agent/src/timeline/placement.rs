@@ -32,7 +32,8 @@ pub struct Placement {
 }
 
 impl Placement {
-    /// Moves a manifest into its timeline. Returns the last backups from before a key loss, which must be pinned before it is stored.
+    /// Assigns the manifest to its timeline. Returns the last backups from before a key loss, which must be pinned
+    /// before the manifest is stored.
     pub fn apply_to(self, manifest: &mut Manifest) -> Vec<Manifest> {
         manifest.snapshot.object = manifest.id.snapshot_object(&self.timeline);
         (manifest.cluster_id, manifest.lineage) = (self.timeline, Some(self.lineage));
@@ -112,7 +113,7 @@ pub fn place(
     if evidence.contradicts_key_count(history.revision(), manifest.snapshot.total_keys)
         && !overlap.is_contradicted
     {
-        // The revisions that look equal may lie after the fork.
+        // Revisions that look equal may lie after the fork, so they do not locate it.
         overlap = Overlap { shared: None, is_contradicted: true };
     }
     let start = |timeline, cause, series| {

@@ -19,7 +19,7 @@ use tokio::time::timeout;
 
 /// Caps `--max-concurrent-streams`, whose default of 2^32 - 1 is effectively unlimited.
 const STREAMS_MAX: u32 = 100_000;
-/// How long running RPCs get to finish at shutdown. It is longer than the member waits for their results.
+/// How long running RPCs get to finish at shutdown. This exceeds the time that the member waits for pending proposals.
 const DRAIN_TIME: Duration = Duration::from_millis(1500);
 /// grpc-go raises a shorter keepalive interval to this.
 const KEEPALIVE_INTERVAL_MIN: Duration = Duration::from_secs(1);

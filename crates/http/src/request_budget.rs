@@ -204,7 +204,8 @@ mod tests {
         assert_eq!((budget.taken(), budget.refused()), (0, 2));
     }
 
-    /// A request in its grace period takes memory that becomes free. Larger requests, and those beyond the limit, get no grace period.
+    /// A request in its grace period can reserve memory as it becomes free. Larger requests, and those beyond the
+    /// limit, get no grace period.
     #[tokio::test]
     async fn small_requests_get_a_grace_period() {
         let budget = RequestBudget::new(100_000);

@@ -1,4 +1,4 @@
-//! Limits the total memory of responses that clients have not read yet.
+//! Limits the total memory of responses that clients have not read yet. One response's reservation is called a [`Share`].
 //!
 //! When the budget is full, a read waits, and is rejected after a timeout. Responses that their clients have stopped reading are
 //! dropped to make room. Small responses are not counted. For requests, see `request_budget`.
@@ -23,7 +23,7 @@ const STALL_TIME: Duration = Duration::from_secs(5);
 /// How often a waiting read checks for stalled responses.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Small reads that may wait for the disk at a time.
+/// The maximum number of small reads that wait for the disk concurrently.
 const SMALL_READERS_MAX: usize = 16;
 
 /// Limits response memory and the number of concurrent reads.
@@ -39,7 +39,8 @@ pub struct ResponseBudget {
 #[derive(Debug)]
 struct Pool {
     memory: Budget,
-    /// The contents of all shares, by number. Holding the shares themselves would make the types recursive, which adds minutes to the build.
+    /// The contents of every [`Share`], by its number. Storing the shares themselves would make the types recursive,
+    /// which adds minutes to the build.
     waiting: Mutex<BTreeMap<u64, Arc<Waiting>>>,
     numbers: AtomicU64,
     dropped: AtomicU64,

@@ -39,7 +39,7 @@ pub struct Credentials {
     verified: Option<Caller>,
     token: Option<String>,
     certificate: Option<Arc<str>>,
-    /// The token's user, once it has been looked up. Only the request statistics read these two.
+    /// The token's user, once it has been looked up. Only the request statistics read this field and `shared_user`.
     user: OnceLock<Arc<str>>,
     shared_user: Option<SharedUser>,
 }

@@ -226,7 +226,7 @@ impl Probe {
                 Err(reason) => {
                     has_failed = true;
                     lines.push_str(&format!("[-]{check} failed: {reason}\n"));
-                    // The reads would only wait for the same disk.
+                    // Skip the remaining checks, because their reads would hang on the same stalled disk.
                     if *check == DISK_CHECK {
                         break;
                     }

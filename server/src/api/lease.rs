@@ -52,11 +52,12 @@ async fn renew(context: &Context, id: i64) -> Result<i64, Status> {
 
 /// Renews a lease on this member, which a quorum must confirm as the leader first.
 ///
-/// Any later leader is elected after the confirmation began and restarts the TTL from there, so the lease lives for its
-/// full TTL from the moment the client sent the request.
+/// Any later leader is elected after the confirmation began, and restarts the TTL at its election. So the lease lives
+/// for at least its full TTL from when the client sent the request.
 pub(super) async fn renew_on_leader(context: &Context, id: i64) -> Result<i64, Status> {
     let lessor = &context.state.lessor;
-    // The lease must not expire while its renewal waits for the quorum. A later deadline promises nothing yet.
+    // Extend the deadline first, so that the lease cannot expire while the renewal waits for the quorum. This is safe,
+    // because the client has no response yet.
     if let Some(term) = lessor.term() {
         lessor.renew(term, id);
     }
@@ -229,7 +230,7 @@ impl Lease for LeaseApi {
         let bytes = forward::to_leader(&self.context, ForwardKind::LeaseTimeToLive, body).await?;
         let mut response =
             LeaseTimeToLiveResponse::decode(bytes).map_err(|error| status::from_decode(&error))?;
-        // The permissions are this member's, and must be at least as new as the keys.
+        // Permissions are checked against this member's state, which must be at least as new as the leader's list of keys.
         if request.keys && self.context.state.auth.is_enabled() {
             self.context.linearize().await?;
         }

@@ -79,7 +79,7 @@ impl Context {
         if n_items <= INLINE_ITEMS_MAX {
             return Ok(work());
         }
-        // Not a read permit: those may all be stuck on the disk, and renewals come through here.
+        // Do not use a read permit. All of those may be stuck on the disk, and lease renewals take this path.
         Ok(run_blocking(self.answers.list().await?, work).await?.0)
     }
 

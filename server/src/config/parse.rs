@@ -145,7 +145,7 @@ fn serve_command() -> Command {
     command.arg(stray)
 }
 
-/// The default is part of the text: a clap default would be indistinguishable from a flag that shadows its variable.
+/// The default appears only in the help text. A clap default would look like an explicit flag, which conflicts with the variable.
 fn help_text(flag: &Flag) -> String {
     let ignored = if flag.support == Support::Ignored { " (ignored)" } else { "" };
     match flag.default {

@@ -138,7 +138,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     super::systemd::notify_ready();
     let (raft, fault) = (context.raft.clone(), server.member.fatal.clone());
     server.member.tasks.spawn(super::systemd::ping_watchdog(async move || {
-        // A blocked runtime never gets here, and a member with a fatal error is about to exit.
+        // The watchdog is not pinged if the runtime is blocked, or if the member has a fatal error and is about to exit.
         raft.wait_applied(raft.applied_index()).await && fault.borrow().is_none()
     }));
     let ended = wait_for_stop(&server.member, &mut signals).await;

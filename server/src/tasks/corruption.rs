@@ -126,7 +126,7 @@ impl CorruptionCheck {
         }
         for (id, answer) in &answers {
             let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-            // No member can be ahead of a leader that confirmed its leadership afterwards.
+            // The leader confirmed its leadership after this response, so a healthy member cannot be ahead of it.
             if revision > second.hash_revision || answer.compact_revision > second.compact_revision
             {
                 tracing::warn!(member = format_args!("{id:x}"), "member is ahead of the leader");

@@ -38,7 +38,7 @@ impl LeaseKeeper {
         let local = Some(self.state.cluster.local_id());
         let mut leadership = self.raft.watch_leader();
         while leadership.wait_for(|now| now.leader == local).await.is_ok() {
-            // This also applies all entries of earlier terms, so no lease is missed.
+            // Confirming leadership also waits until all entries of earlier terms are applied, so no lease is missed.
             let Ok(Some(term)) = self.raft.confirm_leadership().await else {
                 tokio::time::sleep(EXPIRY_INTERVAL).await;
                 continue;
@@ -97,7 +97,7 @@ impl LeaseKeeper {
             Ok(Ok(_)) => self.metrics.lease.expired.inc(),
             // Its holder revoked it first.
             Ok(Err(EtcdError::LeaseNotFound)) => {}
-            // The cause, a leader change or a stalled disk, is logged once and not per lease.
+            // Do not log each lease. The cause, a leader change or a stalled disk, is logged once elsewhere.
             Err(ProposeError::Rejected) => {}
             Ok(Err(error)) => {
                 tracing::warn!(lease_id = format_args!("{id:016x}"), %error, "failed to revoke lease");

@@ -50,8 +50,8 @@ async fn start_learner(fixture: &mut Fixture, leader: usize) -> (usize, u64) {
     (n, id)
 }
 
-/// The one member that remains is not the removed leader, so that leader must not read without a quorum.
-/// etcd can serve a stale read here.
+/// The leader of a two-member cluster is removed. It is then not the remaining voter, so it must not serve a read
+/// without a quorum check. etcd can serve a stale read here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_removed_leader_of_two_serves_no_stale_read() {
     for _ in 0..3 {

@@ -95,7 +95,7 @@ async fn membership_changes_are_logged_by_every_member() {
             "removed-remote-peer-urls": learner.peer_ur_ls,
         });
         assert_fields(&removed, &expected);
-        // The initial members may have been logged before it.
+        // Take the last record, because the initial members may have been logged before the learner.
         let added = fixture.logged(n, "added member").pop().expect("`added member` is logged");
         let expected = json!({
             "added-peer-id": learner_id,
@@ -158,7 +158,7 @@ async fn a_slow_sync_is_logged_once() {
     disk.slow_down(Duration::from_millis(1200));
     put(url, "k", "first").await;
     put(url, "k", "second").await;
-    // A sync of a background proposal that is still running must complete as a slow one.
+    // Wait, so that a background proposal's sync that is still running finishes while the disk is slow.
     sleep(Duration::from_secs(2)).await;
     disk.recover();
     put(url, "k", "fast").await;

@@ -212,7 +212,7 @@ async fn unread_responses() {
     let write = RequestOp { request: Some(Op::RequestPut(put("other", 1))) };
     let txn = TxnRequest { success: vec![write, range], ..TxnRequest::default() };
     let delete = DeleteRangeRequest { key: "k00".into(), prev_kv: true, ..Default::default() };
-    // The first window blocks the whole response, and the second lets a little through.
+    // A flow-control window of 0 blocks the whole response, and one of 100 bytes lets a little through.
     for window in [0, 100] {
         let greedy = connect(port, window).await;
         let mut unread = Vec::new();
@@ -269,7 +269,7 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
     let mut member = member(dir.path());
     let port = member.client;
     let mut held = Vec::new();
-    // The first window blocks all events, and the second lets a little through.
+    // The first flow-control window size blocks all events, and the second lets a little through.
     for window in [0, 100_000] {
         for _ in 0..n_streams / 200 {
             let client = connect(port, window).await;

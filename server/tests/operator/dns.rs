@@ -149,7 +149,8 @@ async fn slow_dns_works_with_peer_tls() {
     network.restart_with_slow_dns(&mut members, Duration::from_secs(4)).await;
 }
 
-/// A name in one flag matches its address in another, at bootstrap and when joining, even if the record appears late.
+/// A host name in one flag matches its IP address in another flag. This holds at bootstrap and when joining, even if
+/// the DNS record appears late.
 #[tokio::test]
 async fn peer_urls_are_compared_by_address() {
     for network in Network::for_both_servers() {

@@ -50,7 +50,7 @@ impl Complications {
             for n in others {
                 fixture.cluster.members[n].process.signal(Signal::STOP).unwrap();
             }
-            // By then, all writers connected to the leader have proposed.
+            // Wait until all writers connected to the leader have proposed.
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }

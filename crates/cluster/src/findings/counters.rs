@@ -12,7 +12,7 @@ use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
 use crate::plan::Operation;
 use crate::text::short_duration;
 
-/// With this many revisions of history, a lack of compaction is no longer explained by the cluster being new or idle.
+/// Below this many revisions, a cluster that has not compacted may simply be new or idle.
 const HISTORY_MIN: i64 = 10_000;
 
 /// Longer than any common compaction period.
@@ -27,7 +27,7 @@ const EVENTS_MIN: u64 = 10;
 /// Rarer events than this are background noise.
 const EVENTS_PER_HOUR_MIN: f64 = 1.0;
 
-/// History is being compacted.
+/// Checks that the history is being compacted.
 pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known()).max();
     let Some((&compacted, &revision)) = compacted.zip(cluster.revision.known()) else {
@@ -105,7 +105,7 @@ fn frequent(
     Verdict::Checked(vec![finding])
 }
 
-/// Round trips between the members leave room within Raft's timeouts.
+/// Checks that round trips between the members are well within Raft's timeouts.
 pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if cluster.members.len() == 1 {
         return Verdict::NotApplicable("the member has no peers".into());

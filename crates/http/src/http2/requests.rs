@@ -25,7 +25,8 @@ const CONTINUATIONS_MAX: usize = 32;
 const PIECES_BYTES: usize = 16 * 1024;
 /// Spare capacity after a message, so that the header of its log entry can be appended without copying.
 const SPARE_BYTES: usize = 64;
-/// Padding that is worth a WINDOW_UPDATE. Consumed data can hold back another half of the window, so this must be well below half.
+/// A WINDOW_UPDATE is sent after this much padding. It must be well below half the window, because the credit for
+/// consumed data can be withheld for up to another half.
 const PADDING_CREDIT_BYTES: usize = STREAM_WINDOW as usize / 8;
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
@@ -223,7 +224,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if more > 0 && !is_end {
             self.allow(slot, more);
         }
-        // It is charged to the request budget, or rejected, after all available input has been read.
+        // The partial message is charged to the request budget, or rejected, after all available input has been read.
         self.due.push(slot);
         if is_too_long && !is_end {
             self.dispatch(slot, Request::Unwanted);
@@ -329,7 +330,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         let Some(Slot { stream, waker, call }) = self.streams.slots.get_mut(slot) else {
             return;
         };
-        // Even if the stream has closed, so that the slot's next stream can be woken.
+        // Clear the flag even if the stream has closed, so that the slot's next stream can be woken.
         call.clear_woken();
         let Some(stream) = stream else { return };
         if stream.is_expired_on_arrival() {

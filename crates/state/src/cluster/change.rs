@@ -100,7 +100,7 @@ fn quorum(voters: usize) -> usize {
     voters / 2 + 1
 }
 
-/// Started voters must be a quorum of the set enlarged by `added`.
+/// The started voters must still form a quorum once `added` is counted as a voter.
 fn check_started(voters: &[&Member], added: usize) -> Result<(), EtcdError> {
     let started = voters.iter().filter(|m| is_started(m)).count();
     // A single started member may always add a second one.

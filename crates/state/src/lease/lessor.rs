@@ -31,11 +31,12 @@ pub enum Renewal {
     Renewed(i64),
     /// The lease has expired, or a checkpoint of it is in flight. The outcome is known once that entry is applied.
     Pending,
-    /// Renewed here, but the next leader would start from a checkpoint. The caller must clear it through the log.
+    /// Renewed on this member, but the next leader would start from an older checkpoint. The caller must clear the
+    /// checkpoint through the log.
     Checkpointed,
     /// No such lease.
     NotFound,
-    /// This member does not track the deadlines in that term.
+    /// This member is not tracking deadlines as the leader of the requested term.
     NotLeading,
 }
 
@@ -379,7 +380,8 @@ mod tests {
         assert_eq!(lessor.renew(3, 7), Renewal::Renewed(10));
     }
 
-    /// Otherwise the next leader would expire the lease before the time that its holder was promised.
+    /// A renewal must also clear the checkpoint. Otherwise the next leader would expire the lease earlier than its
+    /// holder was promised.
     #[test]
     fn a_renewal_is_complete_only_without_a_checkpoint() {
         let (clock, lessor) = lessor();

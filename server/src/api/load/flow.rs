@@ -72,7 +72,7 @@ pub struct Call {
     /// The gRPC path.
     pub method: &'static str,
     pub key: Text,
-    /// False for a stream's message, which adds bytes but is no request.
+    /// False for a stream's message, which adds bytes but does not count as a request.
     pub is_request: bool,
     pub has_failed: bool,
     pub request_bytes: usize,
@@ -98,7 +98,7 @@ impl Flow {
         Flow { address, user: call.client.user, method: call.method, prefix: call.key.prefix() }
     }
 
-    /// Not keyed: the tables have a fixed size and compare whole flows, so a collision costs only an eviction.
+    /// The hash needs no secret key: the tables have a fixed size and compare whole flows, so a collision costs only an eviction.
     pub(super) fn hash(&self) -> u64 {
         let address = match self.address {
             Some(IpAddr::V4(address)) => u64::from(address.to_bits()),

@@ -42,7 +42,7 @@ impl LoadTracker {
 }
 
 impl Meter<'_> {
-    /// Without this, the request counts as failed.
+    /// Marks the request as successful. Without this call, it counts as failed.
     pub fn succeed(&mut self, response: &impl Message) {
         self.response_bytes = Some(response.encoded_len());
     }
@@ -61,7 +61,7 @@ pub(super) fn client(rpc: &Rpc, credentials: &Credentials) -> Client {
     Client { remote: rpc.remote, user: Text::new(credentials.name().as_bytes()) }
 }
 
-/// A request without a key that has just ended. It has failed if it has no response.
+/// The record of a finished unary request that has no key. `response_bytes` is `None` if the request failed.
 pub(super) fn unary(
     rpc: &Rpc,
     client: Client,
@@ -144,7 +144,7 @@ impl Drop for RouterMeter {
         let user = name.map(|name| Text::new(name.as_bytes())).unwrap_or_default();
         let client = Client { remote: self.rpc.remote, user };
         let mut call = unary(&self.rpc, client, self.request_bytes, self.response_bytes);
-        // These wait for another client.
+        // These methods wait for another client, so their duration says nothing about the server.
         if matches!(call.method, "/v3lockpb.Lock/Lock" | "/v3electionpb.Election/Campaign") {
             call.took = None;
         }

@@ -68,7 +68,7 @@ struct Periods<T> {
 
 impl<T: Default> Periods<T> {
     fn advance(&mut self, number: u64) {
-        // A third period would not be reported, so two rotations clear everything.
+        // Only two periods are kept, so two rotations clear everything.
         for _ in 0..number.saturating_sub(self.number).min(2) {
             std::mem::swap(&mut self.current, &mut self.previous);
             *self.current = T::default();

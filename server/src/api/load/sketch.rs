@@ -1,7 +1,7 @@
 //! The Space-Saving heavy-hitters sketch (Metwally, Agrawal and El Abbadi, 2005).
 //!
-//! When the table is full, a new flow replaces the lightest one and inherits its weight as an upper bound on what the
-//! table has missed of it. A flow with more than 1/[`CAPACITY`] of the total weight is therefore always in the table.
+//! When the table is full, a new flow replaces the lightest one and inherits its weight as an upper bound on the new
+//! flow's uncounted traffic. A flow with more than 1/[`CAPACITY`] of the total weight is therefore always in the table.
 
 use super::flow::Flow;
 use std::collections::BTreeMap;
@@ -45,7 +45,7 @@ impl Counts {
 pub(super) struct Estimate {
     /// What was counted since the flow entered the table. Never too high.
     pub counts: Counts,
-    /// The most weight that it can have had before.
+    /// An upper bound on the flow's weight from before it entered the table.
     pub missed: u64,
 }
 
@@ -79,7 +79,7 @@ impl Sketch {
         self.entries[at].1.add(counts);
     }
 
-    /// The most weight that a flow outside the table can have.
+    /// The floor: the highest weight that a flow outside the table can have.
     fn floor(&self) -> u64 {
         self.weights.iter().copied().min().unwrap_or_default()
     }
@@ -95,7 +95,7 @@ pub(super) struct Merged {
 #[derive(Debug, Default)]
 struct Tally {
     estimate: Estimate,
-    /// The floors of the sketches that have the flow.
+    /// The sum of the floors of the sketches that contain the flow.
     floors: u64,
 }
 
@@ -112,7 +112,7 @@ impl Merged {
         }
     }
 
-    /// Each sketch that lacks a flow may have missed up to its floor of it.
+    /// A sketch that lacks a flow may have missed some of its weight, up to that sketch's floor.
     pub(super) fn estimates(&self) -> Vec<(Flow, Estimate)> {
         let estimate = |(flow, tally): (&Flow, &Tally)| {
             let missed = tally.estimate.missed + (self.floors - tally.floors);

@@ -35,7 +35,7 @@ pub(super) const SYMBOLS: &[u8; 256] = b"012aceiost\
 pub(super) fn decode(encoded: &[u8]) -> Option<Vec<u8>> {
     // The shortest code has five bits.
     let mut decoded = Vec::with_capacity(encoded.len() * 8 / 5);
-    // The bits of the code read so far, and the first code and symbol of their length.
+    // `code` holds the `length` bits read so far. `first` and `symbol` are the first code and symbol index of that length.
     let (mut code, mut length) = (0u32, 0usize);
     let (mut first, mut symbol) = (0u32, 0u32);
     for bit in encoded.iter().flat_map(|byte| (0..8).rev().map(move |shift| byte >> shift & 1)) {
