@@ -80,7 +80,7 @@ pub struct RaftConfig {
     pub heartbeat: Duration,
     /// `--election-timeout`.
     pub election: Duration,
-    /// `--initial-election-tick-advance`: a starting member may campaign after one heartbeat less than the timeout.
+    /// `--initial-election-tick-advance`: a starting member may campaign early, without waiting for a full election timeout.
     pub initial_election_tick_advance: bool,
     /// `--pre-vote`.
     pub pre_vote: bool,

@@ -42,7 +42,8 @@ pub enum TimeoutCause {
     Plain,
     /// A leader was elected shortly after the request started, so the previous leader may have lost the request.
     LeaderFailure,
-    /// The leader (on the leader: a quorum) has not been continuously connected since the request started.
+    /// The connection to the leader was interrupted after the request started. On the leader, this means the connection
+    /// to a quorum.
     ConnectionLost,
 }
 

@@ -18,8 +18,8 @@ pub struct Peer {
     /// URLs at which other members reach it.
     pub peer_urls: Vec<String>,
     pub is_learner: bool,
-    /// A new voter that does not count towards quorums yet, because the cluster would lose quorum. An example is a second
-    /// member that has not started. In every other case a new voter counts at once, as in etcd.
+    /// A new voter that does not count towards quorums yet, because counting it would cost the cluster its quorum. An
+    /// example is a second member that has not started. In every other case a new voter counts at once, as in etcd.
     pub is_joining: bool,
 }
 

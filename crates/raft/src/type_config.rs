@@ -136,9 +136,9 @@ impl RaftPayload for EntryData {
         EntryData::Command(data)
     }
 
-    /// openraft passes back the membership that it was given with this payload. This crate never triggers a call
-    /// without a change payload; in such a call the peer URLs would be unknown, and the state machine would keep those
-    /// it has.
+    /// openraft passes back the membership that it was given with this payload. This crate only triggers the call for
+    /// configuration changes. For any other payload the peer URLs would be unknown, and the state machine would keep
+    /// its current ones.
     fn with_membership(self, membership: CoreMembership) -> Self {
         let (change, after) = match self {
             EntryData::Change(change) => (change.change.clone(), change.after.clone()),

@@ -88,7 +88,8 @@ mod tests {
 
     const SECOND: Duration = Duration::from_secs(1);
 
-    /// The seconds at which a leader transfers, given its syncs per second and whether it is slower in each second.
+    /// Simulates a leader, and returns the times (in seconds) at which it transfers leadership. The inputs are its
+    /// syncs per second, and whether it is slower in each second.
     fn transfers(seconds: u32, syncs: usize, is_slower: impl Fn(u32) -> bool) -> Vec<u32> {
         let (start, mut times) = (Instant::now(), SyncTimes::default());
         let mut damping = Damping::new(SECOND);

@@ -103,8 +103,8 @@ impl LeaderOps {
         self.append(base, change, after).await
     }
 
-    /// Makes each joining voter count towards the quorum as soon as that does not lose the quorum. Returns immediately
-    /// if there are none.
+    /// Makes each joining voter count towards the quorum as soon as the cluster can do so without losing quorum.
+    /// Returns immediately if there are no joining voters.
     pub(crate) async fn activate_joining(&self) -> Result<(), LeaderOpError> {
         let joining: Vec<MemberId> = {
             let membership = self.progress.membership.borrow();

@@ -46,8 +46,8 @@ pub(crate) async fn watch<O: Send + 'static>(raft: Raft<O>) {
     }
 }
 
-/// True if too few voters can reach this member to form a quorum, while the voters that it can reach form one without
-/// it.
+/// True if too few voters can connect to this member to form a quorum, although the voters that this member can connect
+/// to could form a quorum without it.
 fn is_cut_off<O: Send + 'static>(raft: &Raft<O>, time_limit: Duration) -> bool {
     let membership = raft.membership();
     let voters: Vec<_> = membership.membership.counting().collect();

@@ -191,9 +191,9 @@ impl Boot {
         }
     }
 
-    /// The index up to which replaying the log cannot rebuild the state. A restored directory starts with a database that no
-    /// entry produced, and a snapshot record at its index. A follower without that state must get a snapshot, never the
-    /// entries.
+    /// The index up to which replaying the log cannot rebuild the state. A restored directory starts with a database
+    /// that was not built from log entries, and has a snapshot record at that database's index. A follower without that
+    /// state must get a snapshot, never the entries.
     fn first_state(&self, applied: u64) -> u64 {
         first_state(&self.replay).min(applied)
     }

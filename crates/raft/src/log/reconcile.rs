@@ -98,8 +98,8 @@ fn reject_lost_tail(
 }
 
 /// A committed entry never changes, so a state that applied a different entry does not belong to this log. The
-/// exception is a restored directory, which starts with a state that no entry produced and a snapshot record at its
-/// index.
+/// exception is a restored directory, whose initial state was not built from log entries. Its log has a snapshot record
+/// at that state's index.
 fn reject_conflicting_entry(
     dir: &Path,
     replay: &Replay,
@@ -121,8 +121,9 @@ fn reject_conflicting_entry(
     )))
 }
 
-/// A leader's snapshot lists its recipient as a member, unless it predates the recipient's joining; in that case
-/// nothing in the log is committed yet. Any other state that does not list the log's member is from another cluster.
+/// A leader's snapshot lists its recipient as a member, unless the snapshot was taken before the recipient joined. In
+/// that case, nothing in the recipient's log is committed yet. Any other state that does not list the log's member is
+/// from another cluster.
 fn reject_other_cluster(dir: &Path, replay: &Replay, state: &StateSide<'_>) -> Result<(), Fatal> {
     let member = replay.metadata.node_id();
     let is_new = replay.hard_state.commit() == 0;

@@ -1,7 +1,7 @@
 //! The log's queue and the one thread that writes it. The thread drains the queue, appends all frames, syncs once and
 //! notifies everyone who waited: group commit. Votes take the same path, so they are ordered with the entries.
 //!
-//! Pushing never blocks, because openraft's core does it. Instead, new entries are admitted to raft only while
+//! Pushing never blocks, because the caller is openraft's core. Instead, new entries are admitted to raft only while
 //! [`WriterHandle::unsynced_bytes`] is below a limit (see `LogStore::has_room`).
 
 use std::panic::{AssertUnwindSafe, catch_unwind};

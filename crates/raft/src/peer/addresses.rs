@@ -6,7 +6,7 @@ use crate::membership::Membership;
 use crate::peer::transport::SharedTransport;
 
 /// The transport gets the applied membership plus the members of the newest change in the log. That change may never
-/// commit, so it only adds addresses and never removes any.
+/// commit, so it can add addresses but never remove any.
 pub(crate) struct Addresses {
     transport: SharedTransport,
     known: Mutex<(Membership, Option<Membership>)>,

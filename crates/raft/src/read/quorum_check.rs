@@ -1,9 +1,10 @@
-//! Confirms that a majority still follows the leader. A linearizable read needs a confirmation from after the read
-//! began.
+//! Confirms that a majority still follows the leader. A linearizable read needs a confirmation that was requested after
+//! the read began.
 //!
-//! openraft's own tracking is not enough. It records when it sent the last request that a follower answered, but it
-//! also counts the response to an append as the response to a later empty append, because both end at the same entry. A
-//! leader that resumes after a process pause finds such old responses and would serve stale reads.
+//! openraft's own tracking is not enough. For each follower, it records the send time of the last answered request. But
+//! an append and a later empty append end at the same entry, so openraft can mistake a response to the first for a
+//! response to the second. A leader that resumes after a process pause would receive such old responses and serve stale
+//! reads.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -36,8 +37,9 @@ pub(crate) struct ConfirmRequest {
     pub(crate) answer: oneshot::Sender<bool>,
 }
 
-/// Whether the followers of `leader` are a majority of the voters in the newest membership in its log. False once this
-/// member has voted for another leader, because the membership may then be a later leader's.
+/// Whether the members that follow `leader` are a majority of the voters, according to the newest membership in this
+/// member's log. Returns false once this member has voted for another leader, because that membership may then come
+/// from the other leader.
 pub(crate) fn is_majority(
     core: &Core,
     leader: LeaderId,
@@ -108,9 +110,9 @@ impl QuorumChecker {
         }
     }
 
-    /// Polls followers until a majority confirms `leader` or one reports a later leader. At first only as many as
-    /// needed are asked, the most recent responders. A slow or dead follower has not answered its previous request, so
-    /// it is not among them.
+    /// Polls followers until a majority confirms `leader` or one reports a later leader. At first it asks only as many
+    /// followers as needed, starting with those that responded most recently. This skips a slow or dead follower, which
+    /// has not answered its previous request.
     async fn is_followed(&mut self, leader: LeaderId) -> bool {
         self.round += 1;
         let voters: Vec<MemberId> =
@@ -196,8 +198,9 @@ impl QuorumChecker {
     }
 }
 
-/// The follower's side: reports its current vote if that is not for the requesting leader. A vote is stored in the log
-/// before it is granted, so a response without one proves that this follower has not yet voted for another leader.
+/// The follower's side. If the follower has voted for a different leader, the response contains that vote. Votes are
+/// stored in the log before they are granted, so a response without a vote proves that the follower has not voted for
+/// another leader.
 pub(crate) fn answers(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,

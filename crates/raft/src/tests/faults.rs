@@ -112,9 +112,10 @@ async fn smallest_log_under_load() {
                 tokio::spawn(async move {
                     for i in 0..20 {
                         match raft.propose(put(&format!("{round}-{writer}-{i}"), "v")).await {
-                            // A member that lags past the one retained entry receives it in a snapshot, which has no
-                            // outcomes. Its caller gets a timeout, as with etcd (3.7.4 with these settings and a
-                            // pausing follower: 4 of 400). The write must still exist, which is checked below.
+                            // A member that lags by more than the one retained entry catches up by snapshot, which
+                            // carries no proposal results. Its caller therefore gets a timeout. etcd 3.7.4 does the
+                            // same (4 of 400 writes, with these settings and a pausing follower). The write must still
+                            // exist, which is checked below.
                             Ok(_) | Err(ProposeError::Timeout(_)) => {}
                             Err(error) => panic!("{error}"),
                         }
@@ -140,7 +141,7 @@ async fn smallest_log_under_load() {
     cluster.stop().await;
 }
 
-/// When the leader's packets are silently dropped, requests for its successor do not queue behind requests for it.
+/// When the leader's packets are silently dropped, requests for the new leader do not queue behind requests for the old one.
 #[tokio::test(flavor = "multi_thread")]
 async fn blackholed_leader_does_not_block_its_successor() {
     let cluster = Cluster::start(3).await;
@@ -175,8 +176,9 @@ async fn blackholed_leader_does_not_block_its_successor() {
     cluster.stop().await;
 }
 
-/// A caller whose proposal went to a deposed leader gets the failure as soon as that leader learns of its replacement,
-/// even though the caller's member follows another leader by then. It does not wait for its timeout.
+/// A proposal is relayed to a leader that has been deposed. The caller gets the failure as soon as that leader learns
+/// of its replacement, without waiting for the timeout. This holds even though the caller's member follows another
+/// leader by then.
 #[tokio::test(flavor = "multi_thread")]
 async fn deposed_leader_reports_failed_proposals() {
     let cluster = Cluster::start(3).await;
@@ -215,8 +217,8 @@ async fn deposed_leader_reports_failed_proposals() {
     cluster.stop().await;
 }
 
-/// A leader without a quorum can still reach a member whose vote the others need. It stops sending, so that they can
-/// get that vote.
+/// A leader has lost its quorum, but can still reach one member whose vote the others need. The leader stops sending
+/// heartbeats, so that this member can vote for a successor.
 #[tokio::test(flavor = "multi_thread")]
 async fn leader_without_quorum_does_not_block_an_election() {
     let mut cluster = Cluster::start(5).await;

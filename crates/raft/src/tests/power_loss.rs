@@ -71,7 +71,7 @@ async fn acknowledged_writes_survive() {
 }
 
 /// The commit index is not synced, so a single member restarts without having applied its last acknowledged write. It
-/// serves no read until it has.
+/// serves no reads until it has applied that write.
 #[tokio::test]
 async fn first_read_sees_acknowledged_writes() {
     let disk = LossyDisk::default();
