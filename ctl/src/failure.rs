@@ -20,7 +20,7 @@ pub mod exit {
     pub const INTERRUPTED: u8 = 5;
     pub const IO: u8 = 6;
     pub const BAD_ARGS: u8 = 128;
-    /// Killed by a signal at a prompt, or a child command was. This is Go's -1.
+    /// This process was killed by a signal at a prompt, or a child command was killed by one. This is Go's -1.
     pub const SIGNALED: u8 = 255;
 }
 

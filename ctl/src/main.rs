@@ -78,7 +78,7 @@ fn main() -> ExitCode {
     }
 }
 
-/// `doctor` reserves etcdctl's error code for a cluster with warnings.
+/// `doctor` uses exit code 1 for a cluster with warnings, so its errors need a different code.
 fn usage_exit_code(program: &'static str, arguments: &[OsString]) -> u8 {
     let matches = cli::definition(program).ignore_errors(true).try_get_matches_from(arguments);
     match matches.is_ok_and(|matches| matches.subcommand_name() == Some("doctor")) {

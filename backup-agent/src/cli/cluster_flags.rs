@@ -94,7 +94,8 @@ impl ClusterFlags {
         self.access.own_config(self.endpoints())
     }
 
-    /// For the daemon, which must outlast a server that is not up yet: if no cluster can be chosen, it waits for the default one.
+    /// Chooses the cluster, or falls back to the default endpoint. The daemon uses this, because it must keep running
+    /// while the server is not up yet.
     pub async fn choose_or_keep_default(&self) {
         if let Err(error) = self.config().await
             && !self.is_configured()

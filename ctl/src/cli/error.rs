@@ -86,8 +86,8 @@ impl CliError {
     }
 }
 
-/// Commands accept any number of arguments, so that they can reject a wrong number with etcdctl's
-/// message. clap therefore renders `[KEY [VALUE]]...`, where the value name alone is the truth.
+/// Commands accept any number of arguments, so that they can reject a wrong number with etcdctl's message. clap
+/// therefore renders `[KEY [VALUE]]...`, although only the value name, without the `...`, is accurate.
 fn with_plain_arguments(command: &Command, mut help: String) -> String {
     let lenient = command
         .get_positionals()

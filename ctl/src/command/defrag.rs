@@ -69,7 +69,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     outcome
 }
 
-/// Defragments followers first and the leader last, after an etcd leader has handed over, and stops if the cluster becomes unhealthy.
+/// Defragments the followers first and the leader last. An etcd leader transfers leadership before it is defragmented.
+/// Stops if the cluster becomes unhealthy.
 async fn guarded(args: &Args, session: &Session) -> Outcome {
     let endpoints = session.endpoints();
     let chosen = (!args.cluster).then_some(endpoints.as_slice());

@@ -47,7 +47,7 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         Command::Detect(_) => return detect::run(&Printer::from_flags(&global, program)?),
         Command::Options(_) => return options::run(program),
         Command::Generate(args) => return generate::run(args, program),
-        // It has its own exit codes, also for invalid connection flags.
+        // `doctor` has its own exit codes, also for invalid connection flags.
         Command::Doctor(args) => return doctor::run(args, global, program).await,
         _ => {}
     }

@@ -80,7 +80,7 @@ fn share(part: u64, whole: u64) -> String {
     format!("{bar:.<width$} {:>3}%", scaled(100), width = BAR_CELLS as usize)
 }
 
-/// What a live cluster cannot tell is `null`.
+/// Values that a live cluster does not report are `null`.
 pub fn json(usage: &Usage, source: &str) -> String {
     let database = usage.breakdown.as_ref().map(|breakdown| {
         let parts =

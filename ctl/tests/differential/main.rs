@@ -176,7 +176,7 @@ macro_rules! scripts {
     };
 }
 
-// Script: test in every run / additional test in full runs.
+// Each line is `script: test that always runs / test that is added in full runs`.
 scripts! {
     // get, put, del, compaction in every format, with their errors.
     kv: on_etcd / on_quorate;

@@ -45,13 +45,14 @@ impl Members {
 pub enum Fix {
     /// Run the commands of the remedy whose title contains these words.
     Commands(&'static str),
-    /// The advice must contain these words, which describe this action.
+    /// The advice must contain these words. The test then carries out the action that they describe.
     ByHand(&'static str, Action),
-    /// Like `ByHand`, for a count since the member started. The finding stays, but the count must stop growing.
+    /// Like `ByHand`, for a finding based on a counter since the member started. The finding stays, but the counter
+    /// must stop growing.
     StopsCounting(&'static str, Action),
 }
 
-/// Runs `check` on the server whose turn it is, or on all of them in a full run.
+/// Runs `check` on one server, chosen in rotation, or on all servers in a full run.
 pub fn on_servers(name: &str, turn: usize, servers: &[Server], check: impl Fn(Lab) + Sync) {
     let turn = turn % servers.len();
     std::thread::scope(|scope| {

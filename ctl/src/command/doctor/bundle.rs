@@ -63,8 +63,8 @@ impl Bundle {
     }
 }
 
-/// Removes Quorate's request statistics, which name prefixes, keys and users. The findings are derived from the result,
-/// so they cannot quote them either.
+/// Removes Quorate's request statistics, which name prefixes, keys and users. The findings are derived from the
+/// stripped snapshot, so they cannot contain these names either.
 fn without_key_names(cluster: &ClusterSnapshot) -> ClusterSnapshot {
     let mut cluster = cluster.clone();
     for member in &mut cluster.members {
@@ -77,7 +77,7 @@ fn without_key_names(cluster: &ClusterSnapshot) -> ClusterSnapshot {
     cluster
 }
 
-/// The file name and contents of a member's metrics, if they can be read and are its own.
+/// The file name and contents of a member's metrics, if they can be read and really come from that member.
 async fn metrics(config: &Config, member: &MemberSnapshot) -> Option<(String, String)> {
     let page = http_get(config, member.metrics_url.known()?, "/metrics", METRICS_TIMEOUT).await;
     let page = page.ok()?;

@@ -22,7 +22,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// etcd's default quota. Hashing more could pause the cluster for long enough that leases expire.
 const HASH_UP_TO_BYTES: u64 = 2 << 30;
 
-/// Time for the result of a comparison that ran into its timeout to be published.
+/// Extra time after the hash timeout, so that the result of a comparison that timed out can still be published.
 const PUBLISH_TIME: Duration = Duration::from_secs(2);
 
 /// Audits the cluster and prints each problem with its evidence and a fix
@@ -115,7 +115,7 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     Ok(diagnosis.exit_code)
 }
 
-/// Hashing comes last, because it would distort the latencies and could pass for a stall.
+/// Hashing comes last, because it would distort the latencies and could be mistaken for a stall.
 async fn observe(args: &Args, session: &Session) -> ClusterSnapshot {
     let collector = Collector::start(CollectorOptions {
         config: session.client.config().clone(),

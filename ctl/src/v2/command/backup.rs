@@ -276,7 +276,7 @@ fn is_kept(entry: &raftpb::Entry, with_v3: bool) -> Result<bool, String> {
     if entry.r#type() != raftpb::EntryType::EntryNormal {
         return Ok(false);
     }
-    // A v2 request fails to decode as v3, where the tag of its path field holds a message.
+    // A v2 request fails to decode as v3, because v3 uses the tag of the path field for a message.
     if let Ok(request) = etcdserverpb::InternalRaftRequest::decode(entry.data()) {
         return Ok(with_v3 || request.header.is_none());
     }

@@ -44,8 +44,8 @@ pub fn slow_peer(lab: &mut Lab) {
     lab.cluster_with_link(Condition::Delay(Duration::from_millis(70)));
 }
 
-/// Go reads the clock without libc, and a time namespace does not move the wall clock. So the tools' clock is the one
-/// that is wrong, which looks the same as all members being wrong together.
+/// Go reads the clock without libc, and a time namespace does not move the wall clock. So the test shifts the tools'
+/// clock instead, which looks the same as shifting the clocks of all members.
 pub fn skewed_clock(lab: &mut Lab) {
     lab.cluster(3, &[]);
     lab.tool_variables = shifted_clock("-90s");

@@ -1,4 +1,4 @@
-//! Causes the incidents, and carries out the advice that no command can.
+//! Causes the incidents, and carries out the manual fixes that have no command.
 
 pub mod certificates;
 pub mod data;
