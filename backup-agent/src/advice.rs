@@ -15,7 +15,7 @@ pub fn set_store_arguments(arguments: Vec<String>) {
     STORE_ARGUMENTS.get_or_init(|| arguments);
 }
 
-/// The same for the flags that reach the cluster.
+/// Records the cluster connection flags in the same way.
 pub fn set_cluster_arguments(arguments: Vec<String>) {
     CLUSTER_ARGUMENTS.get_or_init(|| arguments);
 }

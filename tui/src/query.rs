@@ -56,31 +56,31 @@ pub enum Query {
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// To [`Query::Folder`].
+    /// The reply to [`Query::Folder`].
     Folder(Vec<Entry>),
-    /// To [`Query::Value`].
+    /// The reply to [`Query::Value`].
     Value(Found),
-    /// To [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
+    /// The reply to [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
     Deleted(Option<Deleted>),
-    /// To [`Query::Usage`].
+    /// The reply to [`Query::Usage`].
     Usage(Box<Usage>),
-    /// To [`Query::Usage`], any number of times before the result. Counts keys.
+    /// The reply to [`Query::Usage`], any number of times before the result. Counts keys.
     Scanning { done: u64, total: u64 },
-    /// To [`Query::Watch`], which gets many replies.
+    /// The reply to [`Query::Watch`], which gets many replies.
     Watch(WatchUpdate),
-    /// To [`Query::Count`].
+    /// The reply to [`Query::Count`].
     Count {
         n_keys: u64,
         /// The store's revision when they were counted.
         revision: i64,
     },
-    /// To [`Query::WriteSample`].
+    /// The reply to [`Query::WriteSample`].
     WriteSample(WriteSample),
-    /// To [`Query::Leases`].
+    /// The reply to [`Query::Leases`].
     Leases(Leases),
-    /// To [`Query::Lease`].
+    /// The reply to [`Query::Lease`].
     Lease { n_keys: u64 },
-    /// To [`Query::Auth`].
+    /// The reply to [`Query::Auth`].
     Auth(Auth),
 }
 

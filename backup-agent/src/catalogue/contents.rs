@@ -56,7 +56,7 @@ pub(super) struct Timeline {
 
 /// Backups.
 impl Catalogue {
-    /// True if the store holds nothing of ours, not even something broken.
+    /// True if the store has no objects of this agent, not even damaged ones.
     pub fn is_empty(&self) -> bool {
         self.backups.is_empty() && self.damaged.is_empty() && self.unfinished.is_empty()
     }
@@ -249,7 +249,7 @@ impl Catalogue {
         ids.filter_map(BackupId::time)
     }
 
-    /// Until when the cluster is known to have had no change after `revision`.
+    /// The latest time at which `revision` is known to have still been the cluster's newest.
     pub fn confirmed_until(&self, timeline: &str, revision: i64) -> Option<Timestamp> {
         let backups = self.valid_backups(Some(timeline)).filter(|backup| backup.has_quorum());
         let backups = backups.map(|backup| (backup.snapshot.revision, backup.started_at));

@@ -27,7 +27,7 @@ impl Catalogue {
         Self::read_as_of(store, Timestamp::now()).await
     }
 
-    /// `now` is the time that dates in the store are judged by.
+    /// Dates in the store are compared with `now`.
     pub async fn read_as_of(store: &dyn SnapshotStore, now: Timestamp) -> Result<Self> {
         let objects = store.list().await?;
         let sizes: Sizes<'_> = objects.iter().map(|it| (it.name.as_str(), it.size)).collect();

@@ -34,7 +34,7 @@ const CREDENTIALS: [(&str, &str); 10] = [
     ("heartbeat-url", "heartbeat-url-file"),
     ("notify-url", "notify-url-file"),
 ];
-/// The running service owns these.
+/// Settings that a manual command does not inherit, because the running service uses that file and that port.
 const NOT_SHARED: [&str; 2] = ["status-file", "metrics-address"];
 /// Only the service's account can use this directory.
 const SERVICE_SPOOL_DIR: &str = "/var/lib/quorate-backup-agent";
@@ -44,7 +44,7 @@ pub fn variable(flag: &str) -> String {
     format!("QUORATE_BACKUP_{}", flag.to_uppercase().replace('-', "_"))
 }
 
-/// A path of the host whose service is read or set up.
+/// Resolves `path` under the host's root directory, which is `/` unless `QUORATE_HOST_ROOT` is set.
 pub fn on_host(path: &str) -> PathBuf {
     host_root().join(path.trim_start_matches('/'))
 }
@@ -90,7 +90,7 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
             variables.contains_key(&variable(flag))
                 || config.iter().any(|(name, values)| name == flag && values != &[""])
         };
-        // A credential is only the default of its flag, and a key is useless without its certificate.
+        // Use a systemd credential only if its flag is not set. Use the client key only if a certificate is set too.
         let applies = !is_set(flag) && (flag != "key" || is_set("cert"));
         if let Some(file) =
             service.credentials.get(credential).filter(|it| applies && !is_blank(it))

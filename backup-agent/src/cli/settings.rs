@@ -48,12 +48,12 @@ pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
     )
 }
 
-/// The same for reaching the cluster.
+/// The flags that another invocation needs to connect to the cluster.
 pub fn cluster_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
     given_arguments(command, matches, &ClusterFlags::augment_args(Command::new("cluster")))
 }
 
-/// Repeats those of the given arguments that `wanted` also has.
+/// Formats this invocation's arguments as flags again, keeping only those that `wanted` accepts.
 fn given_arguments(command: &Command, matches: &ArgMatches, wanted: &Command) -> Vec<String> {
     let (mut leaf, mut given) = (command, matches);
     while let Some((name, below)) = given.subcommand() {
@@ -208,8 +208,8 @@ const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT
 const ENCRYPTION: &str = "QUORATE_BACKUP_ENCRYPT_TO";
 const ENCRYPTION_FLAG: &str = "encrypt-to";
 
-/// Warnings about likely mistakes. An unknown variable is not an error, because it may be meant for another release. An empty
-/// recipient list may come from a failed template.
+/// Warnings about likely mistakes. An unknown variable is not an error, because it may be meant for another release. An
+/// empty recipient list gets a warning, because a template may have failed to fill it in.
 fn doubts(command: &Command, arguments: &[OsString], settings: &[Setting]) -> Vec<String> {
     let mut known = variables(command);
     known.extend(SECRETS.map(str::to_owned));

@@ -13,7 +13,7 @@ use quorate_input::{split_list, tidy};
 
 use crate::error::{AgentError, Result};
 
-/// Quotes and `#` belong to the shell in these.
+/// These settings are shell commands, so quotes and `#` are part of their values.
 const SHELL_COMMANDS: [&str; 3] = ["on-failure", "on-success", "start-hook"];
 
 /// Adds a flag for each variable that needs cleaning, unless the command line overrides it.
@@ -63,7 +63,7 @@ fn clean_flag(arg: &Arg) -> Result<Option<String>> {
     if SHELL_COMMANDS.contains(&long) {
         return Ok((raw.trim() != raw).then(|| format!("--{long}={}", raw.trim())));
     }
-    // Dropping the comment could move a store that earlier backups went to, so the operator has to decide.
+    // Stripping the comment could change the store URL that earlier backups used, so the operator has to decide.
     if raw.split_whitespace().skip(1).any(|word| word.starts_with('#')) {
         return Err(AgentError::configuration(
             format!("{variable} contains a comment: {raw:?}"),

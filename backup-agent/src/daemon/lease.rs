@@ -67,7 +67,8 @@ pub(super) struct Candidate {
     observation: Option<LeaseObservation>,
     /// Since when this agent has had better contact with the cluster than the holder.
     better_since: Option<Instant>,
-    /// Hosts cloned from one image can share an identity. Inheriting only once keeps them from taking the lease from each other.
+    /// Hosts cloned from one image can share an identity. An agent inherits a lease by identity only once, so that such
+    /// hosts do not keep taking it from each other.
     has_held: bool,
 }
 

@@ -141,7 +141,7 @@ impl Daemon {
 
     /// Takes backups and records changes until `term` is cancelled, or the given number of runs is done.
     pub(super) async fn work(&mut self, term: &CancellationToken) -> Result<()> {
-        // Another agent may have worked since this one last did.
+        // Another agent may have been active since this one last was.
         (self.cluster_id, self.last_run_at, self.half_stored) = (None, None, None);
         (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
         self.adopt_reload(term).await;

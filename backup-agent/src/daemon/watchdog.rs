@@ -56,7 +56,8 @@ impl RecordingAlert {
             let was_raised = std::mem::replace(&mut self.is_raised, true);
             return (!was_raised).then(|| Event::new(Kind::RecordingFailed, error));
         }
-        // Stepping down also clears the error. Only a new confirmation shows that some agent is recording.
+        // A cleared error is not enough, because stepping down also clears it. Only a new confirmation shows that an
+        // agent is recording.
         let at = status.recorded_at.filter(|at| self.is_raised && Some(*at) != self.recorded_at)?;
         self.is_raised = false;
         Some(Event::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored")))

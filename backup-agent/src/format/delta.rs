@@ -155,7 +155,7 @@ impl Delta {
     }
 }
 
-/// The deltas in an object's bytes, still packed: one, or several that were joined.
+/// The deltas in an object's bytes, still packed: one, or several that were merged.
 ///
 /// # Errors
 /// The bytes are not those that were stored under this name.

@@ -23,7 +23,7 @@ use crate::snapshot::History;
 use crate::store::SnapshotStore;
 use crate::timeline::{Capture, Evidence, mark_superseded, place};
 
-/// The ID that follows from the members' flags.
+/// The cluster ID that is derived from the members' flags.
 const ORIGINAL_CLUSTER: &str = "c0";
 const QUESTIONS_PER_RESTORE: usize = 12;
 

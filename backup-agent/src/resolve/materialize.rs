@@ -54,7 +54,7 @@ impl From<AgentError> for Failure {
     }
 }
 
-/// Plans a request again and again, each time without the objects that turned out to be unusable.
+/// Plans a request repeatedly, each time without the objects that turned out to be unusable.
 pub(super) struct Attempts<'a> {
     pub request: &'a Request<'a>,
     pub catalogue: Catalogue,

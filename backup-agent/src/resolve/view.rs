@@ -32,7 +32,8 @@ pub struct Viewed {
     pub warnings: Vec<String>,
 }
 
-/// With `since`, the view starts from an older backup if that adds history back to that time, and has `times`.
+/// Opens the target. If `since` is set, `times` is filled in, and an older base backup is used if one is needed to
+/// cover the history from that time.
 ///
 /// # Errors
 /// The resolver's refusal, or the first damage found if no plan avoids it.

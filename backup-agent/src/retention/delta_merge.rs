@@ -8,7 +8,7 @@ use crate::store::SnapshotStore;
 
 /// Merging starts only above this many small deltas.
 const SMALL_MAX: usize = 60;
-/// Largest joined object, in bytes.
+/// Largest merged object, in bytes.
 const JOINED_MAX: u64 = 16 << 20;
 
 /// Merges deltas, then deletes the originals. An interruption leaves duplicates but never loses changes.
@@ -21,7 +21,7 @@ pub async fn merge_deltas(
     for group in groups(catalogue.deltas_of(cluster_id).cloned().collect()) {
         match replace(store, &group).await {
             Ok(n) => n_joined += n,
-            // One damaged delta must not keep all later ones from being joined.
+            // One damaged delta must not keep all later ones from being merged.
             Err(error) if error.is_unreadable_object() => {
                 tracing::warn!(%error, "cannot merge deltas")
             }

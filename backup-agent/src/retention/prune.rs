@@ -203,8 +203,8 @@ async fn execute(
         if is_pinned(store, backup).await? {
             continue;
         }
-        // It was written last, so its lock expires last. In a versioned bucket, deleting earlier would hide the data without freeing
-        // space.
+        // The manifest was written last, so its lock expires last. In a versioned bucket, deleting earlier would hide
+        // the data without freeing space.
         if let Some(until) = store.locked_until(&manifest).await? {
             pruned.locked.push(Locked { id: backup.id.to_string(), until });
             continue;

@@ -243,7 +243,7 @@ impl SnapshotStore for DirectoryStore {
     }
 }
 
-/// The directory, if a listed name stands for one that could not be read.
+/// If the listed name is the placeholder for an unreadable directory, returns that directory.
 pub fn unreadable_directory(name: &str) -> Option<&str> {
     name.strip_suffix(UNREADABLE_SUFFIX)
 }

@@ -166,7 +166,7 @@ impl Evidence {
         {
             match history.hash_kv(known.revision)? == known.hash {
                 true => overlap.shared = overlap.shared.max(Some(known.revision)),
-                // The revisions that look equal may lie after the fork.
+                // Revisions that look equal may lie after the fork, so they do not locate it.
                 false => overlap = Overlap { shared: None, is_contradicted: true },
             }
         }

@@ -164,7 +164,7 @@ impl Recording {
         // Revision 1 is the empty store, which all histories share.
         self.is_proved = recorded <= 1;
         let can_replay = !self.known.as_slice().is_empty() && self.cursor < recorded;
-        // The few revisions that a recent compaction has left may be equal in two histories that differ just before them.
+        // A recent compaction may leave too few revisions to compare: two different histories can end in the same few revisions.
         let hashes = &self.evidence.kv_hashes;
         let compacted = hashes.iter().map(|it| it.compact_revision).max().unwrap_or_default();
         let is_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);

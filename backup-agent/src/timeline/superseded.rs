@@ -13,7 +13,8 @@ fn marker_object(timeline: &str) -> String {
     format!("{timeline}/superseded.json")
 }
 
-/// Call once a backup's manifest is stored. Without the marker, a recorder follows only when its own agent takes the next backup.
+/// Call once a backup's manifest is stored. Without the marker, a recorder switches timelines only when its own agent
+/// takes the next backup.
 pub async fn mark_superseded(store: &dyn SnapshotStore, backup: &Manifest) {
     let parent = backup.new_timeline().and_then(|origin| origin.parent.as_deref());
     let Some(parent) = parent.filter(|it| cluster_of(it) == cluster_of(&backup.cluster_id)) else {
@@ -30,7 +31,7 @@ pub async fn is_superseded(store: &dyn SnapshotStore, timeline: &str) -> Result<
     if store.stat(&marker_object(timeline)).await?.is_none() {
         return Ok(false);
     }
-    // The marker outlives a successor that has been deleted.
+    // The marker alone is not enough, because it remains after the next timeline has been deleted.
     let catalogue = Catalogue::read(store).await?;
     Ok(catalogue.current_timeline(cluster_of(timeline)) != Some(timeline))
 }

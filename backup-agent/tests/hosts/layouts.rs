@@ -43,7 +43,7 @@ fn check(plan: Plan) -> Result<()> {
         assert!(informer.lists() > 0);
     }
 
-    // A prepared host has no data, and founds its own cluster with certificates from the same CA.
+    // A prepared host has no data, and bootstraps a separate cluster with certificates from the same CA.
     lab.hosts[2].power_off()?;
     let replacement = lab.add_replacement()?;
     lab.start_member(replacement)?;

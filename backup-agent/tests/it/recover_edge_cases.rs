@@ -110,7 +110,8 @@ async fn a_crash_at_startup_is_reported_immediately() {
     let hook = Hook::new(QUORATE);
     let works = std::fs::read_to_string(hook.script()).expect("the script");
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
-    // The log path can be read only while the process is alive, and a busy host checks some time after the hook exits.
+    // The log path can be read only while the process is alive. On a busy host, the agent reads it some time after the
+    // hook exits.
     let binary = server_binary(QUORATE).display().to_string();
     let dies_late = works.replace(&binary, &format!(r#"sh -c 'sleep 0.5; exec "$@"' sh {binary}"#));
     // First the member that is restored, then one that joins it.

@@ -20,7 +20,7 @@ use tokio::sync::Notify;
 use crate::support::{Agent, Cluster, QUORATE, RunOutput, client, get_all, text};
 
 const ETCD: &str = "3.7.4";
-/// A key in the second of the three batches that restore [`Stage::lose_keys`].
+/// The keys of [`Stage::lose_keys`] are restored in three batches. This key is in the second one.
 const TRIGGER_KEY: &str = "/k/240";
 
 /// A cluster with a store.

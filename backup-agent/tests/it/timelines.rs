@@ -383,7 +383,7 @@ async fn one_revision_with_many_deletions_is_recorded() {
     assert_eq!(restored["total_keys"], 0);
 }
 
-/// The loss lies inside the old timeline, whose newest backup is therefore the empty one.
+/// The keys were lost within the old timeline, so its newest backup is the empty one.
 #[tokio::test(flavor = "multi_thread")]
 async fn after_a_repair_the_alert_names_the_last_good_backup() {
     let mut fixture = Fixture::start("3.7.4", 1).await;

@@ -44,7 +44,7 @@ impl HistoryCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let (selection, point) = (self.keys.selection()?, &self.source.point);
         let since = match point.from_backup {
-            // The named backup stays the base.
+            // Keep the backup that the operator named as the base, instead of extending back to an older one.
             Some(_) => Timestamp::MAX,
             None => self
                 .since

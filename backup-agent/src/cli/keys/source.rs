@@ -234,7 +234,7 @@ impl Source {
         }
     }
 
-    /// A revision before which every change to the selected keys is known to be older than `time`.
+    /// Converts `time` to a revision. All earlier changes to the selected keys are known to be older than `time`.
     pub fn last_revision_before(&self, time: Timestamp) -> i64 {
         let base = self
             .base

@@ -227,7 +227,7 @@ fn device(path: &Path) -> Option<u64> {
     path.ancestors().find_map(|path| path.metadata().ok()).map(|metadata| metadata.dev())
 }
 
-/// Comes before all other checks: their advice would be misleading for a cluster that works.
+/// This check runs first, because the advice of the other checks would be misleading for a healthy cluster.
 async fn reject_working(access: &Access, survivors: &[Survivor<'_>]) -> Result<()> {
     for Survivor { member, facts, .. } in survivors.iter().filter(|it| it.member.is_running) {
         let url = member.setup.client_url().map_or("", String::as_str);

@@ -1,4 +1,4 @@
-//! The members that a recovery brings back: from the flags, else from the earlier run, else from the source.
+//! The members that a recovery restores: from the flags, else from the earlier run, else from the source.
 
 use quorate_etcd_files::datadir::InitialUrls;
 
@@ -9,7 +9,8 @@ use crate::format::manifest::MemberFacts;
 use crate::recover::{Inventory, MemberTarget, RecoverRequest, moved_client_url};
 
 impl RecoverCommand {
-    /// The first member comes first. The others keep the order of the earlier run, so that those that have joined precede the rest.
+    /// The member that is restored comes first. The others keep the order of the earlier run, so that those that have
+    /// joined precede the rest.
     pub(super) fn members(
         &self,
         inventory: &Inventory,

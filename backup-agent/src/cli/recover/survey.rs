@@ -163,8 +163,9 @@ pub(super) fn with_data(hosts: &[SurveyedHost]) -> impl Iterator<Item = Survivor
 
 /// The members whose data may be recovered.
 ///
-/// A member that starts without data may found a cluster of its own, even with the old cluster ID. Its log cannot be compared with that of
-/// a survivor. So a single-member cluster counts only if there is nothing else, and if the operator has not named a backup.
+/// A member that starts without data may bootstrap a new cluster, even with the old cluster ID. Its log cannot be
+/// compared with that of a survivor. So a single-member cluster counts only if there is nothing else, and if the
+/// operator has not named a backup.
 pub(super) fn survivors(
     hosts: &[SurveyedHost],
     has_named_source: bool,

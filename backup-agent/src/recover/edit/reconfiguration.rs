@@ -39,7 +39,7 @@ pub struct FileEdit {
 }
 
 impl Change {
-    /// The settings of a member of an existing cluster. If it is ever started without data, it cannot found a new one.
+    /// The settings of a member of an existing cluster. If it is ever started without data, it cannot bootstrap a new cluster.
     pub fn for_member(
         member: &MemberSetup,
         initial_cluster: String,

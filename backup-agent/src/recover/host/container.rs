@@ -262,7 +262,7 @@ impl Container<'_> {
         program::run(runtime, &["rm", &old]).map(drop)
     }
 
-    /// Does nothing if a container has that name.
+    /// Does nothing if a container with that name exists.
     fn create(&self, name: &str, spec: &ContainerSpec, restart_policy: &str) -> Result<()> {
         if exists(self.runtime, name)? {
             return Ok(());

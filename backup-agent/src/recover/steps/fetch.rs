@@ -42,7 +42,8 @@ impl Step for FetchBackup {
             return Err(AgentError::refused("no store was specified", "Pass --store."));
         };
         let (store, base) = (store.as_ref(), &backup.manifest);
-        // By revision, an older backup can stand in for a damaged one and still give the state that the operator has confirmed.
+        // Restore by revision, so that an older backup can replace a damaged one and still give the state that the
+        // operator confirmed.
         let by_revision = backup.recorded.map(|recorded| Target::Revision(recorded.revision));
         let (catalogue, spool) =
             (Catalogue::read(store).await?, Spool::open(&workspace.directory)?);

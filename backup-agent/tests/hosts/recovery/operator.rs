@@ -40,7 +40,8 @@ pub fn fails(host: &Host, arguments: &str, code: i32, message: &str) -> Result<(
     Ok(())
 }
 
-/// Runs the agent on a terminal. Types `typos`, and then the word that it asks for. A further question would meet the end of the input.
+/// Runs the agent on a terminal. Types `typos`, and then the word that it asks for. Any further prompt reads the end of
+/// the input.
 pub fn confirm_once(host: &Host, arguments: &str, typos: &[&str]) -> Result<String> {
     let mut terminal = host.terminal(&format!("{AGENT} {arguments}"));
     let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;

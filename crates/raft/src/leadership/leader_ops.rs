@@ -49,8 +49,8 @@ pub(crate) struct LeaderOps {
 impl LeaderOps {
     /// Returns the read index: every write acknowledged before this call is at or below this entry.
     ///
-    /// `requester` is the requesting follower and the leader that it followed after its read began. In a three-member
-    /// cluster, that follower and the leader are a majority, so no heartbeat round is needed.
+    /// `requester` is a pair: the follower that asks, and the leader that this follower recognized after its read
+    /// began. In a three-member cluster, that follower and the leader are a majority, so no heartbeat round is needed.
     pub(crate) async fn read_index(
         &self,
         requester: Option<(MemberId, LeaderId)>,
