@@ -124,7 +124,7 @@ impl Step for RestoreFirst {
     }
 }
 
-/// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
+/// Records the new cluster as the old one's successor, so that the new cluster's agent also prunes the old backups.
 async fn note_successor(store: &dyn SnapshotStore, workspace: &Workspace, new: &RestoredMember) {
     let noted = async {
         let catalogue = Catalogue::read(store).await?;
@@ -180,7 +180,7 @@ fn data_dir(request: &RecoverRequest) -> DataDir {
     }
 }
 
-/// True if this recovery created the data directory. Its token, and so its cluster ID, is unique.
+/// True if this recovery created the data directory. The cluster ID shows this, because each recovery has a unique token.
 async fn is_ours(request: &RecoverRequest) -> Result<bool> {
     let data_dir = data_dir(request);
     if !data_dir.member().exists() || !data_dir.wal().exists() {

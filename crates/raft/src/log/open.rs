@@ -169,7 +169,7 @@ struct Found {
 }
 
 impl Boot {
-    /// Decides which entries are presented as purged, and scans the rest for memberships.
+    /// Decides which entries are reported to openraft as purged, and scans the rest for memberships.
     fn cut_and_scan(&self, catchup_entries: u64) -> Result<(LogId, Found), Fatal> {
         let applied = self.applied.mark.index;
         // The state has no membership, so it must be computed from the whole log.
@@ -179,7 +179,7 @@ impl Boot {
             return Ok((self.cut_at(target_index.max(self.first_state(applied)))?, found));
         }
         // Entries written by etcd do not carry their membership. It is known only from the entry that set the state's
-        // membership onwards. Earlier entries are not offered to followers; a follower that needs them gets a snapshot.
+        // membership onwards. Earlier entries are never sent to followers; a follower that needs them gets a snapshot.
         let purged = self.cut_at(target_index.max(self.applied.membership.mark.index))?;
         let found = self.scan(purged)?;
         let purged = self.cut_at(purged.index.max(self.first_state(applied)))?;

@@ -22,8 +22,8 @@ fn installed(log_id: LogId) -> Option<AppliedState> {
     Some(state)
 }
 
-/// Uncommitted entries that a snapshot replaces are gone permanently. After a restart, neither the entries that it
-/// covers nor later ones are offered, whichever of the term's leaders wrote them.
+/// Uncommitted entries that a snapshot replaces are gone permanently. After a restart, the log returns none of the old
+/// entries, before or after the snapshot's index. This holds whichever leader of the term wrote them.
 #[tokio::test]
 async fn entries_below_a_snapshot_stay_purged() {
     for later in [LogId { leader_id: LeaderId { term: 2, node_id: 1 }, index: 50 }, {
@@ -91,8 +91,8 @@ async fn state_that_conflicts_with_committed_entries_is_rejected() {
     assert!(error.to_string().contains("does not match the state"), "{error}");
 }
 
-/// Another cluster's log is not mistaken for one superseded by a snapshot, however short it is or late its terms are. A
-/// snapshot may still omit a member that has just joined or has applied its own removal.
+/// Another cluster's log is rejected, and never mistaken for a log that a snapshot has superseded. This holds for any
+/// length and any terms. However, a snapshot may omit a member that has just joined or has applied its own removal.
 #[tokio::test]
 async fn log_of_another_cluster_is_rejected() {
     let all = Some(log_id(9, 20));

@@ -389,7 +389,7 @@ async fn restored_state_gets_its_members_from_the_log() {
     close(&opened.store);
 }
 
-/// If the start of etcd's log is not offered, the entries before the state's membership are reported as purged.
+/// If the start of etcd's log is no longer available, the entries before the state's membership are reported as purged.
 #[tokio::test]
 async fn etcd_log_with_a_purged_prefix() {
     let mut fixture = Fixture::new();

@@ -40,7 +40,7 @@ impl Acknowledged {
     }
 }
 
-/// The follower's side: the last entry that the leader of an append stream says this member acknowledged.
+/// The follower's side: the last entry that this member acknowledged, according to the leader of the append stream.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AckClaim(Arc<Mutex<Option<pb::LogId>>>);
 

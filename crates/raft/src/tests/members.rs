@@ -237,7 +237,7 @@ async fn leader_is_removed() {
     cluster.stop().await;
 }
 
-/// A change that reaches a removed leader before it has stepped down is made by its successor.
+/// If a membership change reaches a removed leader that has not stepped down yet, the next leader makes the change.
 #[tokio::test(flavor = "multi_thread")]
 async fn removed_leader_makes_no_further_changes() {
     let cluster = Cluster::start(3).await;
@@ -327,7 +327,7 @@ async fn removing_the_last_voter_is_rejected() {
     cluster.stop().await;
 }
 
-/// A change that a lagging member validated against an old membership does not bring a removed member back.
+/// A lagging member validates a change against an old membership. That change must not bring a removed member back.
 #[tokio::test(flavor = "multi_thread")]
 async fn changes_are_checked_against_the_current_membership() {
     let cluster = Cluster::start(1).await;
