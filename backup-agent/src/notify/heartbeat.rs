@@ -8,7 +8,7 @@ use crate::notify::webhook::Webhook;
 pub struct Heartbeat(Webhook);
 
 impl Heartbeat {
-    /// Checks the URL without calling it. An error does not show it.
+    /// Checks the URL without calling it. Errors never contain the URL.
     pub fn new(url: &str) -> Result<Self> {
         Webhook::new("heartbeat", url).map(Self)
     }

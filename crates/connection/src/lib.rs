@@ -1,8 +1,8 @@
 //! Decides which cluster a tool connects to, and with which credentials. All three tools use this one rule:
 //!
 //! 1. Endpoints that the operator configured are used as they are.
-//! 2. Otherwise, the default endpoint is used if it responds. A command that has worked so far keeps its target.
-//! 3. Otherwise, `ETCDCTL_ENDPOINTS` is used, by a tool that has its own names for the settings.
+//! 2. Otherwise, the default endpoint is used if it responds. This keeps existing commands on the same cluster.
+//! 3. Otherwise, `ETCDCTL_ENDPOINTS` is used. (`quoratectl` and the dashboard already read it in step 1.)
 //! 4. Otherwise, the member that is installed on this host is used, and the tool says so.
 //!
 //! A setting that the operator gave always wins over an inherited or detected one.

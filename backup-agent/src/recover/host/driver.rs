@@ -21,7 +21,7 @@ const POLL: Duration = Duration::from_millis(100);
 
 pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
     let installation = &member.installation;
-    // The operator restarts k3s and RKE2, so do not record them as kept stopped by this recovery.
+    // Record that this recovery keeps the member stopped. Skip that for k3s and RKE2, which the operator restarts.
     if !matches!(installation.control, Control::Embedded { .. }) {
         state::hold(id, installation)?;
     }
@@ -114,7 +114,7 @@ pub fn revert(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> Resu
         if !backup.exists() {
             continue;
         }
-        // Keep what is overwritten: the operator may have edited the file since.
+        // Save the file before overwriting it, because the operator may have edited the file since.
         if let Some(current) = files::read(&path)?.filter(|it| Some(it) != edit.before.as_ref()) {
             write_atomic(&files::with_suffix(&backup, ".undone"), current.as_bytes())?;
         }

@@ -66,7 +66,7 @@ pub(super) fn member_liveness(
     Liveness { state, addresses, peer_reports: reports }
 }
 
-/// How long the member has been unresponsive: since the last of its once-working endpoints failed.
+/// How long the member has been unresponsive: the time since its last working endpoint failed.
 fn silence<'a>(
     endpoints: impl Iterator<Item = &'a EndpointCache> + Clone,
     frame: &Frame<'_>,
@@ -94,7 +94,8 @@ fn fault(entry: &ListedMember, speaker: &EndpointCache, frame: &Frame<'_>) -> Op
         return Some(Fault::Alarm { alarm: alarm.kind.clone() });
     }
     match speaker.read.failure(frame.moment.now) {
-        // Learners serve no linearizable reads, and a denial comes after the read index was already confirmed.
+        // Two failures are not faults. Learners never serve linearizable reads, and a permission error means that the
+        // read index was confirmed.
         Some((error, _)) if !entry.is_learner && !error.is_denial() => {
             Some(Fault::ReadsFail { reason: error.reason.clone() })
         }

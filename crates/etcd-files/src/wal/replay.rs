@@ -36,8 +36,8 @@ pub struct Replay {
     pub metadata: walpb::Metadata,
     /// The last hard state, or the default if none was written.
     pub hard_state: raftpb::HardState,
-    /// Snapshot records in the order written, the first being {0, 0} unless old segments were
-    /// purged. One above `hard_state.commit` is not valid.
+    /// Snapshot records in the order written. The first is {0, 0}, unless old segments were purged. A record whose
+    /// index is above `hard_state.commit` is not valid.
     pub snapshots: Vec<walpb::Snapshot>,
     /// Index of `entries[0]`, or of the next entry if there are none.
     pub first_index: u64,
@@ -147,8 +147,8 @@ impl Replay {
         *last = index.max(*last);
     }
 
-    /// Whether the snapshot came from the leader and invalidates all earlier entries. The covered
-    /// ones may differ from the leader's, and any after them were never committed.
+    /// Whether the snapshot came from the leader and invalidates all earlier entries. Entries up to the snapshot's
+    /// index may differ from the leader's, and later entries were never committed.
     fn is_replaced_by(&self, snapshot: &walpb::Snapshot) -> bool {
         match self.entry_ref(snapshot.index()) {
             Some(entry) => entry.term != snapshot.term() || resets_log(snapshot),

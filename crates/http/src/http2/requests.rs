@@ -133,7 +133,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             let (head, bytes) = (head.clone(), Vec::new());
             let message = Message { head, bytes, bytes_max, held: None, taken: 0 };
             self.streams.begin(slot, Stream::new(id, Request::Message(message), opened, deadline));
-            // Poll it after all available input has been read. Most messages are complete by then.
+            // Poll the stream after all available input has been read. Most messages are complete by then.
             self.due.push(slot);
             return;
         }
@@ -383,8 +383,8 @@ impl Message {
     }
 }
 
-/// Appends a piece to a message. The capacity grows with the bytes received, not with the declared length. It ends just past
-/// that length, because the log may retain the buffer.
+/// Appends a piece to a message. The capacity grows with the bytes received, not with the declared length. The final
+/// capacity is only slightly above the declared length, because the Raft log may keep the buffer in memory.
 fn gather(message: &mut Vec<u8>, piece: &[u8]) {
     let come = message.len() + piece.len();
     if message.capacity() < come + SPARE_BYTES

@@ -178,8 +178,9 @@ impl Boot {
         if let Some(found) = self.scan(self.cut_at(target_index)?)? {
             return Ok((self.cut_at(target_index.max(self.first_state(applied)))?, found));
         }
-        // Entries written by etcd do not carry their membership. It is known only from the entry that set the state's
-        // membership onwards. Earlier entries are never sent to followers; a follower that needs them gets a snapshot.
+        // Entries written by etcd do not carry their membership. So memberships can only be computed starting at the
+        // entry that set the state's membership. Earlier entries are never sent to followers; a follower that needs
+        // them gets a snapshot.
         let purged = self.cut_at(target_index.max(self.applied.membership.mark.index))?;
         let found = self.scan(purged)?;
         let purged = self.cut_at(purged.index.max(self.first_state(applied)))?;
@@ -191,9 +192,9 @@ impl Boot {
         }
     }
 
-    /// The index up to which replaying the log cannot rebuild the state. A restored directory starts with a database
-    /// that was not built from log entries, and has a snapshot record at that database's index. A follower without that
-    /// state must get a snapshot, never the entries.
+    /// The index of the initial state, which replaying the log cannot rebuild. A restored directory starts with a
+    /// database that was not built from log entries, and has a snapshot record at that database's index. A follower
+    /// without that state must get a snapshot, never the entries.
     fn first_state(&self, applied: u64) -> u64 {
         first_state(&self.replay).min(applied)
     }

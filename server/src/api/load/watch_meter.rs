@@ -14,7 +14,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-/// Event bytes are recorded with the first event after this time, or when they reach this size.
+/// Event bytes are summed locally. The sum is recorded at the first event after this interval, or once it reaches this size.
 const BATCH_TIME: Duration = Duration::from_millis(100);
 const BATCH_BYTES: usize = 16 * 1024;
 
@@ -36,7 +36,7 @@ struct Registry {
 #[derive(Debug)]
 struct OpenStream {
     client: Client,
-    /// What the prefixes of its watchers have in common.
+    /// The longest common prefix of the stream's watchers.
     prefix: Text,
     stream: Weak<AsyncWatchStream>,
 }
@@ -66,8 +66,8 @@ impl WatchStreams {
     }
 }
 
-/// Sending one event to one of many watchers takes so little CPU time that recording each would be noticeable. Their
-/// bytes are summed first.
+/// Event bytes are summed before they are recorded. Sending an event is so cheap that recording each one would add
+/// noticeable CPU time.
 pub struct WatchMeter {
     context: SharedContext,
     rpc: Rpc,
