@@ -1,7 +1,7 @@
 //! Reads `QUORATE_BACKUP_*` variables as environment files deliver them: with CRLF, quotes, spaces, or in another case.
 //!
-//! clap reads variables verbatim, and blames the flag for a bad one. So each is checked here first, and one that needs cleaning is
-//! passed on as its flag.
+//! clap reads variables verbatim, and blames the flag for a bad one. So each variable is checked here first. If it
+//! needs cleaning, the cleaned value is passed to clap as a flag.
 
 use std::error::Error;
 use std::ffi::OsString;
@@ -46,8 +46,8 @@ fn without_variables(command: Command) -> Command {
     below.into_iter().fold(command, |command, name| command.mut_subcommand(name, without_variables))
 }
 
-/// clap parses a global variable at every level of the command, also where its flag is not given. So it must not see one that was
-/// passed on as a flag.
+/// Hide the variables that were converted to flags. clap would otherwise still parse a global variable's raw value for
+/// every subcommand level that lacks the flag.
 pub fn is_replaced_global(arg: &Arg) -> bool {
     arg.is_global_set() && matches!(clean_flag(arg), Ok(Some(_)))
 }

@@ -9,7 +9,8 @@ use crate::format::fingerprint::Tail;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Checkpoint {
-    /// The newest revisions that the recorder has received. It is written before their delta, so it covers every stored one.
+    /// The newest revisions that the recorder has received. The checkpoint is written before their delta, so it covers
+    /// every stored revision.
     pub tail: Tail,
     pub confirmed: Option<Confirmed>,
     /// The recorder's `--delta-every`. Absent once recording has been turned off.

@@ -1,6 +1,6 @@
 //! Turns recorded events back into the rows that the member wrote, and adds them to a snapshot.
 //!
-//! Keys, their history and their leases come out exactly. Users and roles are those of the base backup.
+//! Keys, their history and their leases are reproduced exactly. Users and roles are those of the base backup.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io::{Read, Seek, SeekFrom, Write};
@@ -34,7 +34,7 @@ pub(super) struct Rows {
 impl Rows {
     pub(super) fn extend(&mut self, events: &[&Event], leases: &[LeaseFacts]) {
         events.iter().for_each(|event| self.push(event));
-        // A lease that only later events use did not exist yet.
+        // Skip leases that are used only by later events, because they did not exist yet.
         for lease in leases.iter().filter(|lease| self.used.contains(&lease.id)) {
             let row = Lease { id: lease.id, ttl: lease.ttl, remaining_ttl: 0 };
             self.leases.insert(lease_key(lease.id).to_vec(), Some(row.encode_to_vec()));

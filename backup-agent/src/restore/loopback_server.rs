@@ -88,7 +88,7 @@ impl LoopbackServer {
             command.arg("--force-new-cluster");
         }
         for (name, _) in std::env::vars_os() {
-            // A variable meant for the real member would send this one to the real addresses.
+            // An environment variable meant for the real member could make this server use the real addresses.
             let name_text = name.to_string_lossy();
             if name_text.starts_with("ETCD_") || name_text.starts_with("QUORATE_") {
                 command.env_remove(&name);

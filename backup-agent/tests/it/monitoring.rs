@@ -55,7 +55,7 @@ impl Fixture {
         let theirs = Cluster::start(&plan).expect("a member of etcd");
 
         let targets = [
-            // Two clusters under one job: the label that follows is that of the last.
+            // Two clusters share one job. The label that follows in the config file applies to the second cluster.
             format!(
                 "[\"{}\"]\n        labels: {{cluster: etcd}}\n      - targets: [\"127.0.0.1:{member}\"]",
                 theirs.members[0].client_url.trim_start_matches("http://"),

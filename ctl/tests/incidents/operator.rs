@@ -117,7 +117,7 @@ impl Lab {
             } else if line.contains(" repair ") {
                 self.repair(line);
             } else if awaits_new_member {
-                // The instructions say to continue once it has caught up.
+                // The instructions say to continue once the new member has caught up.
                 eventually(|| self.try_shell(line));
             } else {
                 self.shell_when_connected(line);

@@ -1,7 +1,7 @@
 //! The statistics of one thread.
 //!
-//! Most requests repeat a recent flow. They only add to its slot in a small direct-mapped cache, and the sketches are
-//! updated when the slot is needed for another flow.
+//! Most requests belong to a recently seen flow (client, method and prefix). Such a request only updates the flow's
+//! slot in a small direct-mapped cache. The sketches are updated when another flow needs that slot.
 
 use super::flow::{Call, Flow};
 use super::sketch::{Counts, Sketch};
@@ -10,7 +10,7 @@ use std::time::Duration;
 /// The counts cover the current period and the one before it.
 pub(super) const COUNTS_PERIOD: Duration = Duration::from_secs(5);
 
-/// The same for the slowest requests, which must stay long enough to be read.
+/// The period for the list of slowest requests, which must be kept long enough for an operator to read them.
 pub(super) const SLOWEST_PERIOD: Duration = Duration::from_secs(30);
 
 pub(super) const SLOWEST_MAX: usize = 10;
