@@ -41,7 +41,7 @@ Exit codes:
   6    the store is unreachable or returned an error
   7    a precondition failed; nothing was changed
   8    a server or a host failed during a drill or a recovery
-  9    the newest backup is too old
+  9    the newest backup, recording or drill is too old
   10   restore-keys did not write every key of its plan
   130  stopped by a signal or by the operator
 Any other code is a failure.
@@ -90,7 +90,7 @@ enum Command {
     ///
     /// Finds the cluster, asks for the store, and tests both. After you confirm, it writes /etc/default/quorate-backup-agent, takes
     /// and verifies a backup, and starts the systemd service. Run it again to change the settings: it shows the changes first, and
-    /// keeps the previous files.
+    /// keeps the previous files. It needs root. Without --endpoints, it uses the member on this host and never the default endpoint.
     #[command(
         after_help = "Examples:\n  sudo quorate-backup-agent setup\n  sudo quorate-backup-agent setup --store file:///mnt/backups/etcd --yes"
     )]
@@ -163,7 +163,7 @@ enum Command {
     Keys(KeysCommand),
     /// Print a key's value from a backup, a snapshot file, a stopped member or the live cluster
     ///
-    /// Reads the newest state in the store, unless a flag names another.
+    /// Reads the newest state in the store, unless a flag names another. Kubernetes Secrets are not masked.
     #[command(
         after_help = "Example:\n  quorate-backup-agent get /app/config --from-file snapshot.db"
     )]
@@ -177,7 +177,8 @@ enum Command {
     History(HistoryCommand),
     /// Show which keys were added, changed and deleted since an earlier state
     ///
-    /// Compares the newest state in the store with the live cluster, unless flags name others.
+    /// Compares the newest state in the store with the live cluster, unless flags name others. Value diffs do not mask
+    /// Kubernetes Secrets.
     #[command(
         after_help = "Example:\n  quorate-backup-agent diff /app/ --time \"1 hour ago\" --values --store s3://backups/etcd"
     )]
@@ -201,8 +202,9 @@ enum Command {
     /// the member, keeps the old data, edits the settings and starts a new cluster. --ssh includes other hosts. Run it again to resume,
     /// or add --undo to roll back.
     ///
-    /// With --data-dir, --from-data-dir or another manual flag, it changes no installation: it writes a new data directory, and you or
-    /// --start-hook start the members.
+    /// With --from-data-dir, --data-dir, --name, --initial-cluster, --client-urls or --start-hook, it changes no installation. It writes a
+    /// new data directory, and you or the hook start the members. The same applies to --from-backup and --from-file, unless you add
+    /// --in-place or --ssh.
     #[command(
         after_help = "Examples:\n  sudo quorate-backup-agent recover\n  sudo quorate-backup-agent recover --ssh cp2,cp3\n  quorate-backup-agent recover --from-data-dir /var/lib/etcd --data-dir /var/lib/etcd-new --dry-run"
     )]

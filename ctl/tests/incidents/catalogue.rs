@@ -170,7 +170,7 @@ catalogue! {
     stalled_disk: host::stalled_disk,
         finds "stall" "its disk may be stalled" on ["m3"],
         fix ByHand("Check the disk on the member's host", |lab| lab.culprit = None);
-    #[ignore = "on a busy host, every link is slow"]
+    #[ignore = "does not pass yet: doctor does not report the slow link"]
     slow_peer: host::slow_peer,
         finds "peer-latency" "slow network between m3 and its peers" on ["m3"],
         fix ByHand("Fix the network", |lab| lab.set_link(HEALTHY));
@@ -201,7 +201,7 @@ catalogue! {
     failing_requests: load::failing_requests,
         finds "error-rate" "Put requests fail with NotFound" on ["m1"],
         fix ByHand("restart it", load::stop_clients);
-    #[ignore = "its fix starts etcdctl twice for each of a thousand leases"]
+    #[ignore = "does not pass yet: its fix starts etcdctl twice for each of a thousand leases"]
     abandoned_leases: load::abandoned_leases,
         finds "lease-leak" "have no keys" on [],
         fix Commands("revoke every lease without keys");

@@ -44,7 +44,7 @@ pub struct RestoreKeysCommand {
     /// Also revert keys that have another value now
     #[arg(long)]
     overwrite: bool,
-    /// Also delete selected keys that did not exist then
+    /// Also delete selected keys that do not exist in the earlier state
     #[arg(long)]
     delete_extra: bool,
     /// What to do with keys that had a lease
@@ -74,7 +74,7 @@ pub struct RestoreKeysCommand {
 
 #[derive(Clone, Copy, Debug, Default, ValueEnum)]
 enum Leases {
-    /// Leave them out. They are usually locks or signs of life, which their owners create again
+    /// Leave them out. They are usually locks or heartbeats, which their owners create again
     #[default]
     Skip,
     /// Attach them to their lease if it is still alive in the same cluster, and leave out the others

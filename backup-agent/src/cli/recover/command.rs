@@ -31,7 +31,7 @@ const MANUAL: [&str; 6] =
 
 #[derive(Args, Debug)]
 pub struct RecoverCommand {
-    /// Other hosts to survey, stop and rejoin, comma-separated. ssh must log in without a prompt, as root or with passwordless sudo
+    /// Other hosts to inspect, stop and rejoin, comma-separated. ssh must log in without a prompt, as root or with passwordless sudo
     #[arg(long, value_delimiter = ',', value_name = "[USER@]HOST", conflicts_with_all = MANUAL, help_heading = "In place")]
     pub(super) ssh: Vec<Destination>,
     /// Config file for ssh, for ports, keys and jump hosts [default: that of ssh]
@@ -98,8 +98,8 @@ pub struct RecoverCommand {
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", help_heading = "Manual recovery")]
     pub(super) server_binary: Option<PathBuf>,
     /// Shell command that starts a member. It receives QUORATE_RECOVER_NAME, _DATA_DIR (first member only), _PEER_URLS, _CLIENT_URLS,
-    /// _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER, _INITIAL_CLUSTER_STATE and _QUOTA_BACKEND_BYTES. Without a hook, the
-    /// start commands are printed for you to run
+    /// _LISTEN_PEER_URLS, _LISTEN_CLIENT_URLS, _INITIAL_CLUSTER, _INITIAL_CLUSTER_STATE, _INITIAL_CLUSTER_TOKEN and
+    /// _QUOTA_BACKEND_BYTES. Without a hook, the start commands are printed for you to run
     #[arg(long, help_heading = "Manual recovery")]
     pub(super) start_hook: Option<String>,
     /// Seconds to wait for each member to start and to catch up

@@ -96,7 +96,7 @@ impl Step for RestoreFirst {
             note_undone(store.as_ref(), old, &new).await;
         }
         if workspace.request.in_place.is_some() {
-            return Ok("the new data is renamed next".into());
+            return Ok("the next undo step moves the new data aside".into());
         }
         let path = &workspace.request.data_dir;
         if !path.exists() {
