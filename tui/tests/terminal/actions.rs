@@ -120,11 +120,12 @@ fn writes_are_allowed_again() {
     }
 }
 
-/// No write fails during a rolling defragmentation.
+/// Writes continue during a rolling defragmentation. None fails, except during etcd's leadership transfer.
 #[test]
-fn defragmentation_fails_no_write() {
+fn writes_continue_during_defragmentation() {
     let runtime = tokio::runtime::Runtime::new().expect("a runtime");
     for server in servers() {
+        let is_etcd = server != quorate_server();
         let cluster = Cluster::start_as(Setup { server, n_members: 3, flags: vec![] });
         let config = Config::new(cluster.endpoints());
         let client = runtime.block_on(Client::connect(config)).expect("a client");
@@ -133,11 +134,14 @@ fn defragmentation_fails_no_write() {
         let load = {
             let (is_over, n_written) = (Arc::clone(&is_over), Arc::clone(&n_written));
             runtime.spawn(async move {
+                let mut errors = Vec::new();
                 while !is_over.load(Ordering::SeqCst) {
-                    put(&client, "/load", vec![7; 1000]).await?;
-                    n_written.fetch_add(1, Ordering::SeqCst);
+                    match put(&client, "/load", vec![7; 1000]).await {
+                        Ok(_) => _ = n_written.fetch_add(1, Ordering::SeqCst),
+                        Err(error) => errors.push(error),
+                    }
                 }
-                Ok::<_, quorate_client::ClientError>(())
+                errors
             })
         };
         let home = tempfile::tempdir().expect("a directory");
@@ -147,9 +151,12 @@ fn defragmentation_fails_no_write() {
         terminal.wait_for("y confirm");
         let before = n_written.load(Ordering::SeqCst);
         terminal.press("y");
-        terminal.wait_for("4 of 4 steps");
+        terminal.wait_for(if is_etcd { "4 of 4 steps" } else { "3 of 3 steps" });
         is_over.store(true, Ordering::SeqCst);
-        runtime.block_on(load).expect("the load ends").expect("no write fails");
+        let mut errors = runtime.block_on(load).expect("the load ends");
+        // During a leadership transfer, etcd rejects proposals, and silently drops the one that a follower has just forwarded.
+        errors.retain(|error| !(is_etcd && error.to_string().contains("proposal dropped")));
+        assert!(errors.len() <= usize::from(is_etcd), "{errors:?}");
         assert!(n_written.load(Ordering::SeqCst) > before, "no write succeeded during the action");
         quit(&terminal);
     }

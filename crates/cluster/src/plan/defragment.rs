@@ -134,7 +134,8 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
     let leader = members.iter().find(|member| member.role.last() == Some(&Role::Leader));
     if let Some(leader) = leader.filter(|leader| !may_lead(cluster, leader)) {
         effects.push(format!(
-            "{} hands leadership over before its turn, so that lease renewals do not stall on all members.",
+            "{} hands leadership over before its turn, so that lease renewals do not stall on all members. Writes that are in flight at \
+             that moment may fail or time out.",
             leader.label()
         ));
     }

@@ -9,7 +9,7 @@ use testbed::thorough;
 
 use super::*;
 
-/// All members are defragmented, the leader last, and no write fails meanwhile. An etcd leader transfers leadership first.
+/// All members are defragmented, the leader last. An etcd leader transfers leadership first. No write fails outside that transfer.
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_defragmentation_under_load() {
     for server in both() {
@@ -22,10 +22,14 @@ async fn rolling_defragmentation_under_load() {
         let writing = tokio::spawn({
             let (client, is_over, n_written) = (client.clone(), is_over.clone(), n_written.clone());
             async move {
+                let mut errors = Vec::new();
                 while !is_over.load(Ordering::Relaxed) {
-                    put(&client, "load", vec![7; 1000]).await.expect("a write");
-                    n_written.fetch_add(1, Ordering::Relaxed);
+                    match put(&client, "load", vec![7; 1000]).await {
+                        Ok(_) => _ = n_written.fetch_add(1, Ordering::Relaxed),
+                        Err(error) => errors.push(error),
+                    }
                 }
+                errors
             }
         });
         while n_written.load(Ordering::Relaxed) <= 10 {
@@ -35,10 +39,12 @@ async fn rolling_defragmentation_under_load() {
         let record = done(&client, &Operation::Defragment { members: vec![] }).await;
         let n_meanwhile = n_written.load(Ordering::Relaxed) - n_before;
         is_over.store(true, Ordering::Relaxed);
-        writing.await.expect("no write has failed");
+        let (mut errors, is_etcd) = (writing.await.expect("the load ends"), server != quorate());
+        // During a leadership transfer, etcd rejects proposals, and silently drops the one that a follower has just forwarded.
+        errors.retain(|error| !(is_etcd && error.to_string().contains("proposal dropped")));
+        assert!(errors.len() <= usize::from(is_etcd), "{errors:?}");
         // One write may already have been in flight.
         assert!(n_meanwhile > 1, "{n_meanwhile} writes");
-        let is_etcd = server != quorate();
         assert_eq!(record.steps.len(), 3 + usize::from(is_etcd));
         assert!(record.steps.last().expect("steps").what.contains(&leader), "{record:#?}");
         let now = settled(&client).await.leader_member().expect("a leader").name.clone();
