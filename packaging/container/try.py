@@ -1,4 +1,4 @@
-"""Tests the container image: builds the Containerfile's default stage from prebuilt binaries, and runs it alone and with both compose files.
+"""Tests the container image: builds the Containerfile's default stage from prebuilt binaries, and runs it alone and with the compose files.
 
 Usage: try.py BINARY_DIR EMPTY_DIR. `cargo xtask package --try` runs this in private namespaces."""
 

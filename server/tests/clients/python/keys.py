@@ -1,6 +1,6 @@
 """Keys: put, get, ranges, transactions, deletes, compaction."""
 
-from suite import Suite, refused, format_kvs, want
+from suite import Suite, format_kvs, refused, want
 
 
 def put_get(suite: Suite) -> str:

@@ -6,7 +6,7 @@ from typing import Any
 
 import etcd3
 
-from suite import Suite, refused, format_kvs, until, want
+from suite import Suite, format_kvs, refused, until, want
 
 
 def status(suite: Suite) -> str:
