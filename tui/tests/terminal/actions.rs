@@ -138,7 +138,10 @@ fn writes_continue_during_defragmentation() {
                 while !is_over.load(Ordering::SeqCst) {
                     match put(&client, "/load", vec![7; 1000]).await {
                         Ok(_) => _ = n_written.fetch_add(1, Ordering::SeqCst),
-                        Err(error) => errors.push(error),
+                        Err(error) => {
+                            errors.push(error);
+                            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                        }
                     }
                 }
                 errors

@@ -26,7 +26,10 @@ async fn rolling_defragmentation_under_load() {
                 while !is_over.load(Ordering::Relaxed) {
                     match put(&client, "load", vec![7; 1000]).await {
                         Ok(_) => _ = n_written.fetch_add(1, Ordering::Relaxed),
-                        Err(error) => errors.push(error),
+                        Err(error) => {
+                            errors.push(error);
+                            tokio::time::sleep(Duration::from_millis(100)).await;
+                        }
                     }
                 }
                 errors
