@@ -15,7 +15,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 pub struct Target {
     /// The detected member, if it is the choice.
     pub member: Option<Installation>,
-    /// What the operator should be told about the choice, one sentence each.
+    /// Notes for the operator about the choice, one sentence each.
     pub notes: Vec<String>,
     /// Empty if the default endpoint is the choice.
     endpoints: Vec<String>,

@@ -277,7 +277,7 @@ fn findings(surveyed: &[SurveyedHost], survivors: &[Survivor<'_>], has_store: bo
         with_data(surveyed).filter(|it| survivors.iter().all(|own| own.host.ssh != it.host.ssh))
     {
         let name = other.member.setup.name();
-        lines.push(format!("Warning: {name} has a single-member cluster of its own. Its data is moved aside, and not recovered"));
+        lines.push(format!("Warning: {name} has formed a separate single-member cluster. Its data is moved aside, and not recovered"));
     }
     let n_voters = survivors
         .first()

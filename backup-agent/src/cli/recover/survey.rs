@@ -81,7 +81,7 @@ fn check_host(host: &SurveyedHost, earlier: &[SurveyedHost]) -> Result<()> {
         if other.name == own.name || other.shares_peer_url(&own.peer_urls) {
             return Err(AgentError::refused(
                 format!("{label} has the same member name or peer URL as {}", other.name),
-                "Give every member a name and a peer URL of its own.",
+                "Give every member a unique name and peer URL.",
             ));
         }
     }

@@ -229,7 +229,7 @@ async fn split_members(
             (true, true) => {
                 return Err(AgentError::refused(
                     format!("cannot replace member {}: it is running", describe(member)),
-                    "Stop it first. To add this host as a further member, give it a name and an address of its own.",
+                    "Stop it first. To add this host as a further member, give it a unique name and address.",
                 ));
             }
             (true, false) => removed.push(member.clone()),

@@ -1,7 +1,7 @@
 //! Reads the certificate chain that a TLS server presents.
 //!
 //! A server sends its chain before it checks the client's. The chain is therefore available even from a peer port, which
-//! goes on to reject the connection. No credentials and no requests are sent.
+//! then rejects the connection. No credentials and no requests are sent.
 
 use std::io;
 use std::sync::{Arc, OnceLock};

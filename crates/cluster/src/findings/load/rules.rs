@@ -200,7 +200,7 @@ fn find_lease_leak(
         ));
     }
     let all = loads(cluster).map(|(_, load)| load);
-    // Once the leak has stopped, whoever grants leases now is not its cause.
+    // Once the leak has stopped, the clients that grant leases now did not cause it.
     let culprit = is_growing.then(|| Culprit::of(all, &["LeaseGrant"], |row| row.requests));
     Ok(Some(culprit.unwrap_or_default().name_in(finding)))
 }
