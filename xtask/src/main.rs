@@ -31,7 +31,7 @@ Examples:
   cargo xtask check --house              Check the house rules
   cargo xtask test --unit                Run the unit tests
   cargo xtask simulate --seed 7 --trace  Replay one simulation
-  cargo xtask bench --only put,get       Compare puts and gets with etcd";
+  cargo xtask bench --only steady,list   Compare updates and lists with etcd";
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", about = "Quorate's developer commands", max_term_width = 100)]
@@ -43,12 +43,14 @@ struct Arguments {
 
 #[derive(Subcommand)]
 enum Command {
-    /// Benchmark Quorate and etcd under the same load, including server CPU time
+    /// Benchmark Quorate and etcd under a Kubernetes load: CPU time, disk writes, latency and memory
     Bench(bench::Options),
     /// Benchmark backup, restore and recovery of a large member against `etcdctl snapshot save`
     BenchBackups(bench::BackupsOptions),
     /// Measure how a member scales with the number of keys, watchers and leases
     BenchGrowth(bench::GrowthOptions),
+    /// Benchmark each kind of request with small values, at saturation
+    BenchRequests(bench::RequestsOptions),
     /// Check formatting, clippy and the house rules, without changing files
     Check(check::Options),
     /// Build the test programs that use third-party etcd client libraries
@@ -87,6 +89,7 @@ fn main() -> ExitCode {
         Command::Bench(options) => bench::run(&options),
         Command::BenchBackups(options) => bench::run_backups(&options),
         Command::BenchGrowth(options) => bench::run_growth(&options),
+        Command::BenchRequests(options) => bench::run_requests(&options),
         Command::Check(options) => check::run(&options),
         Command::Clients(options) => clients::run(&options),
         Command::Demo(options) => demo::run(&options),

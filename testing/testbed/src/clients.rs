@@ -41,10 +41,12 @@ pub enum Client {
     K3s,
     /// Validates dashboards against Grafana's schema.
     Grafana,
+    /// The load generator of `cargo xtask bench`.
+    Load,
 }
 
 impl Client {
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 15] = [
         Self::Go37,
         Self::Go35,
         Self::Python,
@@ -59,6 +61,7 @@ impl Client {
         Self::H2spec,
         Self::K3s,
         Self::Grafana,
+        Self::Load,
     ];
 
     pub fn name(self) -> &'static str {
@@ -77,6 +80,7 @@ impl Client {
             Self::H2spec => "h2spec",
             Self::K3s => "k3s",
             Self::Grafana => "grafana",
+            Self::Load => "load",
         }
     }
 
@@ -101,6 +105,7 @@ impl Client {
             Self::H2spec => "h2spec",
             Self::K3s => "k3s",
             Self::Grafana => "grafana",
+            Self::Load => return repository().join("xtask/load"),
         };
         repository().join("server/tests/clients").join(dir)
     }

@@ -39,7 +39,7 @@ pub struct Options {
 
 pub fn run(options: &Options) -> Result<()> {
     if !options.built {
-        return super::command::run_optimised(&["quorate-server", "quorate-backup-agent"]);
+        return super::optimised::run_optimised(&["quorate-server", "quorate-backup-agent"]);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let etcd = reference::ensure(reference::Version::V3_7_4, false)?;

@@ -1,21 +1,21 @@
-//! `cargo xtask bench`: runs the same load against Quorate, etcd 3.7.4 and an echo server. The echo server is the baseline
-//! ("floor"): the cost of the RPC layer alone.
+//! The benchmarks, which run the same load against Quorate and etcd 3.7.4.
 //!
 //! Throughput means little when clients and servers share two cores, so the main metric is server CPU time per operation.
 
 mod backups;
 mod case;
-mod command;
-mod disk;
 mod drive;
 mod fanout;
-mod floor;
 mod growth;
 mod histogram;
+mod kubernetes;
 mod operation;
-mod report;
+mod optimised;
+mod requests;
+mod servers;
+mod statistics;
 
 pub use backups::{Options as BackupsOptions, run as run_backups};
-pub use command::{Options, run};
-pub use floor::{EchoOptions, serve as serve_echo};
 pub use growth::{Options as GrowthOptions, run as run_growth};
+pub use kubernetes::{Options, run};
+pub use requests::{EchoOptions, Options as RequestsOptions, run as run_requests, serve_echo};

@@ -35,11 +35,12 @@ fn ensure_prometheus(force: bool) -> Result<()> {
     reference::symlink(&cached, &prometheus_dir())
 }
 
-fn ensure(client: Client, force: bool) -> Result<()> {
+/// Builds one program, unless it is cached.
+pub fn ensure(client: Client, force: bool) -> Result<()> {
     let name = client.dir_name()?;
     let (cached, target) = (repo::cache_dir().join("clients").join(&name), client.dir()?);
     if force || !cached.join("client").exists() {
-        println!("client {}: building ({})", client.name(), make::recipe(client));
+        eprintln!("client {}: building ({})", client.name(), make::recipe(client));
         reference::replace(&cached, |fresh| make::into(client, fresh))?;
     }
     reference::symlink(&cached, &target)

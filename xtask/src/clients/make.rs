@@ -15,7 +15,9 @@ const KUBEADM_VERSION: &str = "-ldflags=-X k8s.io/component-base/version.gitVers
 /// Describes the build for the progress message.
 pub fn recipe(client: Client) -> &'static str {
     match client {
-        Client::Go37 | Client::Go35 | Client::Informer => "a Go build of about half a minute",
+        Client::Go37 | Client::Go35 | Client::Informer | Client::Load => {
+            "a Go build of about half a minute"
+        }
         Client::Python => "six wheels from PyPI",
         Client::PythonV2 => "three packages from PyPI",
         Client::Rust => "a cargo build of about a minute",
@@ -32,6 +34,7 @@ pub fn into(client: Client, dir: &Path) -> Result<()> {
     match client {
         Client::Go37
         | Client::Informer
+        | Client::Load
         | Client::Kubernetes
         | Client::KubernetesTypes
         | Client::H2spec

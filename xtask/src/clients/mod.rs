@@ -3,4 +3,4 @@
 mod command;
 mod make;
 
-pub use command::{Options, run};
+pub use command::{Options, ensure, run};

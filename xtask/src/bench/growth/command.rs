@@ -7,7 +7,7 @@ use anyhow::Result;
 use super::keys;
 use super::results::{Column, Measurements, table};
 use super::watchers_and_leases::{self, Resource};
-use crate::bench::command::run_optimised;
+use crate::bench::optimised::run_optimised;
 use crate::{reference, repo};
 
 #[derive(clap::Args)]

@@ -4,20 +4,10 @@ use std::fmt::Write as _;
 
 use serde::Serialize;
 
-use super::case::{Case, Work};
-use super::drive::Sample;
-
-/// The server under test.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub enum Subject {
-    Quorate,
-    Etcd,
-    /// The echo server.
-    Floor,
-    /// The echo server that syncs a record for each put.
-    Synced,
-}
+use crate::bench::case::{Case, Work};
+use crate::bench::drive::Sample;
+use crate::bench::servers::Subject;
+use crate::bench::statistics::median;
 
 /// One case of one server in one round.
 #[derive(Clone, Serialize)]
@@ -215,24 +205,5 @@ fn ratios(ours: Option<&Measurements>, theirs: Option<&Measurements>) -> String 
             format!("{:>5.2} {:>5.2} {:>5.2}", a.rate / b.rate, a.p50 / b.p50, a.cpu / b.cpu)
         }
         _ => format!("{:>17}", "-"),
-    }
-}
-
-fn median(mut values: Vec<f64>) -> Option<f64> {
-    values.sort_by(f64::total_cmp);
-    let (low, high) =
-        (values.get(values.len().wrapping_sub(1) / 2)?, values.get(values.len() / 2)?);
-    Some(f64::midpoint(*low, *high))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn medians_are_right() {
-        assert_eq!(median(vec![3.0, 1.0, 2.0]), Some(2.0));
-        assert_eq!(median(vec![4.0, 1.0, 2.0, 3.0]), Some(2.5));
-        assert_eq!(median(vec![]), None);
     }
 }

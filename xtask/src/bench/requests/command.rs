@@ -1,17 +1,17 @@
 //! Builds the binaries, benchmarks each server in turn, and prints the report.
 
-use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::case::{Case, Work};
 use super::disk::synced_write_us;
-use super::drive::{Sample, drive, preload};
-use super::fanout::fan_out;
-use super::operation::leader_first;
-use super::report::{Memory, Record, Report, Subject};
-use crate::{reference, repo};
+use super::report::{Memory, Record, Report};
+use crate::bench::case::{Case, Work};
+use crate::bench::drive::{Sample, drive, preload};
+use crate::bench::fanout::fan_out;
+use crate::bench::operation::leader_first;
+use crate::bench::optimised::run_optimised;
+use crate::bench::servers::{Server, Servers, Subject, in_order};
 use testbed::{Cluster, Plan, Process, Usage, free_ports};
 
 /// A quota that is large enough for the leases and revisions of a long run. It is passed to both
@@ -38,21 +38,8 @@ pub struct Options {
     /// Print every record as JSON instead of tables
     #[arg(long)]
     json: bool,
-    /// Measure only etcd and the baseline
-    #[arg(long)]
-    skip_quorate: bool,
-    /// Measure only Quorate and the baseline
-    #[arg(long)]
-    skip_etcd: bool,
-    /// Use this server binary instead of building Quorate's
-    #[arg(long)]
-    server: Option<PathBuf>,
-    /// Use this etcd binary instead of 3.7.4
-    #[arg(long)]
-    etcd: Option<PathBuf>,
-    /// A flag for Quorate's server only, for example `--server-flag=--storage-engine=sled`
-    #[arg(long = "server-flag")]
-    server_flags: Vec<String>,
+    #[command(flatten)]
+    servers: Servers,
     /// This process is already the release build
     #[arg(long, hide = true)]
     built: bool,
@@ -63,37 +50,20 @@ pub fn run(options: &Options) -> Result<()> {
     if options.built {
         return measure(options);
     }
-    let needs_server = options.server.is_none() && !options.skip_quorate;
-    run_optimised(if needs_server { &["quorate-server"] } else { &[] })
-}
-
-/// Builds xtask and `packages` in release mode, and reruns the current command with that xtask.
-pub(super) fn run_optimised(packages: &[&str]) -> Result<()> {
-    eprintln!("bench: building with the release profile (the first build takes several minutes)");
-    if !packages.is_empty() {
-        repo::build_binaries(packages, true)?;
-    }
-    repo::run(repo::cargo().args(["build", "--release", "--locked", "--package", "xtask"]))?;
-    let args: Vec<_> = std::env::args_os().skip(1).chain(["--built".into()]).collect();
-    let mut optimised = std::process::Command::new(repo::target_dir().join("release/xtask"));
-    repo::run(optimised.args(args).current_dir(repo::root()))
+    run_optimised(if options.servers.needs_build() { &["quorate-server"] } else { &[] })
 }
 
 fn measure(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let cases = Case::all(&options.only, &options.clients);
-    let subjects = subjects(options)?;
+    let servers = options.servers.selected()?;
     let mut report = Report::default();
     for &members in &options.members {
         for round in 1..=options.rounds {
-            // Alternate the order, so that neither server always runs right after the other.
-            let mut order: Vec<&(Subject, PathBuf)> = subjects.iter().collect();
-            if round % 2 == 0 {
-                order.reverse();
-            }
-            for (subject, program) in order {
-                let bench = Bench { options, members, round, subject: *subject, cases: &cases };
-                runtime.block_on(bench.run(program, &mut report))?;
+            for server in in_order(&servers, round) {
+                let bench =
+                    Bench { options, members, round, subject: server.subject, cases: &cases };
+                runtime.block_on(bench.run(server, &mut report))?;
             }
             let floor = |subject, cases| Bench { options, members, round, subject, cases };
             if Some(&members) == options.members.first() {
@@ -116,22 +86,6 @@ fn measure(options: &Options) -> Result<()> {
     Ok(())
 }
 
-fn subjects(options: &Options) -> Result<Vec<(Subject, PathBuf)>> {
-    let mut subjects = Vec::new();
-    if !options.skip_quorate {
-        let built = || repo::target_dir().join("release/quorate-server");
-        subjects.push((Subject::Quorate, options.server.clone().unwrap_or_else(built)));
-    }
-    if !options.skip_etcd {
-        let program = match &options.etcd {
-            Some(program) => program.clone(),
-            None => reference::ensure(reference::Version::V3_7_4, false)?.join("etcd"),
-        };
-        subjects.push((Subject::Etcd, program));
-    }
-    Ok(subjects)
-}
-
 /// One server in one round.
 struct Bench<'a> {
     options: &'a Options,
@@ -142,14 +96,11 @@ struct Bench<'a> {
 }
 
 impl Bench<'_> {
-    async fn run(&self, program: &Path, report: &mut Report) -> Result<()> {
+    async fn run(&self, server: &Server, report: &mut Report) -> Result<()> {
         let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
-        let mut extra = vec![QUOTA_FLAG.to_owned()];
-        if self.subject == Subject::Quorate {
-            extra.extend(self.options.server_flags.iter().cloned());
-        }
+        let extra = [&[QUOTA_FLAG.to_owned()], &server.flags[..]].concat();
         let (members, dir) = (self.members, dir.path());
-        let plan = Plan { program, members, dir, extra: &extra };
+        let plan = Plan { program: &server.program, members, dir, extra: &extra };
         let mut cluster = Cluster::start(&plan)?;
         let urls = leader_first(cluster.client_urls()).await?;
         preload(&urls).await.context("cannot preload the keys")?;

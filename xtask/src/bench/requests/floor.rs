@@ -17,7 +17,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
 use super::disk::BareLog;
-use super::operation::VALUE_BYTES;
+use crate::bench::operation::VALUE_BYTES;
 
 #[derive(clap::Args)]
 pub struct EchoOptions {

@@ -1,0 +1,126 @@
+//! The figures that the report derives from a sample.
+
+use serde::Serialize;
+
+use super::phase::Phase;
+use super::sample::Sample;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Metric {
+    Seconds,
+    Throughput,
+    P50,
+    P99,
+    Cpu,
+    Written,
+    Syncs,
+    DeviceWritten,
+    DeviceWrites,
+    DeviceFlushes,
+    PeakRss,
+    DatabaseSize,
+    SlowestGet,
+    SlowestPut,
+}
+
+use Metric::*;
+
+impl Metric {
+    /// The metrics that are meaningful for a phase.
+    pub fn of(phase: Phase) -> Vec<Self> {
+        const REQUESTS: &[Metric] = &[Throughput, P50, P99, Cpu];
+        const DISK: &[Metric] = &[Written, Syncs, DeviceWritten, DeviceWrites, DeviceFlushes];
+        let groups: &[&[Self]] = match phase {
+            Phase::Create | Phase::Update | Phase::Steady | Phase::Churn => {
+                &[REQUESTS, DISK, &[DatabaseSize]]
+            }
+            Phase::List | Phase::KeysOnly => &[REQUESTS],
+            Phase::Compact => &[&[Seconds, SlowestGet, SlowestPut, Cpu], DISK],
+            Phase::Idle => &[&[Cpu], DISK],
+            Phase::Restart => &[&[Seconds, Cpu]],
+        };
+        [groups.concat(), vec![PeakRss]].concat()
+    }
+
+    /// The name and the unit.
+    pub fn label(self) -> (&'static str, &'static str) {
+        match self {
+            Seconds => ("duration", "s"),
+            Throughput => ("throughput", "op/s"),
+            P50 => ("p50", "ms"),
+            P99 => ("p99", "ms"),
+            Cpu => ("CPU", "µs/op"),
+            Written => ("written", "kB/op"),
+            Syncs => ("syncs", "per op"),
+            DeviceWritten => ("device written", "kB/op"),
+            DeviceWrites => ("device writes", "per op"),
+            DeviceFlushes => ("device flushes", "per op"),
+            PeakRss => ("peak RSS", "MB"),
+            DatabaseSize => ("dbSize", "MB"),
+            SlowestGet => ("slowest get", "ms"),
+            SlowestPut => ("slowest put", "ms"),
+        }
+    }
+
+    pub fn value(self, sample: &Sample) -> f64 {
+        let per_operation = |total: f64| total / sample.operations;
+        match self {
+            Seconds => sample.seconds,
+            Throughput => sample.operations / sample.seconds,
+            P50 => sample.p50_ms,
+            P99 => sample.p99_ms,
+            Cpu => per_operation(sample.cpu_seconds * 1e6),
+            Written => per_operation(sample.write_bytes / 1e3),
+            Syncs => per_operation(sample.syncs),
+            DeviceWritten => per_operation(sample.device_bytes / 1e3),
+            DeviceWrites => per_operation(sample.device_writes),
+            DeviceFlushes => per_operation(sample.device_flushes),
+            PeakRss => sample.peak_rss_bytes / 1e6,
+            DatabaseSize => sample.database_bytes / 1e6,
+            SlowestGet => sample.slowest_get_ms,
+            SlowestPut => sample.slowest_put_ms,
+        }
+    }
+
+    /// For example, `p99 12.3 ms`.
+    pub fn shown(self, sample: &Sample) -> String {
+        let (name, unit) = self.label();
+        format!("{name} {} {unit}", rounded(self.value(sample)))
+    }
+}
+
+/// Formats a number with at least three significant digits, and at most four decimals.
+pub fn rounded(value: f64) -> String {
+    let decimals = if value > 0.0 { (2.0 - value.log10().floor()).clamp(0.0, 4.0) } else { 0.0 };
+    format!("{value:.*}", decimals as usize)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn totals_are_divided_by_operations() {
+        let sample = Sample {
+            operations: 2_000.0,
+            seconds: 4.0,
+            cpu_seconds: 0.5,
+            write_bytes: 128e6,
+            syncs: 50.0,
+            peak_rss_bytes: 1.5e9,
+            ..Sample::default()
+        };
+        assert_eq!(
+            [Throughput, Cpu, Written, Syncs, DeviceFlushes, PeakRss].map(|m| m.shown(&sample)),
+            [
+                "throughput 500 op/s",
+                "CPU 250 µs/op",
+                "written 64.0 kB/op",
+                "syncs 0.0250 per op",
+                "device flushes 0 per op",
+                "peak RSS 1500 MB",
+            ]
+        );
+    }
+}

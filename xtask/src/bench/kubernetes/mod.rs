@@ -1,0 +1,18 @@
+//! `cargo xtask bench`: compares Quorate and etcd under the load that Kubernetes makes.
+//!
+//! This module starts the clusters and reports the results. The Go program in `xtask/load` sends the requests through
+//! etcd's client, and reads the servers' counters.
+
+mod command;
+mod generator;
+mod metric;
+mod objects;
+mod options;
+mod phase;
+mod report;
+mod round;
+mod sample;
+mod target;
+
+pub use command::run;
+pub use options::Options;

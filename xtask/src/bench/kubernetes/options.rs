@@ -1,0 +1,56 @@
+//! The command line of `cargo xtask bench`.
+
+use std::path::PathBuf;
+
+use clap::value_parser;
+
+use super::phase::Phase;
+use crate::bench::servers::Servers;
+
+/// The size of the standard workload. A larger one measures the same number of operations.
+pub const STANDARD_OBJECTS: u32 = 40_000;
+
+#[derive(clap::Args)]
+pub struct Options {
+    /// Report only these phases
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Phase>,
+    /// Number of objects of 2 to 10 kB. Above the default, churn runs only if `--only` names it
+    #[arg(long, default_value_t = STANDARD_OBJECTS, value_parser = value_parser!(u32).range(1..))]
+    pub objects: u32,
+    /// Number of updates at saturation. Churn sends twice as many
+    #[arg(long, default_value_t = 20_000, value_parser = value_parser!(u32).range(10..))]
+    pub updates: u32,
+    /// Concurrent requests at saturation
+    #[arg(long, default_value_t = 64, value_parser = value_parser!(u32).range(1..))]
+    pub clients: u32,
+    /// Updates per second in the steady phase
+    #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..))]
+    pub rate: u32,
+    /// Duration of the steady phase. The idle phase takes half as long
+    #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..))]
+    pub seconds: u32,
+    /// Milliseconds between probes during the compaction. Shorter intervals time a stall more precisely, and add CPU time
+    #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..))]
+    pub probe_interval: u32,
+    /// Number of rounds. Results are medians over the rounds
+    #[arg(long, default_value_t = 3)]
+    pub rounds: usize,
+    /// Print the medians and every sample as JSON instead of a table
+    #[arg(long)]
+    pub json: bool,
+    #[command(flatten)]
+    pub servers: Servers,
+    /// Use this load generator instead of building xtask/load
+    #[arg(long)]
+    pub generator: Option<PathBuf>,
+}
+
+impl Options {
+    pub fn selects(&self, phase: Phase) -> bool {
+        if !self.only.is_empty() {
+            return self.only.contains(&phase);
+        }
+        phase != Phase::Churn || self.objects <= STANDARD_OBJECTS
+    }
+}

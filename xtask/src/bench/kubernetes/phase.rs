@@ -1,0 +1,50 @@
+//! The phases of the benchmark, in the order in which they run.
+
+use std::fmt;
+
+use clap::ValueEnum;
+use serde::Serialize;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum, Serialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Phase {
+    /// Create the objects in random order, at saturation
+    Create,
+    /// Update random objects, at saturation
+    Update,
+    /// Update random objects at a fixed rate. Latency includes queueing
+    Steady,
+    /// List all objects in pages of 500
+    List,
+    /// List all keys in one request
+    KeysOnly,
+    /// Compact the history, until every member has finished
+    Compact,
+    /// Alternate between updates and compactions
+    Churn,
+    /// Send no requests
+    Idle,
+    /// Kill a follower with SIGKILL, and restart it until it serves a linearizable read
+    Restart,
+}
+
+impl Phase {
+    /// What counts as one operation.
+    pub fn operation(self) -> &'static str {
+        match self {
+            Self::Create => "create",
+            Self::Update | Self::Steady | Self::Churn => "update",
+            Self::List => "listed object",
+            Self::KeysOnly => "listed key",
+            Self::Compact => "removed revision",
+            Self::Idle => "second",
+            Self::Restart => "restart",
+        }
+    }
+}
+
+impl fmt::Display for Phase {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.pad(self.to_possible_value().ok_or(fmt::Error)?.get_name())
+    }
+}

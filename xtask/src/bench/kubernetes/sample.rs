@@ -1,0 +1,28 @@
+//! The raw result of one phase, as the load generator reports it.
+
+use serde::{Deserialize, Serialize};
+
+/// Costs are totals for the phase, summed over the members. Fields that a phase does not measure are zero.
+#[derive(Clone, Debug, Default, Deserialize, Serialize)]
+pub struct Sample {
+    pub operations: f64,
+    pub seconds: f64,
+    pub p50_ms: f64,
+    pub p99_ms: f64,
+    pub cpu_seconds: f64,
+    /// `write_bytes` in `/proc/PID/io`.
+    pub write_bytes: f64,
+    /// WAL syncs and backend commits, from the servers' metrics.
+    pub syncs: f64,
+    pub device_bytes: f64,
+    pub device_writes: f64,
+    pub device_flushes: f64,
+    pub peak_rss_bytes: f64,
+    /// The largest member's `dbSize` at the end of the phase.
+    pub database_bytes: f64,
+    pub slowest_get_ms: f64,
+    pub slowest_put_ms: f64,
+    /// The member to kill after [`Action::PrepareCrash`](super::generator::Action::PrepareCrash).
+    #[serde(skip_serializing)]
+    pub follower: usize,
+}

@@ -1,0 +1,49 @@
+//! Quorate's performance targets.
+
+use std::fmt;
+
+use serde::Serialize;
+
+use super::metric::Metric;
+use super::phase::Phase;
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Target {
+    /// An upper limit on Quorate's value divided by etcd's.
+    RatioAtMost(f64),
+    /// An upper limit on Quorate's value.
+    AtMost(f64),
+}
+
+impl Target {
+    pub fn of(phase: Phase, metric: Metric) -> Option<Self> {
+        use Phase::*;
+        Some(match (metric, phase) {
+            (Metric::Written, Create | Update | Steady) => Self::RatioAtMost(1.0),
+            (Metric::Cpu, Create | Update | Steady | List) => Self::RatioAtMost(0.33),
+            (Metric::Cpu, KeysOnly) => Self::RatioAtMost(0.25),
+            (Metric::Cpu, Compact | Idle) | (Metric::PeakRss, _) => Self::RatioAtMost(0.5),
+            (Metric::Seconds, Restart) => Self::RatioAtMost(1.0),
+            (Metric::SlowestGet | Metric::SlowestPut, Compact) => Self::AtMost(100.0),
+            _ => return None,
+        })
+    }
+
+    /// Returns `None` if the run lacks the value that the target limits.
+    pub fn is_met(self, quorate: Option<f64>, ratio: Option<f64>) -> Option<bool> {
+        match self {
+            Self::RatioAtMost(limit) => Some(ratio? <= limit),
+            Self::AtMost(limit) => Some(quorate? <= limit),
+        }
+    }
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::RatioAtMost(limit) => write!(formatter, "ratio ≤ {limit}"),
+            Self::AtMost(limit) => write!(formatter, "Quorate ≤ {limit}"),
+        }
+    }
+}
