@@ -214,7 +214,7 @@ impl Backend {
             writer.n_batches += 1;
             let n_rows = layers.newest.n_rows();
             shared.n_written.store(writer.n_batches, Ordering::SeqCst);
-            n_rows >= shared.options.flush_rows
+            n_rows >= shared.options.flush_rows || before + added >= shared.options.flush_bytes
         };
         shared.note_written(is_full);
         Ok(())

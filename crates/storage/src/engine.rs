@@ -52,6 +52,9 @@ pub struct EngineSizes {
 /// Receives rows in ascending key order until it returns `Break`.
 pub type RowVisitor<'a> = dyn FnMut(&[u8], &[u8]) -> ControlFlow<()> + 'a;
 
+/// Like [`RowVisitor`], but receives only the length of each value.
+pub type LengthVisitor<'a> = dyn FnMut(&[u8], usize) -> ControlFlow<()> + 'a;
+
 /// The rows as of one commit.
 pub trait EngineView: Send + Sync {
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError>;
@@ -79,6 +82,15 @@ pub trait EngineView: Send + Sync {
         to: Option<&[u8]>,
         visit: &mut RowVisitor<'_>,
     ) -> Result<(), EngineError>;
+
+    /// Visits all rows of a keyspace, without reading their values if the engine can avoid it.
+    fn scan_lengths(
+        &self,
+        keyspace: Keyspace,
+        visit: &mut LengthVisitor<'_>,
+    ) -> Result<(), EngineError> {
+        self.scan(keyspace, &[], None, &mut |key, value| visit(key, value.len()))
+    }
 }
 
 /// An open database.

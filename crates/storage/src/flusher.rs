@@ -1,4 +1,4 @@
-//! The thread that makes written rows durable: after the flush interval, when enough rows are pending, or on request.
+//! The thread that makes written rows durable: after the flush interval, when enough is pending, or on request.
 
 use super::backend::{Layers, Shared};
 use super::engine::Durability;

@@ -1,6 +1,7 @@
 //! Tracks which database in the state directory is live, and switches to a new one atomically.
 //!
 //! The directory holds `CURRENT` and one database named after its generation, such as `000001.redb` or `000001.sled`.
+//! A redb database can have a value log, `000001.values`, which is created and removed with it.
 //! To replace the state, the next generation is built next to the live one and a new `CURRENT` is renamed over the old.
 //! A crash therefore leaves one generation or the other, never a mix. The next open removes any generation that
 //! `CURRENT` does not name.
@@ -11,8 +12,11 @@ use super::fault_engine::FaultEngine;
 use super::memory_engine::MemoryEngine;
 use super::redb_engine::{RedbEngine, RedbOptions};
 use super::sled_engine::{SledEngine, SledOptions};
-use super::{BackendOptions, EngineError, EngineKind, StorageError, SyncPolicy};
+use super::value_log::ValueLogEngine;
+use super::{BackendOptions, EngineError, EngineKind, StorageError, SyncPolicy, ValueLayout};
+use quorate_etcd_files::disk::File;
 use quorate_files::OwnerOnly;
+use std::collections::BTreeSet;
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
@@ -26,6 +30,8 @@ const HEADER_PREFIX: &str = "quorate-state ";
 const CURRENT: &str = "CURRENT";
 const CURRENT_NEW: &str = "CURRENT.new";
 const LOCK: &str = "LOCK";
+/// The extension of a value log.
+const VALUES: &str = "values";
 /// How long an open waits for the lock, and how often it retries. The holder may be a process that is just exiting, or
 /// a forked child that has not called `exec` yet.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -342,22 +348,25 @@ fn remove_strays(
     live: &Path,
 ) -> Result<(), StorageError> {
     let strays = || -> std::io::Result<()> {
-        for path in options.disk.list(directory)? {
-            if is_database(&path, options.engine) && path != live {
-                tracing::info!(path = %path.display(), "removing an unused database left by a crash");
-                remove(options, &path)?;
-            }
+        let paths = options.disk.list(directory)?;
+        let databases: BTreeSet<_> =
+            paths.iter().filter_map(|path| database_of(path, options.engine)).collect();
+        for path in databases.iter().filter(|path| *path != live) {
+            tracing::info!(path = %path.display(), "removing an unused database left by a crash");
+            remove(options, path)?;
         }
         Ok(())
     };
     strays().map_err(|error| StorageError::engine("clean up", directory, error.into()))
 }
 
-/// True if `path` names any generation of this engine.
-fn is_database(path: &Path, engine: EngineKind) -> bool {
-    let has_suffix = path.extension().is_some_and(|suffix| suffix == engine.name());
-    let stem = path.file_stem().and_then(|stem| stem.to_str()).unwrap_or_default();
-    has_suffix && stem.len() >= 6 && stem.bytes().all(|byte| byte.is_ascii_digit())
+/// The database that `path` is part of, if it belongs to any generation of this engine.
+fn database_of(path: &Path, engine: EngineKind) -> Option<PathBuf> {
+    let has_suffix =
+        path.extension().is_some_and(|suffix| suffix == engine.name() || suffix == VALUES);
+    let stem = path.file_stem()?.to_str()?;
+    let is_numbered = stem.len() >= 6 && stem.bytes().all(|byte| byte.is_ascii_digit());
+    (has_suffix && is_numbered).then(|| path.with_extension(engine.name()))
 }
 
 fn database_path(directory: &Path, engine: EngineKind, number: u64) -> PathBuf {
@@ -388,7 +397,8 @@ pub(super) fn catch_panic<T>(
 fn open_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>, EngineError> {
     Ok(match options.engine {
         EngineKind::Redb => {
-            Arc::new(RedbEngine::open(&*options.disk, path, redb_options(options))?)
+            let tables = RedbEngine::open(&*options.disk, path, redb_options(options))?;
+            with_values(tables, path, options, |values| options.disk.open(values))?
         }
         EngineKind::Sled => Arc::new(SledEngine::open(path, sled_options(options))?),
         EngineKind::Memory => Arc::new(MemoryEngine::default()),
@@ -398,20 +408,42 @@ fn open_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>,
 fn create_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>, EngineError> {
     Ok(match options.engine {
         EngineKind::Redb => {
-            Arc::new(RedbEngine::create(&*options.disk, path, redb_options(options))?)
+            let layout = options.value_layout;
+            let tables = RedbEngine::create(&*options.disk, path, redb_options(options), layout)?;
+            with_values(tables, path, options, |values| options.disk.create(values))?
         }
         EngineKind::Sled => Arc::new(SledEngine::create(path, sled_options(options))?),
         EngineKind::Memory => Arc::new(MemoryEngine::default()),
     })
 }
 
-/// Removes a database if it exists.
+/// Adds the value log to the redb database at `path`, if its layout has one.
+fn with_values(
+    tables: RedbEngine,
+    path: &Path,
+    options: &BackendOptions,
+    open: impl FnOnce(&Path) -> std::io::Result<Arc<dyn File>>,
+) -> Result<Arc<dyn Engine>, EngineError> {
+    if tables.layout() == ValueLayout::Inline {
+        return Ok(Arc::new(tables));
+    }
+    let path = path.with_extension(VALUES);
+    let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    let file = open(&path)
+        .map_err(|error| std::io::Error::new(error.kind(), format!("{name}: {error}")))?;
+    let syncs = options.sync == SyncPolicy::Always;
+    Ok(Arc::new(ValueLogEngine::open(Box::new(tables), file, name, syncs)?))
+}
+
+/// Removes whatever exists of a database.
 fn remove(options: &BackendOptions, path: &Path) -> std::io::Result<()> {
-    if options.engine == EngineKind::Memory || !options.disk.exists(path) {
-        return Ok(());
+    let disk = &options.disk;
+    match options.engine {
+        EngineKind::Redb => [path, &path.with_extension(VALUES)]
+            .into_iter()
+            .filter(|path| disk.exists(path))
+            .try_for_each(|path| disk.remove_file(path)),
+        EngineKind::Sled if disk.exists(path) => std::fs::remove_dir_all(path),
+        EngineKind::Sled | EngineKind::Memory => Ok(()),
     }
-    if path.extension().is_some_and(|suffix| suffix == EngineKind::Sled.name()) {
-        return std::fs::remove_dir_all(path);
-    }
-    options.disk.remove_file(path)
 }

@@ -2,7 +2,7 @@
 //!
 //! Rows are copied unchanged. Quorate's private `meta` rows are omitted, so that etcd finds no unexpected ones.
 
-use super::{Keyspace, PRIVATE_META_PREFIX, View};
+use super::{Keyspace, PRIVATE_META_PREFIX, RowVisitor, StorageError, View};
 use quorate_etcd_files::bbolt::{ImageWriter, Layout};
 use std::io::{self, BufWriter, Write};
 use std::ops::ControlFlow;
@@ -10,8 +10,8 @@ use std::sync::Arc;
 
 const WRITE_BUFFER_BYTES: usize = 256 * 1024;
 
-/// A bbolt image of a view. Its size is known before the first byte is written: the rows are scanned once to compute
-/// the size, and again to write them.
+/// A bbolt image of a view. Its size is known before the first byte is written: the layout depends only on the keys and
+/// the lengths of the values, so a first pass computes it from those.
 pub struct Image {
     view: Arc<dyn View>,
     layout: Layout,
@@ -23,7 +23,14 @@ impl Image {
     /// # Errors
     /// The view cannot be read.
     pub fn new(view: Arc<dyn View>) -> io::Result<Image> {
-        let (_, layout) = push_rows(view.as_ref(), ImageWriter::new(io::sink()))?.finish()?;
+        let mut zeros = Vec::new();
+        let scan_placeholders = |keyspace, visit: &mut RowVisitor<'_>| {
+            view.scan_lengths(keyspace, &mut |key, len| {
+                zeros.resize(zeros.len().max(len), 0);
+                visit(key, &zeros[..len])
+            })
+        };
+        let (_, layout) = write_buckets(view.as_ref(), io::sink(), scan_placeholders)?;
         Ok(Image { view, layout })
     }
 
@@ -39,7 +46,9 @@ impl Image {
     pub fn write(&self, out: &mut dyn Write) -> io::Result<()> {
         let mut out = BufWriter::with_capacity(WRITE_BUFFER_BYTES, out);
         out.write_all(&self.layout.head())?;
-        let (mut out, layout) = push_rows(self.view.as_ref(), ImageWriter::new(out))?.finish()?;
+        let scan =
+            |keyspace, visit: &mut RowVisitor<'_>| self.view.scan(keyspace, &[], None, visit);
+        let (mut out, layout) = write_buckets(self.view.as_ref(), out, scan)?;
         debug_assert_eq!(layout, self.layout);
         out.flush()
     }
@@ -55,7 +64,13 @@ fn has_rows(view: &dyn View, keyspace: Keyspace) -> io::Result<bool> {
     Ok(has_rows)
 }
 
-fn push_rows<W: Write>(view: &dyn View, mut image: ImageWriter<W>) -> io::Result<ImageWriter<W>> {
+/// Writes a bucket for each keyspace of `view`, with the rows that `scan` visits.
+fn write_buckets<W: Write>(
+    view: &dyn View,
+    sink: W,
+    mut scan: impl FnMut(Keyspace, &mut RowVisitor<'_>) -> Result<(), StorageError>,
+) -> io::Result<(W, Layout)> {
+    let mut image = ImageWriter::new(sink);
     for keyspace in Keyspace::ALL {
         if keyspace.is_optional() && !has_rows(view, keyspace)? {
             continue;
@@ -74,8 +89,8 @@ fn push_rows<W: Write>(view: &dyn View, mut image: ImageWriter<W>) -> io::Result
                 }
             }
         };
-        view.scan(keyspace, &[], None, &mut visit).map_err(io::Error::other)?;
+        scan(keyspace, &mut visit).map_err(io::Error::other)?;
         failed?;
     }
-    Ok(image)
+    image.finish()
 }

@@ -4,8 +4,8 @@
 //! identifies the last log entry whose changes are in the state, like etcd's consistent index.
 //!
 //! Start with [`Keyspace`], [`AppliedMark`], [`Batch`], [`Backend`] and [`View`]. `layer` and `flusher` buffer writes
-//! on their way to the disk, [`engine`] defines the engine interface, and `generation` and `rewrite` replace one
-//! database with another.
+//! on their way to the disk, [`engine`] defines the engine interface, `value_log` stores the values of the `key`
+//! keyspace, and `generation` and `rewrite` replace one database with another.
 //!
 //! This is a separate crate so that `quoratectl` can read and defragment a stopped member's state without the server.
 
@@ -38,19 +38,20 @@ mod synced_log;
 #[cfg(test)]
 mod tests;
 mod undo;
+mod value_log;
 mod view;
 mod written_pages;
 
 pub use backend::{Backend, Sizes};
 pub use batch::{AppliedMark, Batch, Row};
-pub use engine::RowVisitor;
+pub use engine::{LengthVisitor, RowVisitor};
 pub use error::{EngineError, StorageError};
 pub use generation::engine_of;
 pub use image::Image;
 pub use keyspace::Keyspace;
 pub use mark::PRIVATE_META_PREFIX;
 pub use nonblocking::nonblocking;
-pub use options::{BackendOptions, CommitObserver, EngineKind, SyncPolicy};
+pub use options::{BackendOptions, CommitObserver, EngineKind, SyncPolicy, ValueLayout};
 pub use rewrite::{DefragmentReport, Replacement};
 pub use stopped_member::{Exported, OpenMember, Owner, StoppedError, StoppedMember};
 pub use synced_log::{SyncedLog, SyncedPosition};

@@ -56,6 +56,16 @@ impl FromStr for EngineKind {
     }
 }
 
+/// Where a redb database stores the values of the `key` keyspace. See `docs/adr/0015-value-log.md`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ValueLayout {
+    /// In a separate file (format version 4).
+    #[default]
+    Log,
+    /// In redb's tree, like all other values (format versions 1 to 3).
+    Inline,
+}
+
 /// Whether writes wait for the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncPolicy {
@@ -74,14 +84,19 @@ pub type CommitObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 pub struct BackendOptions {
     /// The engine of a new state; an existing one must match.
     pub engine: EngineKind,
+    /// The layout of each new database, including one that a defragmentation builds. An existing one keeps its layout.
+    pub value_layout: ValueLayout,
     /// Maximum time before written rows are flushed (etcd's `--backend-batch-interval`).
     pub flush_interval: Duration,
     /// A flush also starts once this many rows are pending (etcd's `--backend-batch-limit`).
     pub flush_rows: usize,
+    /// A flush also starts once this many bytes are pending. It bounds the replay after a crash, and the time for which
+    /// a flush competes with the write-ahead log for the disk.
+    pub flush_bytes: usize,
     /// Writers block while more than this many bytes are unflushed.
     pub unflushed_bytes_max: usize,
     /// Size of the engine's page cache, in bytes. The OS also caches the file and serves pages cheaply, so this only
-    /// needs to hold the inner pages: 2 MiB per million keys.
+    /// needs to hold the inner pages.
     pub cache_bytes: usize,
     /// Database size, in bytes, at which redb's quick repair is enabled. Each commit then also records the free pages
     /// and syncs twice (unless syncing is off). A smaller database is read in full after a crash, which takes at least
@@ -100,8 +115,10 @@ impl Default for BackendOptions {
     fn default() -> Self {
         BackendOptions {
             engine: EngineKind::default(),
-            flush_interval: Duration::from_millis(100),
+            value_layout: ValueLayout::default(),
+            flush_interval: Duration::from_secs(1),
             flush_rows: 10_000,
+            flush_bytes: 2 << 20,
             unflushed_bytes_max: 64 << 20,
             cache_bytes: 4 << 20,
             quick_repair_from: 256 << 20,
@@ -119,8 +136,10 @@ impl fmt::Debug for BackendOptions {
         formatter
             .debug_struct("BackendOptions")
             .field("engine", &self.engine)
+            .field("value_layout", &self.value_layout)
             .field("flush_interval", &self.flush_interval)
             .field("flush_rows", &self.flush_rows)
+            .field("flush_bytes", &self.flush_bytes)
             .field("unflushed_bytes_max", &self.unflushed_bytes_max)
             .field("cache_bytes", &self.cache_bytes)
             .field("quick_repair_from", &self.quick_repair_from)

@@ -8,14 +8,13 @@
 //!
 //! A row that exceeds one page gets its own pages, rounded up to a power of two. Large values are therefore split (see
 //! [`super::large_values`]): the first piece stays in the row, and the others go to a separate table.
-//!
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
 use super::large_values::{may_continue, next_piece};
 use super::nonblocking::{self, interruptible};
 use super::read_ahead::{ReadAhead, Scanning};
 use super::written_pages::WrittenPages;
-use super::{EngineError, Keyspace};
+use super::{EngineError, Keyspace, ValueLayout};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_etcd_files::disk::{Disk, File};
@@ -42,6 +41,8 @@ const FORMAT_VERSION: u64 = 1;
 const FORMAT_VERSION_WITH_PIECES: u64 = 2;
 /// Set with the first row of an optional keyspace, so that older releases do not silently ignore it.
 const FORMAT_VERSION_WITH_OPTIONAL: u64 = 3;
+/// Set when a database is created with a value log. Its `key` table then holds that log's index instead of the rows.
+const FORMAT_VERSION_WITH_VALUE_LOG: u64 = 4;
 
 /// All pieces of split values except the first. The key is the keyspace, then the row's key, then the piece number.
 const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces");
@@ -68,6 +69,7 @@ pub struct RedbEngine {
     written: Arc<WrittenPages>,
     in_use: AtomicU64,
     quick_repair_from: u64,
+    layout: ValueLayout,
 }
 
 /// Options for opening a redb database.
@@ -83,13 +85,22 @@ pub struct RedbOptions {
 
 impl RedbEngine {
     /// Creates a new database at `path`.
-    pub fn create(disk: &dyn Disk, path: &Path, options: RedbOptions) -> Result<Self, EngineError> {
-        let engine = Self::start(disk.create(path)?, options)?;
+    pub fn create(
+        disk: &dyn Disk,
+        path: &Path,
+        options: RedbOptions,
+        layout: ValueLayout,
+    ) -> Result<Self, EngineError> {
+        let engine = RedbEngine { layout, ..Self::start(disk.create(path)?, options)? };
+        let version = match layout {
+            ValueLayout::Inline => FORMAT_VERSION,
+            ValueLayout::Log => FORMAT_VERSION_WITH_VALUE_LOG,
+        };
         let transaction = engine.database.begin_write().map_err(other)?;
         transaction
             .open_table(METADATA)
             .map_err(table_error)?
-            .insert(FORMAT_VERSION_KEY, FORMAT_VERSION)
+            .insert(FORMAT_VERSION_KEY, version)
             .map_err(storage_error)?;
         for keyspace in Keyspace::ALL.into_iter().filter(|keyspace| !keyspace.is_optional()) {
             transaction.open_table(table(keyspace)).map_err(table_error)?;
@@ -104,7 +115,7 @@ impl RedbEngine {
         if file.is_empty()? {
             return Err(EngineError::Corrupt("the file is empty".to_owned()));
         }
-        let engine = Self::start(file, options)?;
+        let mut engine = Self::start(file, options)?;
         let transaction = engine.database.begin_read().map_err(other)?;
         let metadata = match transaction.open_table(METADATA) {
             Ok(metadata) => metadata,
@@ -115,14 +126,22 @@ impl RedbEngine {
             Ok(metadata.get(name).map_err(storage_error)?.map_or(0, |value| value.value()))
         };
         let version = metadata_value(FORMAT_VERSION_KEY)?;
-        if !(FORMAT_VERSION..=FORMAT_VERSION_WITH_OPTIONAL).contains(&version) {
+        if !(FORMAT_VERSION..=FORMAT_VERSION_WITH_VALUE_LOG).contains(&version) {
             let found = format!(
-                "format version {version}, but this version supports up to {FORMAT_VERSION_WITH_OPTIONAL}"
+                "format version {version}, but this version supports up to {FORMAT_VERSION_WITH_VALUE_LOG}"
             );
             return Err(EngineError::Foreign(found));
         }
         engine.in_use.store(metadata_value(IN_USE_KEY)?, Ordering::Relaxed);
+        if version == FORMAT_VERSION_WITH_VALUE_LOG {
+            engine.layout = ValueLayout::Log;
+        }
         Ok(engine)
+    }
+
+    /// The layout that the database was created with.
+    pub fn layout(&self) -> ValueLayout {
+        self.layout
     }
 
     fn start(file: Arc<dyn File>, options: RedbOptions) -> Result<Self, EngineError> {
@@ -143,6 +162,7 @@ impl RedbEngine {
             in_use: AtomicU64::new(0),
             // Quick repair is only safe if syncs are real.
             quick_repair_from: if options.syncs { options.quick_repair_from } else { u64::MAX },
+            layout: ValueLayout::Inline,
         })
     }
 }
@@ -627,7 +647,7 @@ mod tests {
     fn format_version_reflects_the_contents() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
-        let engine = RedbEngine::create(&OsDisk, &path, OPTIONS).unwrap();
+        let engine = RedbEngine::create(&OsDisk, &path, OPTIONS, ValueLayout::Inline).unwrap();
         let long = Bytes::from(vec![7; 100_000]);
         for (keyspace, value, wanted) in [
             (Keyspace::Key, Bytes::from_static(b"v"), 1),
@@ -650,7 +670,8 @@ mod tests {
         // This disk has no page cache, and the values exceed redb's cache.
         let disk = quorate_etcd_files::lossy_disk::LossyDisk::default();
         disk.create_dir_all(Path::new("/state")).unwrap();
-        let engine = RedbEngine::create(&disk, Path::new("/state/a"), OPTIONS).unwrap();
+        let engine =
+            RedbEngine::create(&disk, Path::new("/state/a"), OPTIONS, ValueLayout::Inline).unwrap();
         let key = |n: u8| Bytes::from(vec![n]);
         let value = |n: u8| Some(Bytes::from(vec![n; 30_000]));
         let change = |n| Change { keyspace: Keyspace::Key, key: key(n), value: value(n) };
@@ -679,10 +700,10 @@ mod tests {
     fn newer_format_is_rejected() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("a");
-        let engine = RedbEngine::create(&OsDisk, &path, OPTIONS).unwrap();
+        let engine = RedbEngine::create(&OsDisk, &path, OPTIONS, ValueLayout::Inline).unwrap();
         let transaction = engine.database.begin_write().unwrap();
         let mut metadata = transaction.open_table(METADATA).unwrap();
-        metadata.insert(FORMAT_VERSION_KEY, FORMAT_VERSION_WITH_OPTIONAL + 1).unwrap();
+        metadata.insert(FORMAT_VERSION_KEY, FORMAT_VERSION_WITH_VALUE_LOG + 1).unwrap();
         drop(metadata);
         transaction.commit().unwrap();
         drop(engine);

@@ -1,7 +1,7 @@
 //! Offline access to a stopped Quorate or etcd member's data directory: identify it, inspect it, or export it as a
 //! snapshot. No server is started and no credentials are needed. Only `defragment` modifies the directory.
 //!
-//! Both servers commit to their database only every 100 ms, so a member's data is its database **and** its log.
+//! Both servers commit to their database only periodically, so a member's data is its database **and** its log.
 //! [`quorate_etcd_files::rescue`] replays logs onto bbolt files. Quorate's state is therefore staged (written to a
 //! temporary bbolt file) and combined with the member's log, which is in etcd's format.
 

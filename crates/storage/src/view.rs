@@ -1,6 +1,6 @@
 //! A view of the whole state at one applied mark, for snapshots and hashes.
 
-use super::engine::{EngineView, RowVisitor};
+use super::engine::{EngineView, LengthVisitor, RowVisitor};
 use super::generation::GenerationFiles;
 use super::{AppliedMark, Keyspace, StorageError};
 use bytes::Bytes;
@@ -22,6 +22,15 @@ pub trait View: Send + Sync {
         to: Option<&[u8]>,
         visit: &mut RowVisitor<'_>,
     ) -> Result<(), StorageError>;
+
+    /// Visits all rows of a keyspace, without reading their values if the view can avoid it.
+    fn scan_lengths(
+        &self,
+        keyspace: Keyspace,
+        visit: &mut LengthVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        self.scan(keyspace, &[], None, &mut |key, value| visit(key, value.len()))
+    }
 }
 
 pub(super) struct PinnedView {
@@ -51,6 +60,16 @@ impl View for PinnedView {
     ) -> Result<(), StorageError> {
         self.engine
             .scan(keyspace, from, to, visit)
+            .map_err(|error| StorageError::engine("read", &self.path, error))
+    }
+
+    fn scan_lengths(
+        &self,
+        keyspace: Keyspace,
+        visit: &mut LengthVisitor<'_>,
+    ) -> Result<(), StorageError> {
+        self.engine
+            .scan_lengths(keyspace, visit)
             .map_err(|error| StorageError::engine("read", &self.path, error))
     }
 }

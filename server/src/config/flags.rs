@@ -67,7 +67,7 @@ pub const FLAGS: &[Flag] = &[
     flag("Member", "memory-mlock", Kind::Switch, "false", Support::Ignored, "Lock the database in memory. Quorate does not memory-map its database."),
     flag("Member", "quota-backend-bytes", Kind::Signed, "0", Support::Honoured, "Database size in bytes above which the NOSPACE alarm is raised. 0 means 2 GiB; a negative value disables the quota."),
     flag("Member", "backend-bbolt-freelist-type", Kind::Text, "map", Support::Ignored, "Freelist type of bbolt. Quorate does not use bbolt."),
-    flag("Member", "backend-batch-interval", Kind::Time, "0", Support::Honoured, "Maximum time before applied changes are committed to the database. 0 means 100ms."),
+    flag("Member", "backend-batch-interval", Kind::Time, "0", Support::Honoured, "Maximum time before applied changes are committed to the database. 0 means 1s."),
     flag("Member", "backend-batch-limit", Kind::Signed, "0", Support::Honoured, "Maximum number of changed rows before they are committed to the database. 0 means 10000."),
     flag("Member", "max-txn-ops", Kind::Count, "128", Support::Honoured, "Maximum number of operations in a transaction."),
     flag("Member", "max-request-bytes", Kind::Count, "1572864", Support::Honoured, "Maximum size of a client request in bytes."),

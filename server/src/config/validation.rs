@@ -180,7 +180,7 @@ impl Config {
             initial_cluster_token: read.text("initial-cluster-token"),
             wals_max: read.number("max-wals")?,
             quota_bytes: if quota == 0 { crate::types::QUOTA_BYTES_DEFAULT } else { quota },
-            flush_interval: read.time_or("backend-batch-interval", Duration::from_millis(100))?,
+            flush_interval: read.time_or("backend-batch-interval", Duration::from_secs(1))?,
             flush_rows: read.number_or("backend-batch-limit", 10_000)?,
             txn_ops_max: read.number("max-txn-ops")?,
             request_bytes_max: read.number("max-request-bytes")?,

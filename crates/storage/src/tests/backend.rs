@@ -330,11 +330,10 @@ fn failed_replacement_leaves_the_old_state() {
     );
     assert_eq!(backend.flush().unwrap(), mark(1));
     assert_eq!(keys(&backend, Keyspace::Key), [revision_key(1).to_vec()]);
-    let n_databases = std::fs::read_dir(directory.path())
-        .unwrap()
-        .filter(|entry| entry.as_ref().unwrap().path().extension().is_some())
-        .count();
-    assert_eq!(n_databases, 1);
+    let files = std::fs::read_dir(directory.path()).unwrap();
+    let mut names: Vec<_> = files.map(|entry| entry.unwrap().file_name()).collect();
+    names.sort();
+    assert_eq!(names, ["000001.redb", "000001.values", "CURRENT", "LOCK"]);
 }
 
 /// A closed backend fails every call with a clear error.

@@ -7,9 +7,10 @@ use crate::fault_engine::{FaultEngine, Faults};
 use crate::memory_engine::MemoryEngine;
 use crate::redb_engine::{RedbEngine, RedbOptions};
 use crate::sled_engine::{SledEngine, SledOptions};
-use crate::{EngineError, Keyspace};
+use crate::value_log::ValueLogEngine;
+use crate::{EngineError, Keyspace, ValueLayout};
 use bytes::Bytes;
-use quorate_etcd_files::disk::OsDisk;
+use quorate_etcd_files::disk::{Disk, OsDisk};
 use std::ops::ControlFlow;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -58,8 +59,26 @@ fn sled_options() -> SledOptions {
 fn redb() -> Fixture {
     Fixture {
         directory: tempfile::tempdir().unwrap(),
-        make: |path| Ok(Arc::new(RedbEngine::create(&OsDisk, path, redb_options())?)),
+        make: |path| {
+            Ok(Arc::new(RedbEngine::create(&OsDisk, path, redb_options(), ValueLayout::Inline)?))
+        },
         reopen: Some(|path| Ok(Arc::new(RedbEngine::open(&OsDisk, path, redb_options())?))),
+    }
+}
+
+fn value_log() -> Fixture {
+    Fixture {
+        directory: tempfile::tempdir().unwrap(),
+        make: |path| {
+            let tables = RedbEngine::create(&OsDisk, path, redb_options(), ValueLayout::Log)?;
+            let file = OsDisk.create(&path.with_extension("values"))?;
+            Ok(Arc::new(ValueLogEngine::open(Box::new(tables), file, "values".into(), true)?))
+        },
+        reopen: Some(|path| {
+            let tables = RedbEngine::open(&OsDisk, path, redb_options())?;
+            let file = OsDisk.open(&path.with_extension("values"))?;
+            Ok(Arc::new(ValueLogEngine::open(Box::new(tables), file, "values".into(), true)?))
+        }),
     }
 }
 
@@ -93,6 +112,7 @@ fn faultless() -> Fixture {
 macro_rules! conformance {
     ($($rule:ident)*) => {
         mod on_redb { $(#[test] fn $rule() { super::$rule(&super::redb()); })* }
+        mod on_value_log { $(#[test] fn $rule() { super::$rule(&super::value_log()); })* }
         mod on_sled { $(#[test] fn $rule() { super::$rule(&super::sled()); })* }
         mod on_memory { $(#[test] fn $rule() { super::$rule(&super::memory()); })* }
         mod on_faultless { $(#[test] fn $rule() { super::$rule(&super::faultless()); })* }
@@ -245,11 +265,11 @@ fn keys_of_any_bytes_are_kept(fixture: &Fixture) {
     let mut expected: Vec<Vec<u8>> =
         vec![vec![0], vec![0, 0], vec![0, 1], vec![255], vec![255, 255], vec![7; 300]];
     expected.sort();
-    let changes: Vec<_> = expected.iter().map(|key| put(Keyspace::AuthUsers, key, b"x")).collect();
+    let changes: Vec<_> = expected.iter().map(|key| put(Keyspace::Key, key, b"x")).collect();
     commit(&engine, &changes);
-    assert_eq!(keys(&engine, Keyspace::AuthUsers), expected);
+    assert_eq!(keys(&engine, Keyspace::Key), expected);
     let engine = fixture.reopen(engine);
-    assert_eq!(keys(&engine, Keyspace::AuthUsers), expected);
+    assert_eq!(keys(&engine, Keyspace::Key), expected);
 }
 
 fn long_value(length: usize, salt: u8) -> Vec<u8> {

@@ -1,6 +1,6 @@
 //! Databases that are both corrupted and not cleanly closed. The repair on open must not lose rows silently.
 
-use crate::{AppliedMark, Backend, BackendOptions, Batch, Keyspace};
+use crate::{AppliedMark, Backend, BackendOptions, Batch, Keyspace, ValueLayout};
 use std::fs;
 use std::ops::ControlFlow;
 use std::path::Path;
@@ -35,7 +35,10 @@ fn put(backend: &Backend, rows: std::ops::Range<u32>, index: u64) {
 #[test]
 fn a_damaged_database_never_opens_as_empty() {
     for quick_repair_from in [u64::MAX, 0] {
-        damage_everywhere(&BackendOptions { quick_repair_from, ..BackendOptions::default() });
+        for value_layout in [ValueLayout::Log, ValueLayout::Inline] {
+            let defaults = BackendOptions::default();
+            damage_everywhere(&BackendOptions { quick_repair_from, value_layout, ..defaults });
+        }
     }
 }
 
@@ -46,7 +49,8 @@ fn damage_everywhere(options: &BackendOptions) {
     put(&backend, ROWS..ROWS + 1, 2);
     // Copy the file while it is open, as a crash would leave it.
     let crashed = fs::read(source.path().join("000001.redb")).unwrap();
-    let current = fs::read(source.path().join("CURRENT")).unwrap();
+    let read = |name| Some((name, fs::read(source.path().join(name)).ok()?));
+    let intact: Vec<_> = ["CURRENT", "000001.values"].into_iter().filter_map(read).collect();
     drop(backend);
     let mut refused = 0;
     for page in 0..crashed.len() / 4096 {
@@ -64,7 +68,9 @@ fn damage_everywhere(options: &BackendOptions) {
             }
             let directory = tempfile::tempdir().unwrap();
             fs::write(directory.path().join("000001.redb"), bytes).unwrap();
-            fs::write(directory.path().join("CURRENT"), &current).unwrap();
+            for (name, bytes) in &intact {
+                fs::write(directory.path().join(name), bytes).unwrap();
+            }
             match content(directory.path(), options.clone()) {
                 Ok(found) => {
                     let whole = [(1, ROWS), (2, ROWS + 1)];

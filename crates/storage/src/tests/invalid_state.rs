@@ -117,12 +117,14 @@ fn damaged_sled_database_does_not_crash() {
 #[test]
 fn strays_are_removed() {
     let directory = fresh(EngineKind::Redb);
-    let stray = directory.path().join("000002.redb");
+    let strays = ["000002.redb", "000002.values", "000003.values"];
+    let strays = strays.map(|name| directory.path().join(name));
     let foreign = directory.path().join("notes.redb");
-    fs::write(&stray, "unfinished").unwrap();
+    strays.iter().for_each(|stray| fs::write(stray, "unfinished").unwrap());
     fs::write(&foreign, "not ours").unwrap();
     open(directory.path(), EngineKind::Redb).unwrap();
-    assert!(!stray.exists() && foreign.exists());
+    assert!(!strays.iter().any(|stray| stray.exists()) && foreign.exists());
+    assert!(directory.path().join("000001.values").exists());
 }
 
 /// Only the owner can read the state.

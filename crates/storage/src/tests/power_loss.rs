@@ -4,7 +4,9 @@
 //! which batches are present. A control run without syncs must violate it, or the test would prove nothing.
 
 use super::model::{Model, Step};
-use crate::{AppliedMark, Backend, BackendOptions, Batch, EngineKind, StorageError, SyncPolicy};
+use crate::{
+    AppliedMark, Backend, BackendOptions, Batch, EngineKind, StorageError, SyncPolicy, ValueLayout,
+};
 use proptest::strategy::{Strategy, ValueTree};
 use proptest::test_runner::{Config, RngAlgorithm, TestRng, TestRunner};
 use quorate_etcd_files::lossy_disk::{LossyDisk, PowerLoss};
@@ -38,13 +40,20 @@ impl Round {
         }
     }
 
+    /// A third of the rounds start with the older layout, which their later runs convert if they defragment.
+    fn options_of_run(&self, disk: &LossyDisk, run_index: u64) -> BackendOptions {
+        let is_older = self.seed.is_multiple_of(3) && run_index == 0;
+        let value_layout = if is_older { ValueLayout::Inline } else { ValueLayout::Log };
+        BackendOptions { value_layout, ..self.options(disk) }
+    }
+
     /// Three runs on one disk, each ended by a power loss. Returns the first violation.
     fn run(&self) -> Result<(), String> {
         let disk = LossyDisk::default();
         let mut history = History::default();
         for run_index in 0..RUNS {
             let (steps, n_operations) = plan_run(self.seed, run_index);
-            let backend = Backend::open(Path::new(STATE), self.options(&disk))
+            let backend = Backend::open(Path::new(STATE), self.options_of_run(&disk, run_index))
                 .map_err(|error| format!("run {run_index}: {error}"))?;
             history.check(&backend).map_err(|error| format!("run {run_index}: {error}"))?;
             // The disk fails in the middle of a commit, and the power is lost at that point.
@@ -71,7 +80,8 @@ pub(super) fn rounds(usual: u64) -> u64 {
 /// Options that flush only when a step requests it, so that a seed reproduces its run.
 pub(super) fn options(engine: EngineKind, sync: SyncPolicy) -> BackendOptions {
     let flush_interval = Duration::from_secs(3600);
-    BackendOptions { engine, sync, flush_interval, cache_bytes: 1 << 20, ..Default::default() }
+    let (flush_bytes, cache_bytes) = (usize::MAX, 1 << 20);
+    BackendOptions { engine, sync, flush_interval, flush_bytes, cache_bytes, ..Default::default() }
 }
 
 /// The steps of one run, and the number of disk operations after which it ends.

@@ -1,0 +1,137 @@
+//! The index of the value log as of one commit: an immutable, sorted list of leaves.
+//!
+//! A commit derives a new index that shares every unchanged leaf with the old one. Each leaf is stored as one row of
+//! the engine, under its first key.
+
+use super::extent::{Block, Extent};
+use super::leaf::{Leaf, LeafBuilder, Row};
+use crate::engine::EngineView;
+use crate::{EngineError, Keyspace};
+use bytes::Bytes;
+use std::collections::BTreeSet;
+use std::ops::ControlFlow;
+use std::sync::Arc;
+
+/// A key and the extents of its new value. No extents means that the row is deleted.
+pub(super) type Edit<'a> = (&'a [u8], &'a [Extent]);
+
+#[derive(Debug, Default)]
+pub(super) struct Index {
+    leaves: Vec<Arc<Leaf>>,
+}
+
+/// The leaves that are in only one of two indexes, in key order.
+#[derive(Debug, Default)]
+pub(super) struct Difference<'a> {
+    pub(super) removed: Vec<&'a Leaf>,
+    pub(super) added: Vec<&'a Leaf>,
+}
+
+impl Index {
+    /// Reads the stored leaves.
+    pub(super) fn load(tables: &dyn EngineView) -> Result<Index, EngineError> {
+        let (mut leaves, mut is_intact) = (Vec::new(), true);
+        tables.scan(Keyspace::Key, &[], None, &mut |key, value| {
+            match Leaf::decode(Bytes::copy_from_slice(value)) {
+                Some(leaf) if leaf.first_key() == key => leaves.push(Arc::new(leaf)),
+                _ => is_intact = false,
+            }
+            if is_intact { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+        })?;
+        if !is_intact {
+            return Err(EngineError::Corrupt("the value index has a wrong checksum".to_owned()));
+        }
+        Ok(Index { leaves })
+    }
+
+    pub(super) fn leaves(&self) -> impl Iterator<Item = &Leaf> {
+        self.leaves.iter().map(Arc::as_ref)
+    }
+
+    pub(super) fn find(&self, key: &[u8]) -> Option<Row<'_>> {
+        self.leaves.get(self.position_of(key))?.find(key)
+    }
+
+    /// The rows from `from` (included) to `to` (excluded; `None` means the end).
+    pub(super) fn range(&self, from: &[u8], to: Option<&[u8]>) -> impl Iterator<Item = Row<'_>> {
+        let rows = self.leaves[self.position_of(from)..].iter().flat_map(|leaf| leaf.rows());
+        rows.skip_while(move |row| row.compare(from).is_lt())
+            .take_while(move |row| to.is_none_or(|to| row.compare(to).is_lt()))
+    }
+
+    /// The position of the only leaf that could hold `key`.
+    fn position_of(&self, key: &[u8]) -> usize {
+        self.leaves.partition_point(|leaf| leaf.first_key() <= key).saturating_sub(1)
+    }
+
+    /// This index with `edits` applied, which must be sorted by key.
+    pub(super) fn edited(&self, mut edits: &[Edit<'_>]) -> Index {
+        let mut leaves = Vec::with_capacity(self.leaves.len() + 1);
+        let mut builder = LeafBuilder::default();
+        for (position, leaf) in self.leaves.iter().enumerate() {
+            let next = self.leaves.get(position + 1);
+            let is_here = |(key, _): &&Edit<'_>| next.is_none_or(|next| next.first_key() > *key);
+            let (here, later) = edits.split_at(edits.iter().take_while(is_here).count());
+            edits = later;
+            // An underfull leaf absorbs its successor, so that deletes do not leave many tiny leaves behind.
+            if here.is_empty() && !builder.is_underfull() {
+                builder.drain_into(&mut leaves);
+                leaves.push(leaf.clone());
+            } else {
+                merge(leaf.rows(), here, &mut builder);
+            }
+        }
+        merge(std::iter::empty(), edits, &mut builder);
+        builder.drain_into(&mut leaves);
+        Index { leaves }
+    }
+
+    /// This index with every extent in `blocks` replaced by the result of `relocate`.
+    pub(super) fn relocated(
+        &self,
+        blocks: &BTreeSet<Block>,
+        mut relocate: impl FnMut(Extent) -> Result<Extent, EngineError>,
+    ) -> Result<Index, EngineError> {
+        let mut leaves = self.leaves.clone();
+        for leaf in &mut leaves {
+            if leaf.usage().iter().any(|(block, _)| blocks.contains(block)) {
+                *leaf = Arc::new(leaf.map_extents(|extent| {
+                    let must_move = extent.len > 0 && blocks.contains(&extent.block());
+                    if must_move { relocate(extent) } else { Ok(extent) }
+                })?);
+            }
+        }
+        Ok(Index { leaves })
+    }
+
+    /// How this index differs from `old`.
+    pub(super) fn since<'a>(&'a self, old: &'a Index) -> Difference<'a> {
+        let mut difference = Difference::default();
+        let mut old = old.leaves.iter().peekable();
+        for leaf in &self.leaves {
+            let is_replaced =
+                |old: &&Arc<Leaf>| !Arc::ptr_eq(old, leaf) && old.first_key() <= leaf.first_key();
+            while let Some(replaced) = old.next_if(is_replaced) {
+                difference.removed.push(replaced);
+            }
+            if old.next_if(|old| Arc::ptr_eq(old, leaf)).is_none() {
+                difference.added.push(leaf);
+            }
+        }
+        difference.removed.extend(old.map(Arc::as_ref));
+        difference
+    }
+}
+
+/// Pushes `rows` and `edits` in key order. An edit replaces the row with the same key.
+fn merge<'a>(rows: impl Iterator<Item = Row<'a>>, edits: &[Edit<'_>], builder: &mut LeafBuilder) {
+    let mut rows = rows.peekable();
+    for (key, extents) in edits {
+        while let Some(row) = rows.next_if(|row| row.compare(key).is_lt()) {
+            builder.push_row(&row);
+        }
+        rows.next_if(|row| row.compare(key).is_eq());
+        builder.push(key, extents);
+    }
+    rows.for_each(|row| builder.push_row(&row));
+}
