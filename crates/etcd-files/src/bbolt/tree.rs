@@ -7,6 +7,9 @@ use super::page::PAGE_SIZE;
 
 /// Pages are filled to 90%, like etcd's buckets of sequential keys.
 const FILL: usize = PAGE_SIZE * 9 / 10;
+/// A leaf that already exceeds a page takes further rows up to this size. Giving each such row its
+/// own pages would waste a quarter of a file of Kubernetes objects.
+const LARGE_LEAF_MAX: usize = 8 * PAGE_SIZE;
 /// A bucket up to this size is inlined in its parent.
 const INLINE_MAX: usize = PAGE_SIZE / 4;
 /// Maximum elements per page. The count has 16 bits, and 0xFFFF is reserved.
@@ -73,7 +76,8 @@ impl Tree {
         value: &[u8],
     ) -> io::Result<()> {
         let size = self.leaf.size() + PageBuilder::cost(key, value);
-        if self.leaf.count() > 0 && (size > FILL || self.leaf.count() >= COUNT_MAX) {
+        let limit = if self.leaf.size() > FILL { LARGE_LEAF_MAX } else { FILL };
+        if self.leaf.count() > 0 && (size > limit || self.leaf.count() >= COUNT_MAX) {
             self.put_leaf(pager)?;
         }
         self.leaf.push(u64::from(flags), key, value);
