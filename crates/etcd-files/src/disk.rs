@@ -26,6 +26,11 @@ pub trait File: Send + Sync + std::fmt::Debug {
     /// Truncates the file to `length` bytes, or extends it with zeros.
     fn set_len(&self, length: u64) -> io::Result<()>;
     fn len(&self) -> io::Result<u64>;
+    /// Reserves blocks for a range, so that writing it is cheaper. Does not change the length or the
+    /// contents.
+    fn allocate(&self, _range: Range<u64>) -> io::Result<()> {
+        Ok(())
+    }
     /// The allocated ranges of a sparse file, in order. Everything else reads as zeros. Returns the
     /// whole file if the file system does not report holes.
     fn data_ranges(&self) -> io::Result<Vec<Range<u64>>> {
@@ -91,6 +96,10 @@ impl File for fs::File {
 
     fn len(&self) -> io::Result<u64> {
         Ok(self.metadata()?.len())
+    }
+
+    fn allocate(&self, range: Range<u64>) -> io::Result<()> {
+        quorate_files::allocate(self, range)
     }
 
     fn data_ranges(&self) -> io::Result<Vec<Range<u64>>> {

@@ -61,6 +61,20 @@ pub fn skip_access_times(file: &File) {
     let _ = file;
 }
 
+/// Reserves disk blocks for a range of the file, without changing its length or contents. Does nothing except on Linux.
+pub fn allocate(file: &File, range: Range<u64>) -> io::Result<()> {
+    #[cfg(target_os = "linux")]
+    {
+        let flags = rustix::fs::FallocateFlags::KEEP_SIZE;
+        Ok(rustix::fs::fallocate(file, flags, range.start, range.end - range.start)?)
+    }
+    #[cfg(not(target_os = "linux"))]
+    {
+        let _ = (file, range);
+        Ok(())
+    }
+}
+
 /// Extends the file if needed.
 pub fn write_all_at(file: &File, data: &[u8], offset: u64) -> io::Result<()> {
     system::write_all_at(file, data, offset)

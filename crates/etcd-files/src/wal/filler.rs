@@ -1,49 +1,48 @@
-//! The writer's preallocation thread. It creates the next segment in advance and writes zeros ahead
-//! of the writer, because a sync that overwrites allocated blocks costs half as much as a sync that
-//! has to allocate them.
+//! The thread that preallocates space ahead of the writer, in the way that [`super::preallocation`]
+//! chooses.
 //!
 //! The thread uses separate file handles. The kernel reports a write error only once per handle, so
 //! on a shared handle this thread's sync could consume an error meant for the writer.
 
-use std::path::{Path, PathBuf};
+use std::io;
+use std::ops::Range;
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
+use std::sync::mpsc::{SyncSender, sync_channel};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread::JoinHandle;
 
+use super::preallocation::Preallocation;
 use crate::disk::{Disk, File};
 
-/// Zeros written per lock acquisition, small enough not to stall the writer.
-const STEP: usize = 128 << 10;
+/// Zeros written per lock acquisition, few enough not to stall the writer.
+const STEP: u64 = 128 << 10;
 /// Zeros written per sync, which bounds the extra data that a sync by the writer may flush.
 const SYNC_EVERY: u64 = 1 << 20;
 /// How far ahead of the writer to fill.
-pub(super) const FILL_AHEAD: u64 = 8 << 20;
+pub(super) const FILL_AHEAD: u64 = 4 << 20;
 /// Queue capacity. A job that does not fit is requested again on the next write.
 const JOBS_MAX: usize = 4;
 
-static ZEROS: [u8; STEP] = [0; STEP];
+/// Zeros are written a page at a time. A larger write would create large folios in the page cache,
+/// and Linux would then count a whole folio as written for every small append to it.
+static ZEROS: [u8; 4096] = [0; 4096];
 
 /// The end of the writer's data in a segment. The lock must be held while writing to the file.
 pub(super) type WriteEnd = Arc<Mutex<u64>>;
 
-enum Job {
-    Fill { path: PathBuf, from: u64, to: u64, write_end: WriteEnd },
-    Prepare { path: PathBuf, bytes: u64 },
-}
-
-/// A preallocated segment under a temporary name, with its start zero-filled.
-pub(super) struct Prepared {
+/// A range of a segment to preallocate.
+pub(super) struct Job {
     pub(super) path: PathBuf,
-    pub(super) file: Arc<dyn File>,
-    pub(super) filled: u64,
+    pub(super) range: Range<u64>,
+    pub(super) how: Preallocation,
+    pub(super) write_end: WriteEnd,
 }
 
-/// The thread's handle. Dropping it stops the thread and removes any unused segment.
+/// The thread's handle. Dropping it stops the thread.
 #[derive(Debug)]
 pub(super) struct Filler {
     jobs: Option<SyncSender<Job>>,
-    prepared: Receiver<Option<Prepared>>,
     is_stopping: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -51,37 +50,22 @@ pub(super) struct Filler {
 impl Filler {
     /// Starts the thread. Returns `None` if that fails, and the writer runs without it.
     pub(super) fn start(disk: Arc<dyn Disk>) -> Option<Filler> {
-        let (jobs, inbox) = sync_channel(JOBS_MAX);
-        let (outbox, prepared) = sync_channel(JOBS_MAX);
+        let (jobs, inbox) = sync_channel::<Job>(JOBS_MAX);
         let is_stopping = Arc::new(AtomicBool::new(false));
         let stop = is_stopping.clone();
-        let run = move || work(disk.as_ref(), &inbox, &outbox, &stop);
+        let run = move || {
+            for job in inbox {
+                // Best effort: if the disk has a real problem, the writer hits it too and reports it.
+                let _ = disk.open(&job.path).and_then(|file| job.run(file.as_ref(), &stop));
+            }
+        };
         let thread = std::thread::Builder::new().name("wal-filler".to_owned()).spawn(run).ok()?;
-        Some(Filler { jobs: Some(jobs), prepared, is_stopping, thread: Some(thread) })
+        Some(Filler { jobs: Some(jobs), is_stopping, thread: Some(thread) })
     }
 
-    /// Requests zeros in `from..to`. Returns whether the job was queued.
-    pub(super) fn fill(&self, path: &Path, from: u64, to: u64, write_end: &WriteEnd) -> bool {
-        let write_end = write_end.clone();
-        self.send(Job::Fill { path: path.to_owned(), from, to, write_end })
-    }
-
-    /// Requests a segment of `bytes` at the temporary `path`. Returns whether the job was queued.
-    pub(super) fn prepare(&self, path: PathBuf, bytes: u64) -> bool {
-        self.send(Job::Prepare { path, bytes })
-    }
-
-    /// Waits for the segment requested by [`Filler::prepare`]. Returns `None` if creating it
-    /// failed.
-    pub(super) fn take(&self) -> Option<Prepared> {
-        self.prepared.recv().ok().flatten()
-    }
-
-    fn send(&self, job: Job) -> bool {
-        match self.jobs.as_ref().map(|jobs| jobs.try_send(job)) {
-            Some(Ok(())) => true,
-            Some(Err(TrySendError::Full(_) | TrySendError::Disconnected(_))) | None => false,
-        }
+    /// Returns whether the job was queued.
+    pub(super) fn request(&self, job: Job) -> bool {
+        self.jobs.as_ref().is_some_and(|jobs| jobs.try_send(job).is_ok())
     }
 }
 
@@ -96,79 +80,46 @@ impl Drop for Filler {
     }
 }
 
-fn work(
-    disk: &dyn Disk,
-    inbox: &Receiver<Job>,
-    outbox: &SyncSender<Option<Prepared>>,
-    is_stopping: &AtomicBool,
-) {
-    let mut created = None;
-    while let Ok(job) = inbox.recv() {
-        match job {
-            Job::Fill { path, from, to, write_end } => {
-                // Best effort: if this fails, the writer hits the same error and reports it.
-                if let Ok(file) = disk.open(&path) {
-                    let _ = zero(file.as_ref(), from, to, &write_end, is_stopping);
-                }
-            }
-            Job::Prepare { path, bytes } => {
-                let prepared = prepare(disk, &path, bytes, is_stopping).ok();
-                created = Some(path);
-                if outbox.try_send(prepared).is_err() {
-                    break;
-                }
-            }
+impl Job {
+    fn run(&self, file: &dyn File, is_stopping: &AtomicBool) -> io::Result<()> {
+        match self.how {
+            Preallocation::Reserve => self.with_unwritten(self.range.clone(), |r| file.allocate(r)),
+            Preallocation::Zero => self.zero(file, is_stopping),
         }
     }
-    // The writer renames a segment when it uses it, so this only removes an unused one.
-    if let Some(path) = created {
-        let _ = disk.remove_file(&path);
-    }
-}
 
-/// Creates a segment of `bytes` at `path` and zero-fills its start.
-fn prepare(
-    disk: &dyn Disk,
-    path: &Path,
-    bytes: u64,
-    is_stopping: &AtomicBool,
-) -> std::io::Result<Prepared> {
-    if disk.exists(path) {
-        disk.remove_file(path)?;
-    }
-    let file = disk.create(path)?;
-    file.set_len(bytes)?;
-    let filled = bytes.min(FILL_AHEAD);
-    zero(file.as_ref(), 0, filled, &WriteEnd::default(), is_stopping)?;
-    file.sync_data()?;
-    Ok(Prepared { path: path.to_owned(), file, filled })
-}
-
-fn zero(
-    file: &dyn File,
-    from: u64,
-    to: u64,
-    write_end: &Mutex<u64>,
-    is_stopping: &AtomicBool,
-) -> std::io::Result<()> {
-    let mut at = from;
-    let mut unsynced = 0;
-    while at < to && !is_stopping.load(Ordering::Relaxed) {
-        let end = write_end.lock().unwrap_or_else(PoisonError::into_inner);
-        // The writer may have overtaken this thread. Never overwrite its data.
-        at = at.max(*end);
-        let step = to.saturating_sub(at).min(STEP as u64);
-        if step == 0 {
-            break;
-        }
-        file.write_all_at(&ZEROS[..step as usize], at)?;
-        drop(end);
-        at += step;
-        unsynced += step;
-        if unsynced >= SYNC_EVERY {
-            unsynced = 0;
+    fn zero(&self, file: &dyn File, is_stopping: &AtomicBool) -> io::Result<()> {
+        let write_zeros = |page: Range<u64>| {
+            file.write_all_at(&ZEROS[..(page.end - page.start) as usize], page.start)
+        };
+        for synced in chunks(self.range.clone(), SYNC_EVERY) {
+            if is_stopping.load(Ordering::Relaxed) {
+                break;
+            }
+            for step in chunks(synced, STEP) {
+                self.with_unwritten(step, |step| {
+                    chunks(step, ZEROS.len() as u64).try_for_each(write_zeros)
+                })?;
+            }
             file.sync_data()?;
         }
+        Ok(())
     }
-    if unsynced > 0 { file.sync_data() } else { Ok(()) }
+
+    /// Runs `fill` on the part of `range` that the writer has not reached, and keeps the writer out
+    /// of it meanwhile. The writer may have overtaken this thread, or closed the segment.
+    fn with_unwritten(
+        &self,
+        range: Range<u64>,
+        fill: impl FnOnce(Range<u64>) -> io::Result<()>,
+    ) -> io::Result<()> {
+        let write_end = self.write_end.lock().unwrap_or_else(PoisonError::into_inner);
+        let unwritten = range.start.max(*write_end)..range.end;
+        if unwritten.is_empty() { Ok(()) } else { fill(unwritten) }
+    }
+}
+
+fn chunks(range: Range<u64>, len: u64) -> impl Iterator<Item = Range<u64>> {
+    let end = range.end;
+    range.step_by(len as usize).map(move |start| start..end.min(start + len))
 }

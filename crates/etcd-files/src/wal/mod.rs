@@ -12,6 +12,7 @@ mod hole;
 mod hole_tests;
 #[cfg(test)]
 mod power_loss_tests;
+mod preallocation;
 mod reader;
 mod repair;
 mod replay;

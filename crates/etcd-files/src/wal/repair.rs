@@ -19,7 +19,7 @@ pub(super) fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     PathBuf::from(name)
 }
 
-/// Removes preallocated segments left by a crashed process.
+/// Removes unfinished segments left by a crashed process.
 pub(super) fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<()> {
     for path in disk.list(dir).map_err(Error::io("list", dir))? {
         if path.extension().is_some_and(|extension| extension == "tmp") {

@@ -109,9 +109,9 @@ fn concurrent_readers_never_see_a_torn_tail() {
     assert_eq!(read(&dir).unwrap().1.len(), 3000);
 }
 
-/// Cutting to preallocated segments leaves a complete log and no temporary file.
+/// Cutting segments while they are preallocated leaves a complete log and no temporary file.
 #[test]
-fn preallocated_segments_are_used() {
+fn preallocation_leaves_a_complete_log() {
     let options = Options { segment_bytes: 64 << 10, prepare_ahead: true };
     let (_temp, dir, mut writer) = new_log(options);
     let data = vec![0; 1000];
@@ -126,6 +126,28 @@ fn preallocated_segments_are_used() {
     drop(writer);
     let others = disk().list(&dir).unwrap();
     assert!(others.iter().all(|path| path.extension().unwrap() == "wal"), "{others:?}");
+}
+
+/// On a slow disk the filler writes zeros, which must never overwrite a record or extend a closed
+/// segment.
+#[test]
+fn zeros_on_a_slow_disk_spare_all_records() {
+    let lossy = crate::lossy_disk::LossyDisk::default();
+    lossy.set_sync_delay(std::time::Duration::from_millis(1));
+    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(lossy.clone()), Path::new("/wal"));
+    let options = Options { segment_bytes: 256 << 10, prepare_ahead: true };
+    let mut writer = Writer::create(disk.clone(), dir, Default::default(), options).unwrap();
+    for index in 1..=200 {
+        writer.append(&EntryParts { index, term: 1, data: &[7; 6000], ..Default::default() });
+        writer.write().unwrap();
+        writer.sync().unwrap();
+    }
+    let n_writer_syncs = 200 + 3 * writer.segments().len() as u64;
+    drop(writer);
+    assert!(lossy.n_syncs() > n_writer_syncs, "the filler never ran");
+    let mut reader = Reader::open(&disk, dir).unwrap();
+    assert_eq!(Replay::read(&mut reader).unwrap().last_index(), 200);
+    assert!(!reader.tail().is_torn);
 }
 
 /// Purging stops at the segment that holds the index, and at the number of segments to keep.

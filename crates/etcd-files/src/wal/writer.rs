@@ -10,8 +10,9 @@ use quorate_proto::{raftpb, walpb};
 
 use super::entry::EntryParts;
 use super::entry_reader::{EntryReader, SegmentTable};
-use super::filler::{FILL_AHEAD, Filler, Prepared, WriteEnd};
+use super::filler::{FILL_AHEAD, Filler, Job, WriteEnd};
 use super::frame::{HEADER, Kind, Position, push_frame};
+use super::preallocation::RecentSyncs;
 use super::reader::Reader;
 use super::repair::{remove_leftovers, truncate_torn_tail, with_suffix, zero_after};
 use super::replay::{EntryRef, Replay, resets_log};
@@ -31,8 +32,8 @@ const BUFFER_KEPT: usize = 4 << 20;
 pub struct Options {
     /// A segment that has reached this many bytes is closed at the next sync.
     pub segment_bytes: u64,
-    /// Preallocate and zero-fill segments on a background thread. Useful for a server, but not for
-    /// a tool that writes a few records and exits.
+    /// Preallocate space on a background thread. Useful for a server, but not for a tool that
+    /// writes a few records and exits.
     pub prepare_ahead: bool,
 }
 
@@ -58,10 +59,12 @@ pub struct Writer {
     offset: u64,
     /// A copy of `offset` that is shared with the filler.
     write_end: WriteEnd,
-    /// The offset up to which zero-filling was requested.
+    /// The value of `offset` at the last sync.
+    synced: u64,
+    recent_syncs: RecentSyncs,
+    /// The offset up to which preallocation was requested.
     filled: u64,
     filler: Option<Filler>,
-    is_next_requested: bool,
     crc: u32,
     last_index: u64,
     buffer: Vec<u8>,
@@ -170,9 +173,10 @@ impl Writer {
             file,
             offset: 0,
             write_end: WriteEnd::default(),
+            synced: 0,
+            recent_syncs: RecentSyncs::default(),
             filled: 0,
             filler: None,
-            is_next_requested: false,
             crc: 0,
             last_index: 0,
             buffer: Vec::new(),
@@ -244,6 +248,8 @@ impl Writer {
             let start = Instant::now();
             writer.file.sync_data().map_err(Error::io("sync", &writer.current().path))?;
             let took = start.elapsed();
+            writer.recent_syncs.record(writer.offset - writer.synced, took);
+            writer.synced = writer.offset;
             if writer.offset >= writer.options.segment_bytes && writer.buffer.is_empty() {
                 writer.cut()?;
             }
@@ -336,6 +342,7 @@ impl Writer {
 
     fn set_offset(&mut self, offset: u64) {
         self.offset = offset;
+        self.synced = offset;
         self.filled = offset;
         *self.write_end.lock().unwrap_or_else(PoisonError::into_inner) = offset;
     }
@@ -347,26 +354,18 @@ impl Writer {
         }
     }
 
-    /// Keeps zeros ahead of the writer, and requests the next segment once this one is half full.
+    /// Keeps preallocated space ahead of the writer.
     fn preallocate(&mut self) {
         let Some(filler) = &self.filler else { return };
-        let segment_bytes = self.options.segment_bytes;
-        if self.filled < segment_bytes && self.filled < self.offset + FILL_AHEAD / 2 {
-            let from = self.filled.max(self.offset);
-            let to = (from + FILL_AHEAD).min(segment_bytes);
-            let path = &self.segments.last().expect("a log has at least one segment").path;
-            if filler.fill(path, from, to, &self.write_end) {
+        let from = self.filled.max(self.offset);
+        let to = (from + FILL_AHEAD).min(self.options.segment_bytes);
+        if from < to && from < self.offset + FILL_AHEAD / 2 {
+            let (path, write_end) = (self.current().path.clone(), self.write_end.clone());
+            let how = self.recent_syncs.preallocation();
+            if filler.request(Job { path, range: from..to, how, write_end }) {
                 self.filled = to;
             }
         }
-        if !self.is_next_requested && self.offset >= segment_bytes / 2 {
-            self.is_next_requested = filler.prepare(self.next_temporary(), segment_bytes);
-        }
-    }
-
-    fn next_temporary(&self) -> PathBuf {
-        // etcd alternates between the same two names.
-        self.dir.join(format!("{}.tmp", (self.current().sequence + 1) % 2))
     }
 
     /// Truncates the current segment to its used length and switches to the next one.
@@ -377,39 +376,28 @@ impl Writer {
         self.file.set_len(self.offset).map_err(Error::io("truncate", &path))?;
         self.file.sync_data().map_err(Error::io("sync", &path))?;
         let segment = Segment::new(&self.dir, self.current().sequence + 1, self.last_index + 1);
-        let prepared = match self.take_prepared() {
-            Some(prepared) => prepared,
-            None => self.prepare_inline()?,
-        };
+        // etcd alternates between the same two names.
+        let temporary = self.dir.join(format!("{}.tmp", segment.sequence % 2));
+        self.file = self.create_segment(&temporary)?;
         self.segments.push(segment.clone());
         self.table.insert(&segment);
-        self.file = prepared.file;
         self.write_end = WriteEnd::default();
-        self.offset = 0;
-        self.filled = prepared.filled;
+        self.set_offset(0);
         self.push_header();
         self.put_buffer()?;
-        self.file.sync_data().map_err(Error::io("sync", &prepared.path))?;
+        self.file.sync_data().map_err(Error::io("sync", &temporary))?;
         let disk = &self.disk;
-        disk.rename(&prepared.path, &segment.path).map_err(Error::io("rename", &prepared.path))?;
+        disk.rename(&temporary, &segment.path).map_err(Error::io("rename", &temporary))?;
         disk.sync_dir(&self.dir).map_err(Error::io("sync", &self.dir))
     }
 
-    fn take_prepared(&mut self) -> Option<Prepared> {
-        if !std::mem::take(&mut self.is_next_requested) {
-            return None;
+    fn create_segment(&self, path: &Path) -> Result<Arc<dyn File>> {
+        if self.disk.exists(path) {
+            self.disk.remove_file(path).map_err(Error::io("remove", path))?;
         }
-        self.filler.as_ref().and_then(Filler::take)
-    }
-
-    fn prepare_inline(&self) -> Result<Prepared> {
-        let path = self.next_temporary();
-        if self.disk.exists(&path) {
-            self.disk.remove_file(&path).map_err(Error::io("remove", &path))?;
-        }
-        let file = self.disk.create(&path).map_err(Error::io("create", &path))?;
-        file.set_len(self.options.segment_bytes).map_err(Error::io("allocate", &path))?;
-        Ok(Prepared { path, file, filled: 0 })
+        let file = self.disk.create(path).map_err(Error::io("create", path))?;
+        file.set_len(self.options.segment_bytes).map_err(Error::io("allocate", path))?;
+        Ok(file)
     }
 }
 
