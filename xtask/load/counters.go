@@ -44,9 +44,6 @@ func (c counters) since(earlier counters) counters {
 func (c *cluster) readCounters() (total counters, err error) {
 	seen := map[uint64]bool{}
 	for _, m := range c.members {
-		if err := total.addProcess(m.pid); err != nil {
-			return total, err
-		}
 		var dir unix.Stat_t
 		if err := unix.Stat(m.dataDir, &dir); err != nil {
 			return total, fmt.Errorf("%s: %w", m.dataDir, err)
@@ -56,6 +53,12 @@ func (c *cluster) readCounters() (total counters, err error) {
 			if err := errors.Join(syncFileSystem(m.dataDir), total.addDevice(dir.Dev)); err != nil {
 				return total, err
 			}
+		}
+	}
+	// The processes come last, so that a slow sync before the work does not add idle CPU time to it.
+	for _, m := range c.members {
+		if err := total.addProcess(m.pid); err != nil {
+			return total, err
 		}
 	}
 	return total, nil

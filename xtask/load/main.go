@@ -2,6 +2,7 @@
 // measures what they cost the servers. The program contains nothing specific to Quorate.
 //
 // It reads one JSON request per line from stdin, and answers each with one JSON sample on stdout. Any error is fatal.
+// `load disk` emulates a slow disk instead.
 package main
 
 import (
@@ -13,33 +14,27 @@ import (
 	"os"
 	"runtime/debug"
 	"strings"
-	"time"
 )
 
 // The generator shares the CPUs with the servers, so it collects garbage only when its heap reaches this size.
 const heapBytes = 512 << 20
 
-// request mirrors `Action` in xtask/src/bench/kubernetes/generator.rs. Each action uses only some of the fields.
-type request struct {
-	Action          string
-	Count           int
-	Rounds          int
-	Rate            int
-	Seconds         float64
-	ProbeIntervalMs int `json:"probe_interval_ms"`
-	Member          int
-}
-
 func main() {
-	debug.SetGCPercent(-1)
-	debug.SetMemoryLimit(heapBytes)
-	if err := serve(); err != nil {
+	var err error
+	if len(os.Args) > 1 && os.Args[1] == "disk" {
+		err = serveDisk(os.Args[2:])
+	} else {
+		err = serveLoad()
+	}
+	if err != nil {
 		fmt.Fprintln(os.Stderr, "load:", err)
 		os.Exit(1)
 	}
 }
 
-func serve() error {
+func serveLoad() error {
+	debug.SetGCPercent(-1)
+	debug.SetMemoryLimit(heapBytes)
 	var config clusterConfig
 	endpoints := flag.String("endpoints", "", "the members' client URLs")
 	pids := flag.String("pids", "", "the members' process IDs")
@@ -75,40 +70,4 @@ func serve() error {
 			return err
 		}
 	}
-}
-
-func (w *workload) perform(r request) (sample, error) {
-	duration := time.Duration(r.Seconds * float64(time.Second))
-	switch r.Action {
-	case "watch":
-		return sample{}, w.startWatchers()
-	case "create":
-		return w.measureWrites(func() (sample, error) { return w.create(r.Count) })
-	case "update":
-		return w.measureWrites(func() (sample, error) { return w.update(r.Count) })
-	case "steady":
-		return w.measureWrites(func() (sample, error) { return w.updateAtRate(r.Rate, duration) })
-	case "list":
-		return w.measure(func() (sample, error) { return w.list(r.Count) })
-	case "list-keys":
-		return w.measure(func() (sample, error) { return w.listKeys(r.Count) })
-	case "compact":
-		interval := time.Duration(r.ProbeIntervalMs) * time.Millisecond
-		return w.measureWrites(func() (sample, error) { return w.compactWithProbe(interval) })
-	case "churn":
-		return w.measureWrites(func() (sample, error) { return w.churn(r.Rounds, r.Count) })
-	case "idle":
-		return w.measure(func() (sample, error) { return idle(duration), nil })
-	case "prepare-crash":
-		return w.prepareCrash(r.Count)
-	case "await-read":
-		return sample{}, w.awaitRead(r.Member)
-	}
-	return sample{}, errors.New("unknown action")
-}
-
-// idle counts each second as one operation.
-func idle(duration time.Duration) sample {
-	time.Sleep(duration)
-	return sample{Operations: duration.Seconds(), Seconds: duration.Seconds()}
 }

@@ -25,6 +25,8 @@ const (
 	createStream
 	updateStream
 	probeStream
+	scatterStream
+	rangeStream
 )
 
 type object struct {
@@ -47,15 +49,26 @@ type workload struct {
 	baseRevision int64
 	compactions  int
 	watchers     []*watcher
+	// The state of the workloads that do not use objects.
+	smallKeys int
+	apiServer *apiServer
 }
 
 func newWorkload(c *cluster, objects, clients int) *workload {
 	w := &workload{cluster: c, clients: clients, objects: make([]object, objects)}
 	for n := range w.objects {
 		random := seeded(keyStream, n)
-		w.objects[n].key = fmt.Sprintf("%snamespace-%03d/pod-%010x-%d", prefix, random.IntN(namespaces), random.Int64N(1<<40), n)
+		w.objects[n].key = prefix + namespace(random.IntN(namespaces)) + "/" + objectName(random, n)
 	}
 	return w
+}
+
+func namespace(n int) string {
+	return fmt.Sprintf("namespace-%03d", n)
+}
+
+func objectName(random *rand.Rand, n int) string {
+	return fmt.Sprintf("pod-%010x-%d", random.Int64N(1<<40), n)
 }
 
 // seeded returns the generator for request n, so that every server gets the same requests regardless of timing.

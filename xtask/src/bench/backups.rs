@@ -2,7 +2,7 @@
 //! concurrent put latency. It then times a restore, and a recovery up to the first write.
 
 use std::fs;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -18,6 +18,8 @@ use tokio::task::JoinSet;
 
 use super::histogram::Histogram;
 use super::operation::{connect, key, put, value};
+use super::optimised::run_optimised;
+use super::servers::{Server, Servers};
 use crate::{reference, repo};
 
 const GIB: u64 = 1 << 30;
@@ -26,66 +28,137 @@ const VALUE_BYTES: usize = 32 << 10;
 const OBJECTS_BYTES: usize = 64 << 20;
 /// How long the baseline put latency is measured.
 const QUIET: Duration = Duration::from_secs(10);
+/// Without the baseline, how long the member may finish its background work after the fill.
+const SETTLE: Duration = Duration::from_secs(3);
 
 #[derive(clap::Args)]
 pub struct Options {
     /// Size of the database in GiB
     #[arg(long, default_value_t = 4)]
     gib: u64,
+    /// Run only these steps
+    #[arg(long, value_delimiter = ',')]
+    only: Vec<Step>,
+    #[command(flatten)]
+    servers: Servers,
+    /// Use this backup agent binary instead of building it. With `--server`, nothing is built
+    #[arg(long)]
+    agent: Option<PathBuf>,
     /// This process is already the release build
     #[arg(long, hide = true)]
     built: bool,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
+enum Step {
+    /// Put latency without a backup
+    Baseline,
+    /// `etcdctl snapshot save`
+    Snapshot,
+    /// The agent's backup, and its restore
+    Backup,
+    /// The agent's recovery, up to the first write
+    Recover,
+}
+
+impl Options {
+    fn selects(&self, step: Step) -> bool {
+        self.only.is_empty() || self.only.contains(&step)
+    }
+}
+
 pub fn run(options: &Options) -> Result<()> {
-    if !options.built {
-        return super::optimised::run_optimised(&["quorate-server", "quorate-backup-agent"]);
+    let server = options.servers.needs_build().then_some("quorate-server");
+    let agent = options.agent.is_none().then_some("quorate-backup-agent");
+    let missing: Vec<&str> = server.into_iter().chain(agent).collect();
+    if !options.built && !missing.is_empty() {
+        return run_optimised(&missing);
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let etcd = reference::ensure(reference::Version::V3_7_4, false)?;
-    let quorate = repo::target_dir().join("release/quorate-server");
-    for (name, program) in [("etcd 3.7.4", etcd.join("etcd")), ("Quorate", quorate)] {
-        println!("{name}, one member with {} GiB", options.gib);
-        runtime.block_on(measure(options, &program, &etcd.join("etcdctl")))?;
+    for server in options.servers.selected()? {
+        println!("{:?}, one member with {} GiB", server.subject, options.gib);
+        runtime.block_on(measure(options, &server))?;
     }
     Ok(())
 }
 
-async fn measure(options: &Options, server: &Path, etcdctl: &Path) -> Result<()> {
+async fn measure(options: &Options, server: &Server) -> Result<()> {
+    let built = || repo::target_dir().join("release/quorate-backup-agent");
+    let agent = options.agent.clone().unwrap_or_else(built);
     let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
     let dir = dir.path();
     // Both servers need headroom beyond the data.
-    let extra = [format!("--quota-backend-bytes={}", (options.gib + 4) * GIB)];
-    let mut cluster = Cluster::start(&Plan { program: server, members: 1, dir, extra: &extra })?;
+    let quota = format!("--quota-backend-bytes={}", (options.gib + 4) * GIB);
+    let extra = &[&[quota], &server.flags[..]].concat();
+    let mut cluster = Cluster::start(&Plan { program: &server.program, members: 1, dir, extra })?;
     let urls = cluster.client_urls();
     fill(&urls, options.gib * GIB).await?;
 
-    let puts = Puts::start(&urls).await?;
-    tokio::time::sleep(QUIET).await;
-    println!("  baseline single-client put p99: {}", millis(puts.stop().await?));
+    if options.selects(Step::Baseline) {
+        let puts = Puts::start(&urls).await?;
+        tokio::time::sleep(QUIET).await;
+        println!("  baseline single-client put p99: {}", millis(puts.stop().await?));
+    } else {
+        tokio::time::sleep(SETTLE).await;
+    }
+    let mut backup_size = None;
+    // Throughput refers to the snapshot's size, so the backup needs this step too.
+    if options.selects(Step::Snapshot) || options.selects(Step::Backup) {
+        let (snapshot, size) = save_snapshot(&urls, dir).await?;
+        if options.selects(Step::Backup) {
+            back_up(&urls, dir, &agent, &snapshot, size).await?;
+            backup_size = Some(size);
+        }
+    }
+    cluster.members[0].process.kill()?;
+    if let Some(size) = backup_size {
+        restore(dir, &agent, size)?;
+    }
+    if options.selects(Step::Recover) {
+        recover(dir, &urls[0], server, &agent).await?;
+    }
+    Ok(())
+}
 
+/// Returns the cost and the size of the file.
+async fn save_snapshot(urls: &[String], dir: &Path) -> Result<(Cost, u64)> {
+    let etcdctl = reference::ensure(reference::Version::V3_7_4, false)?.join("etcdctl");
     let saved = dir.join("saved.db");
     let args = ["--endpoints", &urls[0], "snapshot", "save", text(&saved)?].map(str::to_owned);
-    let plain = with_puts(&urls, dir, etcdctl, &args).await?;
+    let cost = with_puts(urls, dir, &etcdctl, &args).await?;
     let size = fs::metadata(&saved)?.len();
     fs::remove_file(&saved)?;
-    println!("  etcdctl snapshot save: {}", plain.shown(size));
+    println!("  etcdctl snapshot save: {}", cost.shown(size));
+    Ok((cost, size))
+}
 
-    let agent = repo::target_dir().join("release/quorate-backup-agent");
-    let store = format!("file://{}", dir.join("store").display());
+async fn back_up(
+    urls: &[String],
+    dir: &Path,
+    agent: &Path,
+    snapshot: &Cost,
+    size: u64,
+) -> Result<()> {
+    let store = store_url(dir);
     let args = ["backup", "now", "--store", &store, "--endpoints", &urls[0]].map(str::to_owned);
-    let backup = with_puts(&urls, dir, &agent, &args).await?;
-    let ratio = plain.took.as_secs_f64() / backup.took.as_secs_f64();
+    let backup = with_puts(urls, dir, agent, &args).await?;
+    let ratio = snapshot.took.as_secs_f64() / backup.took.as_secs_f64();
     println!("  backup now: {}, {ratio:.2} × etcdctl's throughput", backup.shown(size));
+    Ok(())
+}
 
-    cluster.members[0].process.kill()?;
+fn restore(dir: &Path, agent: &Path, size: u64) -> Result<()> {
+    let store = store_url(dir);
     let data_dir = dir.join("restored");
     let args = ["restore", "latest", "--store", &store, "--data-dir", text(&data_dir)?];
-    let restored = timed(dir, &agent, &args.map(str::to_owned))?;
+    let restored = timed(dir, agent, &args.map(str::to_owned))?;
     println!("  restore: {}", restored.shown(size));
     fs::remove_dir_all(&data_dir)?;
-    fs::remove_dir_all(dir.join("store"))?;
-    recover(dir, &urls[0], server, &agent).await
+    Ok(fs::remove_dir_all(dir.join("store"))?)
+}
+
+fn store_url(dir: &Path) -> String {
+    format!("file://{}", dir.join("store").display())
 }
 
 async fn fill(urls: &[String], bytes: u64) -> Result<()> {
@@ -207,15 +280,16 @@ fn timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
 }
 
 /// Times a recovery from a killed member's data directory, up to the first successful write.
-async fn recover(dir: &Path, client_url: &str, server: &Path, agent: &Path) -> Result<()> {
+async fn recover(dir: &Path, client_url: &str, server: &Server, agent: &Path) -> Result<()> {
     let [hook, pid_file, log] = ["start.sh", "pid", "recovered.log"].map(|name| dir.join(name));
     let script = format!(
-        r#"{} --name m1 --data-dir "$QUORATE_RECOVER_DATA_DIR" ${{QUORATE_RECOVER_QUOTA_BACKEND_BYTES:+--quota-backend-bytes=$QUORATE_RECOVER_QUOTA_BACKEND_BYTES}} \
+        r#"{} {} --name m1 --data-dir "$QUORATE_RECOVER_DATA_DIR" ${{QUORATE_RECOVER_QUOTA_BACKEND_BYTES:+--quota-backend-bytes=$QUORATE_RECOVER_QUOTA_BACKEND_BYTES}} \
   --listen-client-urls "$QUORATE_RECOVER_CLIENT_URLS" --advertise-client-urls "$QUORATE_RECOVER_CLIENT_URLS" \
   --listen-peer-urls "$QUORATE_RECOVER_PEER_URLS" --initial-advertise-peer-urls "$QUORATE_RECOVER_PEER_URLS" >{} 2>&1 &
 echo $! >{}
 "#,
-        server.display(),
+        server.program.display(),
+        server.flags.join(" "),
         log.display(),
         pid_file.display(),
     );
@@ -225,7 +299,12 @@ echo $! >{}
     let mut running = Command::new(agent)
         .args(["recover", "--yes", "--from-data-dir", text(&dir.join("m1"))?])
         .args(["--data-dir", text(&new)?, "--work-dir", text(&work)?])
-        .args(["--server-binary", text(server)?, "--start-hook", &format!("sh {}", text(&hook)?)])
+        .args([
+            "--server-binary",
+            text(&server.program)?,
+            "--start-hook",
+            &format!("sh {}", text(&hook)?),
+        ])
         .stdout(fs::File::create(dir.join("report"))?)
         .stderr(fs::File::create(dir.join("recover.log"))?)
         .spawn()?;

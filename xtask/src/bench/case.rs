@@ -6,11 +6,11 @@ use std::fmt;
 pub enum Work {
     /// Put of 256 bytes to one of 100,000 keys.
     Put,
-    /// Linearizable get of one key.
+    /// Linearizable get of one of 100,000 keys that were written in random order.
     Get,
     /// Serializable get of one key.
     GetSerializable,
-    /// Linearizable range of 1,000 keys of 256 bytes.
+    /// Linearizable range of 1,000 of those keys, from a random starting point.
     Range,
     /// Compare the key's revision and put, as locks and controllers do.
     Txn,

@@ -5,13 +5,12 @@ use std::sync::atomic::{AtomicU8, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
-use quorate_proto::etcdserverpb::kv_client::KvClient;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
 use super::case::Case;
 use super::histogram::Histogram;
-use super::operation::{Client, GET_KEYS, RANGE_KEYS, connect, key, put, value};
+use super::operation::{Client, connect};
 
 /// Lets connections settle and caches fill.
 const WARM_UP: Duration = Duration::from_millis(500);
@@ -66,29 +65,6 @@ impl Phase {
         self.end();
         Ok((start.elapsed(), cpu()?.saturating_sub(cpu_before)))
     }
-}
-
-/// Puts the keys that gets and ranges read.
-pub async fn preload(urls: &[String]) -> Result<()> {
-    let channels = connect(urls, 8).await?;
-    let keys = (0..GET_KEYS).map(|n| key("get", n)).chain((0..RANGE_KEYS).map(|n| key("range", n)));
-    let keys: Arc<Vec<_>> = Arc::new(keys.collect());
-    let next = Arc::new(AtomicU64::new(0));
-    let mut tasks = JoinSet::new();
-    for channel in channels.iter().cycle().take(128) {
-        let (keys, next, mut kv) = (keys.clone(), next.clone(), KvClient::new(channel.clone()));
-        tasks.spawn(async move {
-            loop {
-                let n = next.fetch_add(1, Ordering::Relaxed) as usize;
-                let Some(key) = keys.get(n) else { return anyhow::Ok(()) };
-                kv.put(put(key.clone(), value(), 0)).await?;
-            }
-        });
-    }
-    while let Some(ended) = tasks.join_next().await {
-        ended??;
-    }
-    Ok(())
 }
 
 /// Runs one case of unary work.

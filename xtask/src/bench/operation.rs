@@ -26,10 +26,10 @@ pub const VALUE_BYTES: usize = 256;
 static LARGE_VALUE: [u8; 64 << 10] = [b'v'; _];
 /// Keys that puts spread over.
 const PUT_KEYS: u64 = 100_000;
-/// Keys loaded beforehand for gets.
-pub const GET_KEYS: u64 = 10_000;
-/// Keys preloaded for ranges. Each range returns all of them.
-pub const RANGE_KEYS: u64 = 1_000;
+/// Keys preloaded for gets and ranges. Their values are six times the size of Quorate's page cache.
+pub const READ_KEYS: u64 = 100_000;
+/// Keys that one range returns.
+const RANGE_KEYS: u64 = 1_000;
 /// Leases live long enough that none expires during a run.
 const LEASE_TTL_SECONDS: i64 = 600;
 /// The client's HTTP/2 flow-control window. It fits a range of 1,000 keys without a window update.
@@ -73,11 +73,6 @@ pub fn value() -> Bytes {
 
 pub fn put(key: Bytes, value: Bytes, lease: i64) -> PutRequest {
     PutRequest { key, value, lease, ..PutRequest::default() }
-}
-
-fn full_range() -> RangeRequest {
-    let (key, range_end) = ("bench/range/".into(), "bench/range0".into());
-    RangeRequest { key, range_end, ..RangeRequest::default() }
 }
 
 fn check_complete(n_pairs: usize) -> Result<()> {
@@ -153,17 +148,25 @@ impl Client {
     }
 
     async fn get(&mut self, serializable: bool) -> Result<()> {
-        let key = key("get", self.random.below(GET_KEYS));
+        let key = key("read", self.random.below(READ_KEYS));
         self.kv.range(RangeRequest { key, serializable, ..RangeRequest::default() }).await?;
         Ok(())
     }
 
+    fn random_range(&mut self) -> RangeRequest {
+        let first = self.random.below(READ_KEYS - RANGE_KEYS + 1);
+        let (key, range_end) = (key("read", first), key("read", first + RANGE_KEYS));
+        RangeRequest { key, range_end, ..RangeRequest::default() }
+    }
+
     async fn range(&mut self) -> Result<()> {
-        check_complete(self.kv.range(full_range()).await?.into_inner().kvs.len())
+        let range = self.random_range();
+        check_complete(self.kv.range(range).await?.into_inner().kvs.len())
     }
 
     async fn range_stream(&mut self) -> Result<()> {
-        let mut chunks = self.kv.range_stream(full_range()).await?.into_inner();
+        let range = self.random_range();
+        let mut chunks = self.kv.range_stream(range).await?.into_inner();
         let mut n_pairs = 0;
         while let Some(chunk) = chunks.message().await? {
             n_pairs += chunk.range_response.map_or(0, |range| range.kvs.len());
@@ -172,7 +175,8 @@ impl Client {
     }
 
     async fn range_in_txn(&mut self) -> Result<()> {
-        let success = vec![RequestOp { request: Some(Request::RequestRange(full_range())) }];
+        let range = self.random_range();
+        let success = vec![RequestOp { request: Some(Request::RequestRange(range)) }];
         let reply = self.kv.txn(TxnRequest { success, ..TxnRequest::default() }).await?;
         match reply.into_inner().responses.pop().and_then(|op| op.response) {
             Some(Response::ResponseRange(range)) => check_complete(range.kvs.len()),

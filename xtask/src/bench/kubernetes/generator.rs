@@ -8,7 +8,7 @@ use serde::Serialize;
 
 use super::sample::Sample;
 
-/// Mirrors `request` in `xtask/load/main.go`.
+/// Mirrors `request` in `xtask/load/actions.go`.
 #[derive(Serialize)]
 #[serde(tag = "action", rename_all = "kebab-case")]
 pub enum Action {
@@ -21,6 +21,12 @@ pub enum Action {
     Compact { probe_interval_ms: u32 },
     Churn { rounds: u32, count: u32 },
     Idle { seconds: f64 },
+    Run { command: Vec<String> },
+    Scatter { count: u32 },
+    ReadRanges { count: u32 },
+    ApiConnect { kubeconfig: serde_json::Value },
+    ApiCreate { count: u32 },
+    ApiList { count: u32 },
     PrepareCrash { count: u32 },
     AwaitRead { member: usize },
 }

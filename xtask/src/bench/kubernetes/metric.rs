@@ -35,9 +35,11 @@ impl Metric {
             Phase::Create | Phase::Update | Phase::Steady | Phase::Churn => {
                 &[REQUESTS, DISK, &[DatabaseSize]]
             }
-            Phase::List | Phase::KeysOnly => &[REQUESTS],
+            Phase::SlowDisk | Phase::ApiCreate => &[REQUESTS, DISK],
+            Phase::List | Phase::KeysOnly | Phase::Scattered | Phase::ApiList => &[REQUESTS],
             Phase::Compact => &[&[Seconds, SlowestGet, SlowestPut, Cpu], DISK],
             Phase::Idle => &[&[Cpu], DISK],
+            Phase::Snapshot => &[&[Seconds, Cpu, DatabaseSize]],
             Phase::Restart => &[&[Seconds, Cpu]],
         };
         [groups.concat(), vec![PeakRss]].concat()
@@ -83,8 +85,13 @@ impl Metric {
         }
     }
 
+    /// All metrics of a phase on one line.
+    pub fn summary(phase: Phase, sample: &Sample) -> String {
+        Self::of(phase).iter().map(|metric| metric.shown(sample)).collect::<Vec<_>>().join(", ")
+    }
+
     /// For example, `p99 12.3 ms`.
-    pub fn shown(self, sample: &Sample) -> String {
+    fn shown(self, sample: &Sample) -> String {
         let (name, unit) = self.label();
         format!("{name} {} {unit}", rounded(self.value(sample)))
     }

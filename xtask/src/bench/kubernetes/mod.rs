@@ -3,7 +3,10 @@
 //! This module starts the clusters and reports the results. The Go program in `xtask/load` sends the requests through
 //! etcd's client, and reads the servers' counters.
 
+mod api_server;
 mod command;
+mod deployment;
+mod disk;
 mod generator;
 mod metric;
 mod objects;
@@ -12,6 +15,8 @@ mod phase;
 mod report;
 mod round;
 mod sample;
+mod scattered;
+mod slow_disk;
 mod target;
 
 pub use command::run;

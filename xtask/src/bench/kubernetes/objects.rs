@@ -1,18 +1,29 @@
 //! The main workload: one cluster goes through the life cycle of Kubernetes objects.
 
+use std::fs;
 use std::time::Instant;
 
 use anyhow::Result;
 
+use super::deployment::{Deployment, Layout};
 use super::generator::Action;
-use super::options::STANDARD_OBJECTS;
 use super::phase::Phase;
-use super::round::{Deployment, Round};
+use super::round::Round;
 use super::sample::Sample;
+use crate::reference;
 
+/// The phases that need only the objects.
+const AFTER_CREATES: &[Phase] = &[Phase::Create, Phase::Steady, Phase::Idle];
 /// The phases that need the objects to be partly overwritten.
-const AFTER_UPDATES: [Phase; 6] =
-    [Phase::Update, Phase::List, Phase::KeysOnly, Phase::Compact, Phase::Churn, Phase::Restart];
+const AFTER_UPDATES: &[Phase] = &[
+    Phase::Update,
+    Phase::List,
+    Phase::KeysOnly,
+    Phase::Snapshot,
+    Phase::Compact,
+    Phase::Churn,
+    Phase::Restart,
+];
 const CHURN_ROUNDS: u32 = 4;
 /// Repetitions at the standard size.
 const LISTS: u32 = 3;
@@ -20,19 +31,22 @@ const KEY_LISTS: u32 = 15;
 
 pub fn run(round: &mut Round<'_>) -> Result<()> {
     let options = round.options;
+    if !options.selects_any(&[AFTER_CREATES, AFTER_UPDATES].concat()) {
+        return Ok(());
+    }
     let (objects, updates, seconds) = (options.objects, options.updates, options.seconds.into());
-    let mut deployment = round.deploy()?;
+    let mut deployment = Deployment::start(round, Layout::Production)?;
     let load = &mut deployment.generator;
     load.perform(&Action::Watch)?;
 
     // Only the last creates are measured, so that the result is the cost at this size.
-    let measured = objects.min(STANDARD_OBJECTS);
+    let measured = options.measured_objects();
     if objects > measured {
-        eprintln!("bench: {round}: creating the first {} objects", objects - measured);
+        round.announce(format_args!("creating the first {} objects", objects - measured))?;
         load.perform(&Action::Create { count: objects - measured })?;
     }
     round.require(Phase::Create, load, &Action::Create { count: measured })?;
-    if AFTER_UPDATES.iter().any(|&phase| options.selects(phase)) {
+    if options.selects_any(AFTER_UPDATES) {
         round.require(Phase::Update, load, &Action::Update { count: updates })?;
     }
     let repetitions = |standard: u32| (standard * measured).div_ceil(objects);
@@ -40,13 +54,31 @@ pub fn run(round: &mut Round<'_>) -> Result<()> {
         (Phase::Steady, Action::Steady { rate: options.rate, seconds }),
         (Phase::List, Action::List { count: repetitions(LISTS) }),
         (Phase::KeysOnly, Action::ListKeys { count: repetitions(KEY_LISTS) }),
+    ] {
+        round.measure(phase, |_| deployment.generator.perform(&action))?;
+    }
+    round.measure(Phase::Snapshot, |_| snapshot(&mut deployment))?;
+    for (phase, action) in [
         (Phase::Compact, Action::Compact { probe_interval_ms: options.probe_interval }),
         (Phase::Churn, Action::Churn { rounds: CHURN_ROUNDS, count: 2 * updates / CHURN_ROUNDS }),
         (Phase::Idle, Action::Idle { seconds: seconds / 2.0 }),
     ] {
-        round.measure(phase, || load.perform(&action))?;
+        round.measure(phase, |_| deployment.generator.perform(&action))?;
     }
-    round.measure(Phase::Restart, || restart(&mut deployment, updates / 4))
+    round.measure(Phase::Restart, |_| restart(&mut deployment, updates / 4))
+}
+
+/// Saves a snapshot of the first member with etcd's etcdctl.
+fn snapshot(deployment: &mut Deployment) -> Result<Sample> {
+    let etcdctl = reference::ensure(reference::Version::V3_7_4, false)?.join("etcdctl");
+    let file = deployment.dir.path().join("snapshot.db");
+    let mut command = vec![etcdctl.display().to_string()];
+    command.push(format!("--endpoints={}", deployment.cluster.members[0].client_url));
+    command.extend_from_slice(&deployment.tls_flags);
+    command.extend(["snapshot".to_owned(), "save".to_owned(), file.display().to_string()]);
+    let sample = deployment.generator.perform(&Action::Run { command })?;
+    fs::remove_file(file)?;
+    Ok(sample)
 }
 
 /// Kills a follower right after a burst of updates, and times its return.

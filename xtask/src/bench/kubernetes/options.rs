@@ -8,14 +8,17 @@ use super::phase::Phase;
 use crate::bench::servers::Servers;
 
 /// The size of the standard workload. A larger one measures the same number of operations.
-pub const STANDARD_OBJECTS: u32 = 40_000;
+const STANDARD_OBJECTS: u32 = 40_000;
 
 #[derive(clap::Args)]
 pub struct Options {
     /// Report only these phases
     #[arg(long, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// Number of objects of 2 to 10 kB. Above the default, churn runs only if `--only` names it
+    /// Also run the slow disk and API server phases, and churn with any number of objects
+    #[arg(long, conflicts_with = "only")]
+    all: bool,
+    /// Number of objects of 2 to 10 kB. Above the default, churn is skipped unless it is requested
     #[arg(long, default_value_t = STANDARD_OBJECTS, value_parser = value_parser!(u32).range(1..))]
     pub objects: u32,
     /// Number of updates at saturation. Churn sends twice as many
@@ -27,12 +30,18 @@ pub struct Options {
     /// Updates per second in the steady phase
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..))]
     pub rate: u32,
-    /// Duration of the steady phase. The idle phase takes half as long
+    /// Duration of the steady phase. The idle phase takes half as long, and each rate on the slow disk a third
     #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
     /// Milliseconds between probes during the compaction. Shorter intervals time a stall more precisely, and add CPU time
     #[arg(long, default_value_t = 50, value_parser = value_parser!(u32).range(1..))]
     pub probe_interval: u32,
+    /// Throughput of each member's slow disk, in MB/s
+    #[arg(long, default_value_t = 125, value_parser = value_parser!(u32).range(1..))]
+    pub disk_throughput: u32,
+    /// The highest p99, in milliseconds, at which a rate on the slow disk counts as sustained
+    #[arg(long, default_value_t = 100)]
+    pub p99_limit: u32,
     /// Number of rounds. Results are medians over the rounds
     #[arg(long, default_value_t = 3)]
     pub rounds: usize,
@@ -51,6 +60,19 @@ impl Options {
         if !self.only.is_empty() {
             return self.only.contains(&phase);
         }
-        phase != Phase::Churn || self.objects <= STANDARD_OBJECTS
+        match phase {
+            Phase::SlowDisk | Phase::ApiCreate | Phase::ApiList => self.all,
+            Phase::Churn => self.all || self.objects <= STANDARD_OBJECTS,
+            _ => true,
+        }
+    }
+
+    pub fn selects_any(&self, phases: &[Phase]) -> bool {
+        phases.iter().any(|&phase| self.selects(phase))
+    }
+
+    /// The number of objects that operation counts derive from.
+    pub fn measured_objects(&self) -> u32 {
+        self.objects.min(STANDARD_OBJECTS)
     }
 }

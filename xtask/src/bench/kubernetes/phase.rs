@@ -18,6 +18,8 @@ pub enum Phase {
     List,
     /// List all keys in one request
     KeysOnly,
+    /// Run `etcdctl snapshot save`
+    Snapshot,
     /// Compact the history, until every member has finished
     Compact,
     /// Alternate between updates and compactions
@@ -26,19 +28,29 @@ pub enum Phase {
     Idle,
     /// Kill a follower with SIGKILL, and restart it until it serves a linearizable read
     Restart,
+    /// Read ranges of 1,000 small keys that were written in random order. One member, no TLS
+    Scattered,
+    /// Find the highest update rate within `--p99-limit` on slow disks. Needs root
+    SlowDisk,
+    /// Create ConfigMaps through kube-apiserver. Needs `cargo xtask hosts`
+    ApiCreate,
+    /// List the ConfigMaps through kube-apiserver
+    ApiList,
 }
 
 impl Phase {
     /// What counts as one operation.
     pub fn operation(self) -> &'static str {
         match self {
-            Self::Create => "create",
-            Self::Update | Self::Steady | Self::Churn => "update",
-            Self::List => "listed object",
+            Self::Create | Self::ApiCreate => "create",
+            Self::Update | Self::Steady | Self::Churn | Self::SlowDisk => "update",
+            Self::List | Self::ApiList => "listed object",
             Self::KeysOnly => "listed key",
             Self::Compact => "removed revision",
             Self::Idle => "second",
             Self::Restart => "restart",
+            Self::Snapshot => "snapshot",
+            Self::Scattered => "range",
         }
     }
 }

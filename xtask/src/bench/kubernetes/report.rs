@@ -140,6 +140,18 @@ mod tests {
     }
 
     #[test]
+    fn the_rate_on_a_slow_disk_has_a_lower_limit() {
+        for (rate, is_met) in [(1_999.0, false), (2_000.0, true)] {
+            let mut report = Report::default();
+            for (server, operations) in [(Subject::Quorate, rate), (Subject::Etcd, 1_000.0)] {
+                let sample = Sample { operations, seconds: 1.0, ..Sample::default() };
+                report.add(Record { phase: Phase::SlowDisk, server, round: 1, sample });
+            }
+            assert_eq!(report.row(Phase::SlowDisk, Metric::Throughput).met, Some(is_met));
+        }
+    }
+
+    #[test]
     fn an_absolute_target_does_not_need_etcd() {
         let mut report = Report::default();
         let sample = Sample { slowest_get_ms: 99.0, slowest_put_ms: 101.0, ..Sample::default() };

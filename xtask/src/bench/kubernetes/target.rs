@@ -12,6 +12,8 @@ use super::phase::Phase;
 pub enum Target {
     /// An upper limit on Quorate's value divided by etcd's.
     RatioAtMost(f64),
+    /// A lower limit on the same ratio.
+    RatioAtLeast(f64),
     /// An upper limit on Quorate's value.
     AtMost(f64),
 }
@@ -21,9 +23,11 @@ impl Target {
         use Phase::*;
         Some(match (metric, phase) {
             (Metric::Written, Create | Update | Steady) => Self::RatioAtMost(1.0),
-            (Metric::Cpu, Create | Update | Steady | List) => Self::RatioAtMost(0.33),
+            (Metric::Cpu, Create | Update | Steady | List | Scattered) => Self::RatioAtMost(0.33),
             (Metric::Cpu, KeysOnly) => Self::RatioAtMost(0.25),
             (Metric::Cpu, Compact | Idle) | (Metric::PeakRss, _) => Self::RatioAtMost(0.5),
+            (Metric::Throughput, SlowDisk) => Self::RatioAtLeast(2.0),
+            (Metric::Seconds, Snapshot) => Self::RatioAtMost(0.8),
             (Metric::Seconds, Restart) => Self::RatioAtMost(1.0),
             (Metric::SlowestGet | Metric::SlowestPut, Compact) => Self::AtMost(100.0),
             _ => return None,
@@ -34,6 +38,7 @@ impl Target {
     pub fn is_met(self, quorate: Option<f64>, ratio: Option<f64>) -> Option<bool> {
         match self {
             Self::RatioAtMost(limit) => Some(ratio? <= limit),
+            Self::RatioAtLeast(limit) => Some(ratio? >= limit),
             Self::AtMost(limit) => Some(quorate? <= limit),
         }
     }
@@ -43,6 +48,7 @@ impl fmt::Display for Target {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::RatioAtMost(limit) => write!(formatter, "ratio ≤ {limit}"),
+            Self::RatioAtLeast(limit) => write!(formatter, "ratio ≥ {limit}"),
             Self::AtMost(limit) => write!(formatter, "Quorate ≤ {limit}"),
         }
     }

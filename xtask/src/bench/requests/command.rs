@@ -5,9 +5,10 @@ use std::time::Duration;
 use anyhow::{Context, Result};
 
 use super::disk::synced_write_us;
+use super::preload::preload;
 use super::report::{Memory, Record, Report};
 use crate::bench::case::{Case, Work};
-use crate::bench::drive::{Sample, drive, preload};
+use crate::bench::drive::{Sample, drive};
 use crate::bench::fanout::fan_out;
 use crate::bench::operation::leader_first;
 use crate::bench::optimised::run_optimised;

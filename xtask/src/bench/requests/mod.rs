@@ -4,6 +4,7 @@
 mod command;
 mod disk;
 mod floor;
+mod preload;
 mod report;
 
 pub use command::{Options, run};

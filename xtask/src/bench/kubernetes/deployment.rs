@@ -1,0 +1,73 @@
+//! A running cluster and its load generator.
+
+use std::process::Command;
+
+use anyhow::Result;
+use tempfile::TempDir;
+use testbed::{Cluster, Pki, Plan};
+
+use super::disk::SlowDisk;
+use super::generator::Generator;
+use super::round::Round;
+
+/// 8 GiB, the largest quota that etcd recommends.
+const QUOTA_FLAG: &str = "--quota-backend-bytes=8589934592";
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    /// Three members with mutual TLS.
+    Production,
+    /// The same, with a slow disk for each member.
+    SlowDisks,
+    /// One member without TLS.
+    Single,
+}
+
+/// The fields are dropped in this order, which stops each part before the parts that it uses.
+pub struct Deployment {
+    pub generator: Generator,
+    pub cluster: Cluster,
+    /// etcdctl's flags for the CA and the client certificate. Empty without TLS.
+    pub tls_flags: Vec<String>,
+    _disks: Vec<SlowDisk>,
+    pub dir: TempDir,
+}
+
+impl Deployment {
+    pub fn start(round: &Round<'_>, layout: Layout) -> Result<Self> {
+        let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
+        let members = if layout == Layout::Single { 1 } else { 3 };
+        // `Cluster` uses these paths.
+        let data_dirs: Vec<_> =
+            (1..=members).map(|n| format!("{}/m{n}", dir.path().display())).collect();
+        let mut disks = Vec::new();
+        if layout == Layout::SlowDisks {
+            for data_dir in &data_dirs {
+                disks.push(SlowDisk::mount(round, data_dir.as_ref())?);
+            }
+        }
+
+        let extra = &[&[QUOTA_FLAG.to_owned()], &round.server.flags[..]].concat();
+        let plan = Plan { program: &round.server.program, members, dir: dir.path(), extra };
+        let (cluster, tls_flags) = if layout == Layout::Single {
+            (Cluster::start(&plan)?, Vec::new())
+        } else {
+            let pki = Pki::new(&dir.path().join("pki"))?;
+            (Cluster::start_tls(&plan, &pki)?, pki.client("root")?.client_flags(&pki))
+        };
+        let pids = cluster.members.iter().map(|member| Ok(member.process.pid()?.to_string()));
+        let pids = pids.collect::<Result<Vec<_>>>()?.join(",");
+        round.announce(format_args!("PIDs {pids}, data in {}", dir.path().display()))?;
+
+        let generator = Generator::start(
+            Command::new(round.generator)
+                .arg(format!("--endpoints={}", cluster.client_urls().join(",")))
+                .arg(format!("--pids={pids}"))
+                .arg(format!("--data-dirs={}", data_dirs.join(",")))
+                .arg(format!("--objects={}", round.options.objects))
+                .arg(format!("--clients={}", round.options.clients))
+                .args(&tls_flags),
+        )?;
+        Ok(Self { generator, cluster, tls_flags, _disks: disks, dir })
+    }
+}

@@ -1,0 +1,62 @@
+//! Runs the benchmark at a tiny size against the debug server, and checks that it measures something and cleans up.
+
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+
+/// Every phase ends with a wait for deferred flushes, so more objects would not change much.
+const TINY: [&str; 5] = ["--rounds=1", "--objects=600", "--updates=200", "--seconds=1", "--json"];
+
+/// Returns the report's medians.
+fn bench(arguments: &[&str]) -> Vec<Value> {
+    let xtask = Path::new(env!("CARGO_BIN_EXE_xtask"));
+    let server = xtask.with_file_name("quorate-server");
+    assert!(server.exists(), "{} is missing. Run `cargo test --workspace`.", server.display());
+    let temporary = tempfile::tempdir().expect("create a directory");
+    let mut command = Command::new(xtask);
+    command.args(["bench", "--skip-etcd", "--server"]).arg(server).args(TINY).args(arguments);
+    let output =
+        testbed::output(command.env("TMPDIR", temporary.path())).expect("run the benchmark");
+    let left: Vec<_> = temporary.path().read_dir().expect("list the directory").collect();
+    assert!(left.is_empty(), "left behind: {left:?}");
+    let mut report: Value = serde_json::from_str(&output).expect("parse the report");
+    serde_json::from_value(report["medians"].take()).expect("read the medians")
+}
+
+fn value(medians: &[Value], phase: &str, metric: &str) -> f64 {
+    let row = medians.iter().find(|row| row["phase"] == phase && row["metric"] == metric);
+    let value = row.and_then(|row| row["quorate"].as_f64());
+    value.unwrap_or_else(|| panic!("the report has no {metric} for {phase}"))
+}
+
+#[test]
+fn the_default_phases_are_measured() {
+    let medians = bench(&[]);
+    let phases =
+        "create update steady list keys-only snapshot compact churn idle restart scattered";
+    for phase in phases.split(' ') {
+        assert!(value(&medians, phase, "cpu") > 0.0, "{phase}");
+        assert!(value(&medians, phase, "peak_rss") > 1.0, "{phase}");
+    }
+    assert!(value(&medians, "steady", "syncs") > 0.0);
+    // The schedule is 200 requests per second, and the first one is due at once.
+    assert!(value(&medians, "steady", "throughput") < 202.0);
+}
+
+#[test]
+#[ignore = "runs with --full"]
+fn the_api_server_phases_are_measured() {
+    let medians = bench(&["--only=api-create,api-list"]);
+    assert!(value(&medians, "api-create", "syncs") > 0.0);
+    assert!(value(&medians, "api-list", "cpu") > 0.0);
+}
+
+#[test]
+#[ignore = "runs with --full"]
+fn the_slow_disk_limits_the_update_rate() {
+    let medians = bench(&["--only=slow-disk", "--disk-throughput=25", "--p99-limit=500"]);
+    assert!(value(&medians, "slow-disk", "p50") > 5.0);
+    // Three members log each value of 6 kB on average.
+    assert!(value(&medians, "slow-disk", "device_written") > 15.0);
+}
