@@ -18,6 +18,8 @@ const PROGRESS_MAX: usize = 64;
 /// Compares the voters' hashes, and stops unless the member differs from a majority that agrees.
 /// Then removes the member, adds it again as a learner, and waits until you have started it with
 /// an empty data directory. Finally promotes it, compares the hashes again and disarms the alarm.
+///
+/// To resume an interrupted repair, pass the learner that it added.
 #[derive(clap::Args, Debug)]
 #[command(override_usage = "quoratectl repair <MEMBER> --dry-run    (show the plan)\n       \
                             quoratectl repair <MEMBER> --guarded    (run it)")]
@@ -25,6 +27,9 @@ pub struct Args {
     /// Name or hexadecimal ID of the member to replace, as `doctor` names it
     #[arg(value_name = "MEMBER")]
     member: String,
+    /// The replacement's name. Needed to resume with a learner that has never started [default: the member's name]
+    #[arg(long)]
+    name: Option<String>,
     #[command(flatten)]
     guard: Guard,
 }
@@ -38,7 +43,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
     let cluster = guard::inspect(session).await?;
     let member = find(&cluster, args.member.trim())?;
-    let operation = Operation::RepairMember { member, name: None, peer_urls: Vec::new() };
+    let operation = Operation::RepairMember { member, name: args.name, peer_urls: Vec::new() };
     let plan = plan::plan(&cluster, &operation);
     let Some(confirmed) = args.guard.confirm_plan(session, plan.clone())? else { return Ok(()) };
     // If stdout carries structured output, messages go to stderr, because the operator still has to
@@ -67,9 +72,17 @@ fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
         _ => {
             let describe = |member: &MemberSnapshot| format!("{} ({})", member.label(), member.id);
             let members: Vec<String> = cluster.members.iter().map(describe).collect();
+            let resume = cluster.members.iter().find(|member| member.is_learner).map(|learner| {
+                let name = if learner.name.is_empty() { " --name NAME" } else { "" };
+                format!(
+                    ". To resume an interrupted repair, pass its learner: repair {}{name}",
+                    learner.id
+                )
+            });
             let text = format!(
-                "{wanted:?} does not identify a member. The members are {}",
-                members.join(", ")
+                "{wanted:?} does not identify a member. The members are {}{}",
+                members.join(", "),
+                resume.unwrap_or_default()
             );
             Err(Failure::bad_args(text))
         }

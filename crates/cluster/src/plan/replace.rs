@@ -4,6 +4,7 @@
 use super::checks::{new_peer_urls, no_voter_down, one_change_at_a_time, quorum, serving, without};
 use super::command::Etcdctl;
 use super::members::{add_step, majorities, majorities_at, remove_checks, remove_step};
+use super::preconditions::has_started;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
@@ -30,6 +31,31 @@ pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) 
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
+}
+
+/// The rest of [`join`] for a member that is already a learner. One that has never started has no name yet.
+pub(super) fn finish_joining(
+    cluster: &ClusterSnapshot,
+    learner: &MemberSnapshot,
+    name: Option<&str>,
+) -> Plan {
+    let name = if learner.name.is_empty() { name.unwrap_or_default() } else { &learner.name };
+    let peer_urls = &learner.peer_urls;
+    let new = NewMember { cluster, replaces: Some(learner.id), name, peer_urls };
+    let mut plan = join(cluster, name, peer_urls);
+    plan.title = format!("promote {} once it has caught up", learner.label());
+    let unnamed =
+        "the learner has never started, so its name is unknown: pass --name to `quoratectl repair`";
+    let found = if name.is_empty() { unnamed } else { "" };
+    let is_named = Check::new("learner has a name", found, !name.is_empty(), Verdict::Blocks);
+    plan.checks = vec![serving(cluster), no_voter_down(cluster), is_named];
+    plan.steps = join_steps(&new);
+    plan.steps.retain(|step| match step.action {
+        Action::AddMember { .. } => false,
+        Action::WaitForStart { .. } => !has_started(learner),
+        _ => true,
+    });
+    plan
 }
 
 /// Removes a member and adds a new one in its place. Warns if the old one is still running.

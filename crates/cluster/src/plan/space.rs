@@ -1,7 +1,7 @@
 //! Plans for compaction and for disarming alarms.
 
 use super::checks::{serving, voters};
-use super::command::Etcdctl;
+use super::command::{Etcdctl, quote};
 use super::members::single_step_plan;
 use super::nospace::{below_quota, full_learner_check};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
@@ -120,19 +120,31 @@ pub(super) fn compare_step(
         trusted.filter_map(|voter| voter.revision.last()).max().copied().unwrap_or_default();
     let words = ["endpoint", "hashkv", "--rev", &revision.to_string()];
     let etcdctl = Etcdctl::without(cluster, gone);
+    let suspect = except.and_then(|id| cluster.member(id)).map(|it| Target::of(cluster, it));
     let hashes = match gone {
         // The replacement's URL is only known once it has started.
         Some(_) => etcdctl.line(&[&words[..], &["--cluster"]].concat()),
         None => {
-            let targets: Vec<Target> =
-                agreeing.iter().map(|voter| Target::of(cluster, voter)).collect();
-            etcdctl.at(&targets, &words)
+            let targets = agreeing.iter().map(|voter| Target::of(cluster, voter));
+            etcdctl.at(&targets.chain(suspect.clone()).collect::<Vec<_>>(), &words)
         }
     };
-    // The command fails unless the hashes are equal, so that the commands pasted after it do not run.
-    let n_agreeing = agreeing.len();
-    let awk_script =
-        format!("{{ print; n[$2]++; hash = $2 }} END {{ exit n[hash] != {n_agreeing} }}");
-    let command = format!("{hashes} | awk -F', ' '{awk_script}'");
+    // A learner that a repair is about to promote is a voter by the time of this step.
+    let is_promoted = gone.and_then(|id| cluster.member(id)).is_some_and(|it| it.is_learner);
+    let n_agreeing = agreeing.len() + usize::from(is_promoted);
+    // The command fails unless the hashes are as expected, so that the commands pasted after it do not run.
+    let command = match suspect {
+        None => format!(
+            "{hashes} | awk -F', ' '{{ print; n[$2]++; hash = $2 }} END {{ exit n[hash] != {n_agreeing} }}'"
+        ),
+        // A suspect that has lost writes returns an error instead of a hash.
+        Some(suspect) => format!(
+            "{hashes} 2>&1 | awk -F', ' -v suspect={} '{{ print }} $1 == suspect {{ odd = $2; next }} \
+             index($0, suspect \" (\") && /future revision/ {{ odd = \"none\" }} \
+             $2 ~ /^[0-9]+$/ {{ n[$2]++; hash = $2 }} \
+             END {{ exit n[hash] != {n_agreeing} || odd == \"\" || odd == hash }}'",
+            quote(suspect.url())
+        ),
+    };
     Step { what, command, action: Action::CompareContents { except } }
 }

@@ -102,7 +102,7 @@ impl NewMember<'_> {
     /// The new member's data directory. It is never the default directory of the replaced member, whose data has to
     /// stay untouched.
     fn data_dir(&self) -> String {
-        match self.replaced().filter(|old| old.name == self.name) {
+        match self.replaced().filter(|old| old.name == self.name || old.name.is_empty()) {
             Some(old) => format!("{}-replaces-{}.etcd", self.name, old.id),
             None => format!("{}.etcd", self.name),
         }

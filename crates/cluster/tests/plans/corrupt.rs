@@ -85,6 +85,10 @@ async fn corrupt_member_is_replaced() {
         };
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
+        // The printed command reaches the same verdicts.
+        let first_command = |member| plan(&snapshot, &cure(member)).steps[0].command.clone();
+        shell(&first_command(odd));
+        shell(&format!("! {}", first_command(innocent)));
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
         let snapshot = poll(&client).await;
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
@@ -142,5 +146,41 @@ async fn repair_needs_a_majority_and_handles_the_leader() {
             replacement.kv().get("marked").await.expect("a read").kvs[0].value,
             INTACT_VALUE
         );
+    }
+}
+
+/// The repair was interrupted after it had added the learner. Before that, its printed first step must not pass on a
+/// member that has the same data.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_repair_is_resumed() {
+    for server in both() {
+        let mut cluster = start(&server, 3, &[]);
+        let client = client(&cluster).await;
+        put(&client, "kept", vec![1]).await.expect("a write");
+        let snapshot = settled(&client).await;
+        let old = snapshot.members.iter().find(|member| member.name == "n3").expect("n3").id;
+        let repair = |member, name: Option<&str>| Operation::RepairMember {
+            member,
+            name: name.map(str::to_owned),
+            peer_urls: Vec::new(),
+        };
+        shell(&format!("! {}", plan(&snapshot, &repair(old, None)).steps[0].command));
+        done(&client, &Operation::Remove { member: old }).await;
+        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        // etcd rejects a new member until the others have been connected for five seconds.
+        shell(&format!(
+            "for _ in $(seq 30); do etcdctl --endpoints={} member add n4 --learner --peer-urls={peer} && exit; sleep 1; done; false",
+            cluster.endpoint(0)
+        ));
+        let client = client.at(&cluster.endpoint(0)).expect("an endpoint");
+        let snapshot = poll(&client).await;
+        let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+        let unnamed = plan(&snapshot, &repair(learner, None));
+        assert!(unnamed.blocking().is_some_and(|check| check.found.contains("--name")));
+        let resume = repair(learner, Some("n4"));
+        run_with_start(&mut cluster, &client, &server, &resume).await;
+        assert!(!settled(&client).await.member(learner).expect("the same member").is_learner);
+        let steps = plan(&snapshot, &resume).steps;
+        shell(&steps[steps.len() - 2].command);
     }
 }
