@@ -1,7 +1,7 @@
 //! A one-line progress bar on stderr. It is drawn only on a terminal, so it never reaches logs or
 //! scripts.
 
-use crate::go::format_size;
+use quorate_cluster::text::bytes;
 use std::io::{self, IsTerminal, Write};
 use std::path::PathBuf;
 use std::sync::mpsc::{RecvTimeoutError, SyncSender, sync_channel};
@@ -14,7 +14,7 @@ const BAR_CELLS: usize = 30;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unit {
-    /// Shown as `25 kB`.
+    /// Shown as `25 KiB`.
     Bytes,
     /// Shown as a number.
     Keys,
@@ -59,7 +59,7 @@ impl Drop for Progress {
 /// Formats the amount and rate, plus a bar, percentage and ETA if the total is known.
 fn line(what: &str, unit: Unit, done: u64, total: u64, elapsed: Duration) -> String {
     let amount = |n: u64| match unit {
-        Unit::Bytes => format_size(n),
+        Unit::Bytes => bytes(n),
         Unit::Keys => format!("{n} keys"),
     };
     let seconds = elapsed.as_secs_f64().max(0.001);
@@ -118,10 +118,10 @@ mod tests {
 
     #[test]
     fn shows_share_and_time_left() {
-        let line = line("saving", Unit::Bytes, 500_000, 2_000_000, Duration::from_secs(1));
+        let line = line("saving", Unit::Bytes, 512 << 10, 2 << 20, Duration::from_secs(1));
         assert_eq!(
             line,
-            "saving [#######-----------------------]  25% 500 kB of 2.0 MB (500 kB/s, 3 s left)"
+            "saving [#######-----------------------]  25% 512 KiB of 2.0 MiB (512 KiB/s, 3 s left)"
         );
     }
 

@@ -1,9 +1,8 @@
 //! The result of `du`, as text or as JSON.
 
-use crate::go::format_size;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use quorate_cluster::text::printable;
+use quorate_cluster::text::{self, printable};
 use quorate_keyspace::usage::{Breakdown, Node, Size, Usage};
 use serde_json::{Value, json};
 
@@ -22,7 +21,7 @@ pub fn text(usage: &Usage, source: &str) -> String {
         lines.push(format!("\n{:>8}  LARGEST KEYS", "SIZE"));
     }
     for key in &usage.largest_keys {
-        lines.push(format!("{:>8}  {}", format_size(key.bytes), printable(&key.key)));
+        lines.push(format!("{:>8}  {}", text::bytes(key.bytes), printable(&key.key)));
     }
     if !usage.most_versions.is_empty() {
         lines.push(match usage.has_history {
@@ -31,7 +30,7 @@ pub fn text(usage: &Usage, source: &str) -> String {
         });
     }
     for key in &usage.most_versions {
-        let size = key.bytes.map(|bytes| format!(" {:>8}", format_size(bytes))).unwrap_or_default();
+        let size = key.bytes.map(|bytes| format!(" {:>8}", text::bytes(bytes))).unwrap_or_default();
         lines.push(format!("{:>8}{size}  {}", key.versions, printable(&key.key)));
     }
     lines.extend(usage.notes.iter().map(|note| format!("\n{note}")));
@@ -46,9 +45,9 @@ pub fn text(usage: &Usage, source: &str) -> String {
 }
 
 fn breakdown_lines(breakdown: &Breakdown) -> Vec<String> {
-    let mut lines = vec![format!("\n{:>8}  DATABASE", format_size(breakdown.total_bytes))];
+    let mut lines = vec![format!("\n{:>8}  DATABASE", text::bytes(breakdown.total_bytes))];
     for (part, bytes) in &breakdown.parts {
-        let (size, share) = (format_size(*bytes), share(*bytes, breakdown.total_bytes));
+        let (size, share) = (text::bytes(*bytes), share(*bytes, breakdown.total_bytes));
         lines.push(format!("{size:>8}  {share}  {} ({})", part.name(), part.description()));
     }
     lines
@@ -57,11 +56,11 @@ fn breakdown_lines(breakdown: &Breakdown) -> Vec<String> {
 fn prefix_lines(usage: &Usage, node: &Node, level: usize, lines: &mut Vec<String>) {
     let line = |size: Size, level: usize, name: &str| {
         let history = match usage.has_history {
-            true => format!(" {:>8}", format_size(size.history_bytes)),
+            true => format!(" {:>8}", text::bytes(size.history_bytes)),
             false => String::new(),
         };
         let share = share(size.total_bytes(), usage.root.size.total_bytes());
-        let (live, indent) = (format_size(size.live_bytes), "  ".repeat(level));
+        let (live, indent) = (text::bytes(size.live_bytes), "  ".repeat(level));
         format!("{live:>8}{history} {:>10}  {share}  {indent}{name}", size.keys)
     };
     let name =
