@@ -9,6 +9,7 @@ use crate::print::Output;
 use futures::{StreamExt, TryStreamExt, stream};
 use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse as Lease;
 use quorate_client::{Client, EtcdError};
+use quorate_cluster::audit::is_overdue;
 use std::time::Duration;
 
 /// A client attaches its first key right after the grant, so a lease that is still empty after this long is unused.
@@ -54,11 +55,6 @@ pub async fn run(args: &Args, session: &Session) -> Outcome {
     let fields =
         vec![("leases", total.into()), ("unused", unused.into()), ("recent", recent.into())];
     session.printer.print(&Output::Plain { lines, fields })
-}
-
-/// etcd's clients renew a lease after a third of its TTL.
-fn is_overdue(lease: &Lease) -> bool {
-    lease.ttl < lease.granted_ttl / 2
 }
 
 /// Revokes the lease if it is still empty and has not been renewed. Returns whether it was unused.

@@ -2,7 +2,7 @@
 
 use super::{ctl, ctl_ok, quorate_server};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
-use quorate_client::{Client, Config};
+use quorate_client::{Client, Config, HttpEndpoint};
 use serde_json::Value;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
@@ -143,10 +143,14 @@ fn no_member_is_hashed_after_a_slow_follower() {
     });
 }
 
+/// A value that can be found in a database file.
+const MARK: &[u8] = b"a-value-that-is-nowhere-else";
+
 /// Writes values of 1.2 KB until the database has this size.
 async fn fill(client: &Client, bytes: i64) {
     let value = bytes::Bytes::from(vec![7; 1200]);
-    for batch in 0.. {
+    // Each batch writes more than 1 MiB, so the limit is only reached if writes keep failing.
+    for batch in 0..bytes >> 19 {
         if client.maintenance().status().await.unwrap().db_size_in_use >= bytes {
             return;
         }
@@ -162,6 +166,7 @@ async fn fill(client: &Client, bytes: i64) {
         };
         futures::future::join_all((0..8).map(txn)).await;
     }
+    panic!("the database does not grow to {bytes} bytes");
 }
 
 /// Writes through one member until `done`, and returns the times at which writes were acknowledged.
@@ -177,45 +182,144 @@ async fn write_until(url: String, done: tokio::sync::watch::Receiver<bool>) -> V
     times
 }
 
-/// Prints how long `doctor` takes, and the longest pause of the writes through one member and through all of them.
-#[tokio::test]
-#[ignore = "a benchmark that writes 1 GiB to each of six members"]
-async fn benchmark_on_one_gib() {
-    for program in [reference(Version::V3_7_4, "etcd"), quorate_server()] {
-        let dir = tempfile::tempdir().unwrap();
-        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &[] };
-        let cluster = Cluster::start(&plan).unwrap();
-        let urls = cluster.client_urls();
-        fill(&Client::connect(Config::new(&urls)).await.unwrap().with_timeout(None), 1 << 30).await;
-        let endpoints = format!("--endpoints={}", urls.join(","));
-        doctor_until(&[&endpoints, "--skip-hashes"], |it| {
-            entry(it, "passed", "member-lag").is_some()
-        });
-        for _ in 0..3 {
-            let (finish, done) = tokio::sync::watch::channel(false);
-            let writers =
-                urls.iter().map(|url| tokio::spawn(write_until(url.clone(), done.clone())));
-            let writers: Vec<_> = writers.collect();
-            let (start, endpoints) = (Instant::now(), endpoints.clone());
-            let report = tokio::task::spawn_blocking(move || doctor(&[&endpoints])).await.unwrap();
-            let took = start.elapsed();
-            finish.send_replace(true);
-            let each = futures::future::try_join_all(writers).await.unwrap();
-            let mut all = each.concat();
-            all.sort();
-            let pause =
-                |times: &Vec<Instant>| times.windows(2).map(|it| it[1] - it[0]).max().unwrap();
-            let (one, all) = (each.iter().map(pause).max().unwrap(), pause(&all));
-            let gap =
-                entry(&report, "not_checked", "consistency").map(|it| it["reason"].to_string());
-            println!(
-                "{}: {took:.1?}; pause of one member {one:.1?}, of all {all:.1?}; {}",
-                program.display(),
-                gap.as_deref().unwrap_or("hashes compared")
-            );
-            assert!(entry(&report, "findings", "consistency").is_none(), "{report:#}");
+/// Compacts twice, after which `doctor` can rely on the hashes that etcd has stored.
+async fn compact_twice(client: &Client) {
+    let urls = &client.config().endpoints;
+    let count = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count";
+    for _ in 0..2 {
+        let before = futures::future::join_all(urls.iter().map(|url| metric(url, count))).await;
+        let put = pb::PutRequest { key: "/probe".into(), ..Default::default() };
+        let revision = client.kv().put(put).await.unwrap().header.unwrap().revision;
+        ctl_ok(&["--endpoints", &urls[0], "compaction", &revision.to_string()]);
+        // A member stores no hash for a compaction that is requested while the previous one runs.
+        for (url, before) in urls.iter().zip(before) {
+            while metric(url, count).await == before {
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
         }
     }
+}
+
+async fn metric(url: &str, name: &str) -> u64 {
+    let http = HttpEndpoint::new(&Config::new([url]), url).unwrap();
+    let page = http.get("/metrics", Duration::from_secs(30)).await.unwrap();
+    page.text().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+}
+
+/// How often the members have scanned their databases for a hash.
+async fn scans(cluster: &Cluster) -> u64 {
+    let urls = cluster.client_urls();
+    let each = urls.iter().map(|url| metric(url, "etcd_mvcc_hash_rev_duration_seconds_count"));
+    futures::future::join_all(each).await.into_iter().sum()
+}
+
+async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, Client) {
+    // The file can be much larger than the size in use.
+    let extra = &[format!("--quota-backend-bytes={}", 8_u64 << 30)];
+    let cluster = Cluster::start(&Plan { program, members: 3, dir, extra }).unwrap();
+    let client = Client::connect(Config::new(cluster.client_urls())).await.unwrap();
+    let client = client.with_timeout(None);
+    let put = pb::PutRequest { key: "/marked".into(), value: MARK.into(), ..Default::default() };
+    client.kv().put(put).await.unwrap();
+    fill(&client, bytes).await;
+    (cluster, client)
+}
+
+#[tokio::test]
+async fn large_etcd_is_scanned_only_on_request() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, client) =
+        filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let says = |list: &'static str, text: &'static str| {
+        move |it: &Value| {
+            entry(it, list, "consistency").is_some_and(|it| it.to_string().contains(text))
+        }
+    };
+    doctor_until(&[&endpoint], says("not_checked", "--force-hashes"));
+    compact_twice(&client).await;
+    doctor_until(&[&endpoint], says("passed", "Later writes were not hashed"));
+
+    cluster.members[2].process.kill().unwrap();
+    let file = dir.path().join("m3/member/snap/db");
+    let mut data = std::fs::read(&file).unwrap();
+    for at in 0..data.len() {
+        if data[at] == MARK[0] && data[at..].starts_with(MARK) {
+            data[at] += 1;
+        }
+    }
+    std::fs::write(file, data).unwrap();
+    cluster.members[2].process.start().unwrap();
+    cluster.wait_ready().unwrap();
+    doctor_until(&[&endpoint], says("not_checked", "m3 has no usable one"));
+    compact_twice(&client).await;
+    let is_named = |it: &Value| has_finding(it, "consistency", "m3 holds different data");
+    doctor_until(&[&endpoint], is_named);
+    assert_eq!(scans(&cluster).await, 0);
+    doctor_until(&[&endpoint, "--force-hashes"], is_named);
+    assert!(scans(&cluster).await >= 3);
+}
+
+/// Runs `doctor` while a client writes through each member. Returns the report, its duration, and the longest pause of
+/// the writes through one member.
+async fn measure(cluster: &Cluster, flags: &'static [&str]) -> (Value, Duration, Duration) {
+    let urls = cluster.client_urls();
+    let (finish, done) = tokio::sync::watch::channel(false);
+    let writers = urls.iter().map(|url| tokio::spawn(write_until(url.clone(), done.clone())));
+    let writers: Vec<_> = writers.collect();
+    let (start, endpoints) = (Instant::now(), format!("--endpoints={}", urls.join(",")));
+    let run = move || doctor(&[&[&*endpoints], flags].concat());
+    let report = tokio::task::spawn_blocking(run).await.unwrap();
+    let took = start.elapsed();
+    finish.send_replace(true);
+    let each = futures::future::try_join_all(writers).await.unwrap();
+    let mut all = each.concat();
+    all.sort();
+    let pause = |times: &Vec<Instant>| times.windows(2).map(|it| it[1] - it[0]).max().unwrap();
+    let (one, all) = (each.iter().map(pause).max().unwrap(), pause(&all));
+    let outcome =
+        entry(&report, "passed", "consistency").or(entry(&report, "not_checked", "consistency"));
+    println!(
+        "doctor {flags:?}: {took:.1?}; pause of one member {one:.1?}, of all {all:.1?}; {}",
+        outcome.unwrap()
+    );
+    (report, took, one)
+}
+
+/// By default, `doctor` compares the data within 10 s, and no member's writes pause for a second.
+async fn assert_quick_and_harmless(cluster: &Cluster) {
+    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+    // Writing back the loaded data would delay the members' fsyncs, with or without `doctor`.
+    assert!(Command::new("sync").status().unwrap().success());
+    doctor_until(&[&endpoints, "--skip-hashes"], |it| it["verdict"] == "healthy");
+    measure(cluster, &["--skip-hashes"]).await;
+    for _ in 0..3 {
+        let (report, took, pause) = measure(cluster, &[]).await;
+        assert!(entry(&report, "passed", "consistency").is_some());
+        assert!(took < Duration::from_secs(10) && pause < Duration::from_secs(1));
+    }
+}
+
+#[tokio::test]
+#[ignore = "a benchmark that writes 1 GiB to each of three members"]
+async fn benchmark_on_one_gib_of_etcd() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, client) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 1 << 30).await;
+    compact_twice(&client).await;
+    assert_quick_and_harmless(&cluster).await;
+    assert_eq!(scans(&cluster).await, 0);
+    let (report, ..) = measure(&cluster, &["--force-hashes", "--hash-timeout=1m"]).await;
+    assert!(entry(&report, "passed", "consistency").is_some());
+}
+
+/// `QUORATE_TEST_SERVER` names an optimised server. A debug build hashes too slowly.
+#[tokio::test]
+#[ignore = "a benchmark that writes 1 GiB to each of three members"]
+async fn benchmark_on_one_gib_of_quorate() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = std::env::var_os("QUORATE_TEST_SERVER").map_or_else(quorate_server, Into::into);
+    let (cluster, _) = filled(&program, dir.path(), 1 << 30).await;
+    assert_quick_and_harmless(&cluster).await;
 }
 
 #[test]

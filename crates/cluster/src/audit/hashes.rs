@@ -6,6 +6,9 @@
 //! etcd holds the lock of its shared read transaction while it scans the database (`hashByRev` in
 //! `server/storage/mvcc/kvstore.go`). The next write waits for that lock, and every later request waits behind the
 //! write. The scan cannot be cancelled. Raft keeps running, so the lock does not block the other members.
+//!
+//! The length of the pause cannot be predicted. bbolt disables read-ahead, so a database that is not in the page cache
+//! is read one page at a time. [`super::stored_hashes`] avoids the scan.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -34,11 +37,10 @@ const LATEST: i64 = 0;
 
 /// The result for a database that is not hashed automatically.
 pub(super) fn only_on_request() -> Comparison {
-    let gap = Gap::new(
+    Comparison::from(Gap::new(
         "hashes were not compared, because an etcd member pauses while it hashes",
         "Run `quoratectl doctor`, or type :compare in the dashboard.",
-    );
-    Comparison { hashes: Vec::new(), gaps: vec![gap] }
+    ))
 }
 
 /// Compares the voters' data. Once a member takes longer than `limit`, no further member is hashed.
@@ -48,10 +50,14 @@ pub async fn compare_hashes(
     limit: Duration,
 ) -> Comparison {
     let mut unconfirmed: Option<Comparison> = None;
-    let mut use_latest = false;
+    // A request for the revision of a compaction would return the stored hash, and not read the current data.
+    let mut use_latest =
+        voters(&snapshots.borrow()).any(|it| it.compact_revision.known() == it.revision.known());
     for _ in 0..ATTEMPTS {
         let cluster = snapshots.borrow().clone();
-        match attempt(client, &cluster, use_latest, limit).await {
+        let applied_by_all = voters(&cluster).filter_map(|member| member.revision.known()).min();
+        let revision = applied_by_all.copied().filter(|_| !use_latest).unwrap_or(LATEST);
+        match attempt(client, &cluster, revision, limit).await {
             // If a hash is missing, that member may still be hashing, so the comparison is not repeated.
             Some(found) if differs(&found) && found.gaps.is_empty() && unconfirmed.is_none() => {
                 unconfirmed = Some(found);
@@ -65,12 +71,11 @@ pub async fn compare_hashes(
         }
         sleep(RETRY_PAUSE).await;
     }
-    unconfirmed.unwrap_or_else(|| Comparison {
-        hashes: Vec::new(),
-        gaps: vec![Gap::new(
+    unconfirmed.unwrap_or_else(|| {
+        Comparison::from(Gap::new(
             "the hashes are not comparable, because the members have compacted to different revisions",
             "Check again after the next compaction. If this persists, the members' data may differ.",
-        )],
+        ))
     })
 }
 
@@ -78,16 +83,19 @@ pub(super) fn differs(comparison: &Comparison) -> bool {
     comparison.hashes.windows(2).any(|pair| pair[0].hash != pair[1].hash)
 }
 
+/// The members that can be hashed. etcd's learners reject the request.
+pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    cluster.members.iter().filter(|m| !m.is_learner && m.revision.known().is_some())
+}
+
 /// Returns `None` if the hashes are not comparable.
-async fn attempt(
+pub(super) async fn attempt(
     client: &Client,
     cluster: &ClusterSnapshot,
-    use_latest: bool,
+    revision: i64,
     limit: Duration,
 ) -> Option<Comparison> {
-    // etcd's learners reject the request.
-    let voters = cluster.members.iter().filter(|m| !m.is_learner && m.revision.known().is_some());
-    let mut voters: Vec<&MemberSnapshot> = voters.collect();
+    let mut voters: Vec<&MemberSnapshot> = voters(cluster).collect();
     let mut comparison = Comparison::default();
     if voters.len() < 2 {
         return Some(comparison);
@@ -95,8 +103,6 @@ async fn attempt(
     // Hashing pauses a member, and a paused leader stalls the lease renewals of all members. So hash the leader last,
     // and only if the followers finished in time.
     voters.sort_by_key(|member| cluster.leader.last() == Some(&Some(member.id)));
-    let applied_by_all = voters.iter().filter_map(|member| member.revision.known().copied()).min();
-    let revision = applied_by_all.filter(|_| !use_latest).unwrap_or(LATEST);
     // Quorate keeps serving while it hashes, so its members are hashed concurrently, with their time limits added up.
     let at_once = if voters.iter().all(|member| is_quorate(member)) { voters.len() } else { 1 };
     let limit = limit.saturating_mul(at_once as u32);
@@ -134,7 +140,7 @@ fn too_slow(name: &str, limit: Duration) -> Gap {
             short_duration(limit)
         ),
         "An etcd member serves no requests until it has finished. At a quiet time, run `quoratectl doctor \
-         --hash-timeout=1m`.",
+         --force-hashes --hash-timeout=1m`.",
     )
 }
 

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use futures::future::try_join_all;
+use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
 use quorate_client::{Client, ClientError};
 
 use super::{Gap, LeaseCount};
@@ -33,10 +34,17 @@ async fn list_and_sample(client: &Client) -> Result<LeaseCount, ClientError> {
     let sample = all.iter().step_by(all.len() / SAMPLE_SIZE);
     let sample = try_join_all(sample.map(|it| lease.time_to_live(it.id, true))).await?;
     let empty = sample.iter().filter(|it| it.ttl > 0 && it.keys.is_empty());
+    let n_overdue = empty.clone().filter(|it| is_overdue(it)).count();
     let ttls: Vec<u64> = empty.map(|it| it.granted_ttl.unsigned_abs()).collect();
     Ok(LeaseCount {
         total,
         estimated_without_keys: total * ttls.len() as u64 / sample.len() as u64,
+        estimated_overdue: total * n_overdue as u64 / sample.len() as u64,
         mean_ttl_seconds: ttls.iter().sum::<u64>() / ttls.len().max(1) as u64,
     })
+}
+
+/// Whether a lease has missed a renewal. etcd's clients renew a lease after a third of its TTL.
+pub fn is_overdue(lease: &LeaseTimeToLiveResponse) -> bool {
+    lease.ttl < lease.granted_ttl / 2
 }

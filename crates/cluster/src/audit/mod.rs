@@ -12,9 +12,11 @@ mod leases;
 mod results;
 mod revisions;
 mod schedule;
+mod stored_hashes;
 
 pub use backup::{BackupSource, agent_for, background_command};
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
+pub use leases::is_overdue;
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
     Dated, Gap, LeaseCount, MemberHash, MemberRevision,
@@ -22,3 +24,4 @@ pub use results::{
 pub(crate) use revisions::simultaneous_revisions;
 pub(crate) use schedule::Auditor;
 pub use schedule::{AuditOptions, QUICK_HASH_BYTES};
+pub use stored_hashes::compare_stored_hashes;

@@ -59,6 +59,15 @@ pub struct Comparison {
     pub hashes: Vec<MemberHash>,
     /// Why responding voters are missing from `hashes`.
     pub gaps: Vec<Gap>,
+    /// When the members stored the hashes, if they are those of a compaction and not of the current data.
+    #[serde(default)]
+    pub stored_at: Option<Timestamp>,
+}
+
+impl From<Gap> for Comparison {
+    fn from(gap: Gap) -> Self {
+        Self { gaps: vec![gap], ..Self::default() }
+    }
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
@@ -144,6 +153,9 @@ pub struct LeaseCount {
     pub total: u64,
     /// Extrapolated from a sample. 0 if there are too few leases to matter.
     pub estimated_without_keys: u64,
+    /// Those of them that are overdue for renewal.
+    #[serde(default)]
+    pub estimated_overdue: u64,
     /// The mean granted TTL of the sampled leases without keys.
     pub mean_ttl_seconds: u64,
 }

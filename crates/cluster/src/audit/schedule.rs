@@ -30,7 +30,7 @@ const QUERY_PAUSE: Duration = Duration::from_secs(60);
 /// How often a waiting check looks for membership changes.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A database of this size is hashed within a fraction of a second.
+/// A database of this size is hashed within a fraction of a second if it is in the page cache.
 pub const QUICK_HASH_BYTES: u64 = 64 << 20;
 
 #[derive(Debug, Clone, Default)]

@@ -14,6 +14,10 @@ use crate::plan::command::Etcdctl;
 use crate::plan::{Operation, Target};
 use crate::text::ago;
 
+/// What a comparison of stored hashes leaves out.
+const LATER_WRITES: &str =
+    ". Later writes were not hashed: --force-hashes includes them, but pauses each member";
+
 /// Members that disagree, grouped by what they report. The largest group is first.
 struct Split<'a> {
     groups: Vec<Vec<&'a MemberSnapshot>>,
@@ -32,7 +36,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
         return Verdict::Checked(findings(cluster, &splits));
     }
     let Some(data) = data else { return Verdict::Blocked(not_audited(cluster)) };
-    let Comparison { hashes, gaps } = &data.result;
+    let Comparison { hashes, gaps, stored_at } = &data.result;
     if !gaps.is_empty() {
         return Verdict::Partly(Vec::new(), gaps.clone());
     }
@@ -44,10 +48,11 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     let left_out = voters.iter().copied().filter(|m| m.term.known().is_some() && !is_hashed(m));
     match (names(left_out), hashes.first()) {
         (left_out, Some(hash)) if left_out.is_empty() => Verdict::Passed(format!(
-            "{} voters had the same data at revision {} (hashed {})",
+            "{} voters had the same data at revision {} (hashed {}){}",
             voters.len(),
             hash.revision,
-            ago(data.at, cluster.at)
+            when(cluster, data),
+            stored_at.map_or("", |_| LATER_WRITES)
         )),
         (left_out, None) if left_out.is_empty() => Verdict::NotKnown("no voter responds".into()),
         (left_out, _) => Verdict::Blocked(Gap::new(
@@ -61,7 +66,14 @@ fn by_hash<'a>(cluster: &'a ClusterSnapshot, data: &Dated<Comparison>) -> Option
     let hashes = &data.result.hashes;
     let revision = hashes.first()?.revision;
     let listed = hashes.iter().filter_map(|it| Some((cluster.member(it.member)?, it.hash.into())));
-    split(listed, &format!("hash at revision {revision} ({})", ago(data.at, cluster.at)))
+    split(listed, &format!("hash at revision {revision} ({})", when(cluster, data)))
+}
+
+fn when(cluster: &ClusterSnapshot, data: &Dated<Comparison>) -> String {
+    match data.result.stored_at {
+        Some(at) => format!("{}, by the last compaction", ago(at, cluster.at)),
+        None => ago(data.at, cluster.at),
+    }
 }
 
 fn by_simultaneous_reads(cluster: &ClusterSnapshot) -> Option<Split<'_>> {

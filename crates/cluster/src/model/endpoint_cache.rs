@@ -129,6 +129,8 @@ pub(super) struct EndpointCache {
     pub live_size: Option<u64>,
     /// When that defragmentation was observed.
     defragmented: Option<Duration>,
+    /// The revision of the last compaction, or why the member may not have stored its hash.
+    pub stored_hash_revision: Result<i64, &'static str>,
 }
 
 impl EndpointCache {
@@ -150,6 +152,7 @@ impl EndpointCache {
             traffic: BTreeMap::new(),
             live_size: None,
             defragmented: None,
+            stored_hash_revision: Err(NO_RESPONSE_YET),
         }
     }
 
@@ -202,6 +205,8 @@ impl EndpointCache {
         self.progress.note_scrape(at, scrape.pending_proposals, fsyncs);
         self.load.note_scrape(at, &scrape);
         self.note_defragmentation(at, &scrape);
+        let before = self.metrics.good.as_ref().map(|(_, scrape)| scrape);
+        self.stored_hash_revision = stored_hash_revision(before, &scrape);
         let traffic =
             |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));
         self.traffic = scrape.peers.iter().map(traffic).collect();
@@ -234,5 +239,43 @@ impl EndpointCache {
     /// The last member list received from this endpoint.
     pub(super) fn last_members(&self) -> Option<&MemberListReply> {
         self.members.good.as_ref().map(|(_, answer)| answer)
+    }
+}
+
+/// etcd keeps a compaction's hash in memory once the compaction has finished, and has no metric for that.
+fn stored_hash_revision(before: Option<&Scrape>, now: &Scrape) -> Result<i64, &'static str> {
+    let state =
+        |it: &Scrape| Some((it.compact_revision?, it.compactions_begun?, it.compactions_finished?));
+    let (revision, begun, finished) = state(now).ok_or("its metrics do not count compactions")?;
+    // The first compaction may have been resumed after a restart. Its hash is then missing or wrong (etcd-io/etcd#15919).
+    if finished < 2.0 {
+        return Err("it has not finished two compactions since it started");
+    }
+    // A compaction is counted only after its first phase, so one scrape cannot show that none is running.
+    if begun != finished || before.and_then(state) != state(now) {
+        return Err("it is compacting");
+    }
+    Ok(revision as i64)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn stored_hash_needs_a_finished_compaction_that_was_not_resumed() {
+        let scrape = |revision, begun, finished| Scrape {
+            compact_revision: Some(revision),
+            compactions_begun: Some(begun),
+            compactions_finished: Some(finished),
+            ..Scrape::default()
+        };
+        let steady = |it: Scrape| stored_hash_revision(Some(&it), &it).ok();
+        assert_eq!(steady(scrape(90.0, 2.0, 2.0)), Some(90));
+        assert_eq!(steady(scrape(90.0, 1.0, 1.0)), None);
+        assert_eq!(steady(scrape(90.0, 3.0, 2.0)), None);
+        let (before, just_begun) = (scrape(80.0, 2.0, 2.0), scrape(90.0, 2.0, 2.0));
+        assert!(stored_hash_revision(Some(&before), &just_begun).is_err());
+        assert!(stored_hash_revision(None, &just_begun).is_err());
     }
 }

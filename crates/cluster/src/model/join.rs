@@ -64,6 +64,7 @@ pub(super) fn member_snapshot(
         leader_changes_seen: count(|scrape| scrape.leader_changes),
         compact_revision: figures.figure(|s| s.compact_revision).map(|value| value as i64),
         last_compaction: figures.time(|scrape| scrape.last_compaction),
+        stored_hash_revision: metrics.clone().try_map(|_| Ok(asked.stored_hash_revision?)),
         is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
         latency_window: asked.fsync.span(),
@@ -71,9 +72,7 @@ pub(super) fn member_snapshot(
         progress: status.map(|_| asked.progress.progress(trackers)),
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),
-        clock_ahead_seconds: metrics.try_map(|scrape| {
-            scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())
-        }),
+        clock_ahead_seconds: metrics.try_map(clock_ahead),
         round_trip: full.map(|(_, took)| *took),
         linearizable_read: asked.read.value(frame.moment).map(|took| *took),
         consensus_delay: asked.read.value(frame.moment).try_map(|_| asked.consensus.delay()),
@@ -83,6 +82,10 @@ pub(super) fn member_snapshot(
 fn alarms_of(id: MemberId, alarms: &[Alarm]) -> Vec<AlarmKind> {
     let own = alarms.iter().filter(|alarm| alarm.member == id);
     own.map(|alarm| alarm.kind.clone()).collect()
+}
+
+fn clock_ahead(scrape: &Scrape) -> Result<i64, String> {
+    scrape.clock_ahead.ok_or_else(|| "no Date header in its responses".into())
 }
 
 fn program(scrape: &Scrape) -> String {

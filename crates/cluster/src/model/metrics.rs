@@ -43,6 +43,9 @@ pub struct Scrape {
     pub compact_revision: Option<f64>,
     /// When the last compaction ran, in Unix seconds. 0 if there was none since the start.
     pub last_compaction: Option<f64>,
+    /// Compactions since the start that have processed the index, which is their first phase.
+    pub compactions_begun: Option<f64>,
+    pub compactions_finished: Option<f64>,
     /// 1 while a defragmentation runs.
     pub defragmenting: Option<f64>,
     pub defragmentations: Option<f64>,
@@ -98,6 +101,12 @@ impl Scrape {
                 "etcd_server_leader_changes_seen_total" => scrape.leader_changes = value(),
                 "etcd_debugging_mvcc_compact_revision" => scrape.compact_revision = value(),
                 "etcd_debugging_mvcc_db_compaction_last" => scrape.last_compaction = value(),
+                "etcd_debugging_mvcc_index_compaction_pause_duration_milliseconds_count" => {
+                    scrape.compactions_begun = value();
+                }
+                "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count" => {
+                    scrape.compactions_finished = value();
+                }
                 "etcd_disk_defrag_inflight" => scrape.defragmenting = value(),
                 "etcd_disk_backend_defrag_duration_seconds_count" => {
                     scrape.defragmentations = value();

@@ -65,7 +65,7 @@ fn audit() -> Audit {
         |member| MemberHash { member, revision: 1_204_000, compact_revision: 1_200_000, hash: 77 };
     let found = IDS.map(|id| certificate(CertificateRole::Server, Some(id), 200)).into();
     Audit {
-        data: dated(Comparison { hashes: IDS.map(hash).into(), gaps: Vec::new() }),
+        data: dated(Comparison { hashes: IDS.map(hash).into(), ..Comparison::default() }),
         revisions: dated(Vec::new()),
         leases: dated(Ok(Default::default())),
         certificates: dated(Certificates { found, gaps: Vec::new() }),
@@ -143,6 +143,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         leader_changes_seen: Value::Known(1),
         compact_revision: Value::Known(1_200_000),
         last_compaction: Value::Known(days_ago(1)),
+        stored_hash_revision: Value::Known(1_200_000),
         is_defragmenting: Value::Known(false),
         certificate_ends: Value::Known(days_ago(-200)),
         clock_ahead_seconds: Value::Known(0),
@@ -206,6 +207,7 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
     stale(&mut member.leader_changes_seen, age);
     stale(&mut member.compact_revision, age);
     stale(&mut member.last_compaction, age);
+    stale(&mut member.stored_hash_revision, age);
     stale(&mut member.is_defragmenting, age);
     stale(&mut member.certificate_ends, age);
     stale(&mut member.clock_ahead_seconds, age);
@@ -312,6 +314,7 @@ pub fn etcd_3_4() -> ClusterSnapshot {
     member.leader_changes_seen = Value::Unknown(no_metrics());
     member.compact_revision = Value::Unknown(no_metrics());
     member.last_compaction = Value::Unknown(no_metrics());
+    member.stored_hash_revision = Value::Unknown(no_metrics());
     member.is_defragmenting = Value::Unknown(no_metrics());
     member.certificate_ends = Value::Unknown(no_metrics());
     member.clock_ahead_seconds = Value::Unknown(no_metrics());

@@ -220,6 +220,8 @@ pub struct MemberSnapshot {
     /// The revision of the last compaction.
     pub compact_revision: Value<i64>,
     pub last_compaction: Value<Timestamp>,
+    /// The compaction whose hash the member has stored, if its release stores hashes.
+    pub stored_hash_revision: Value<i64>,
     pub is_defragmenting: Value<bool>,
     /// When the server certificate expires.
     pub certificate_ends: Value<Timestamp>,

@@ -17,7 +17,7 @@ pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberS
 }
 
 /// Whether the member is known to run Quorate rather than etcd.
-pub(crate) fn is_quorate(member: &MemberSnapshot) -> bool {
+pub fn is_quorate(member: &MemberSnapshot) -> bool {
     member.program.last().is_some_and(|program| program == "quorate-server")
 }
 

@@ -32,7 +32,8 @@ mod step;
 mod target;
 mod wait;
 
-pub(crate) use checks::{QUOTA_HEADROOM_LIMIT, is_quorate};
+pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
+pub use checks::is_quorate;
 pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};
 pub use defragment::defragment;

@@ -8,10 +8,11 @@ use crate::print::Format;
 use crate::terminal;
 use quorate_cluster::audit::{
     AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, QUICK_HASH_BYTES,
-    compare_hashes,
+    compare_hashes, compare_stored_hashes,
 };
 use quorate_cluster::findings::{Report, Severity, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
+use quorate_cluster::plan::is_quorate;
 use quorate_cluster::text::bytes;
 use serde::Serialize;
 use std::path::PathBuf;
@@ -24,7 +25,7 @@ pub const UNKNOWN: u8 = 3;
 /// The default of `--command-timeout`. A member that takes longer counts as not responding, as in the dashboard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// etcd's default quota. Hashing more is likely to pause a member for several seconds.
+/// The default quota. Quorate is unlikely to hash more within the default time limit.
 const HASH_UP_TO_BYTES: u64 = 2 << 30;
 
 /// A warning from one of these rules means that hashing would be slow, or that the cluster cannot spare a member.
@@ -42,8 +43,8 @@ const STRAIN_RULES: [&str; 8] = [
 /// Audits the cluster and prints each problem with its evidence and a fix
 ///
 /// Checks data consistency, certificates, quorum, space, disks, the network, settings, access and backups. It changes
-/// nothing. To compare the data, it has one member at a time hash its database, the leader last. An etcd member
-/// pauses meanwhile; --skip-hashes avoids that.
+/// nothing. An etcd member pauses while it hashes its data. With more than 64 MiB in use, doctor therefore compares
+/// the hashes that etcd stored at its last compaction, unless you pass --force-hashes.
 ///
 /// Exit codes: 0 healthy, 1 warning, 2 critical, 3 unknown. Checks that could not run are listed, and do not affect the
 /// exit code. Use -w json for scripts.
@@ -58,7 +59,7 @@ pub struct Args {
     /// Do not hash the members' data
     #[arg(long)]
     skip_hashes: bool,
-    /// Hash the data even if more than 2 GiB is in use, or the cluster is already struggling
+    /// Hash the current data at any size. Each etcd member pauses in turn, possibly for many seconds
     #[arg(long, conflicts_with = "skip_hashes")]
     force_hashes: bool,
     /// If a member takes longer to hash, the remaining members are not hashed [default: 3s]
@@ -143,29 +144,54 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         }),
     });
     let mut cluster = ClusterSnapshot::clone(&*collector.examine().await);
-    let result = match reason_not_to_hash(args, &cluster, thresholds) {
-        Some(gap) => Comparison { hashes: Vec::new(), gaps: vec![gap] },
-        None => {
-            let limit = args.hash_timeout.unwrap_or(HASH_TIMEOUT);
-            compare_hashes(&session.client, &collector.snapshots(), limit).await
-        }
-    };
+    let result = compare_data(args, session, &collector, &cluster, thresholds).await;
     cluster.audit.data = Some(Dated { at: cluster.at, result });
     cluster
 }
 
-fn reason_not_to_hash(
+/// A large etcd database is hashed only on request, because nothing predicts or limits how long its member pauses.
+async fn compare_data(
     args: &Args,
+    session: &Session,
+    collector: &Collector,
+    cluster: &ClusterSnapshot,
+    thresholds: &Thresholds,
+) -> Comparison {
+    if args.skip_hashes {
+        return Gap::new("hashes were not compared", "Run again without --skip-hashes.").into();
+    }
+    let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
+    let in_use = sizes.max().copied().unwrap_or_default();
+    if !args.force_hashes && in_use > QUICK_HASH_BYTES {
+        if !cluster.members.iter().any(is_quorate) {
+            let stored = compare_stored_hashes(&session.client, cluster).await;
+            return stored.unwrap_or_else(|reason| would_pause(in_use, &reason).into());
+        }
+        if let Some(gap) = reason_not_to_hash(in_use, cluster, thresholds) {
+            return gap.into();
+        }
+    }
+    let limit = args.hash_timeout.unwrap_or(HASH_TIMEOUT);
+    compare_hashes(&session.client, &collector.snapshots(), limit).await
+}
+
+fn would_pause(in_use: u64, reason: &str) -> Gap {
+    Gap::new(
+        format!(
+            "hashes were not compared, because hashing {} would pause each member. Compactions store a hash, but {reason}",
+            bytes(in_use)
+        ),
+        "With etcd 3.5.5 or later, check again after a compaction. Or run again with --force-hashes at a quiet time: \
+         each member then pauses for about a second per GiB, and much longer if its database is not in the page cache.",
+    )
+}
+
+/// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
+fn reason_not_to_hash(
+    in_use: u64,
     cluster: &ClusterSnapshot,
     thresholds: &Thresholds,
 ) -> Option<Gap> {
-    if args.skip_hashes {
-        return Some(Gap::new("hashes were not compared", "Run again without --skip-hashes."));
-    }
-    let in_use = *cluster.members.iter().filter_map(|member| member.db_in_use.last()).max()?;
-    if args.force_hashes || in_use <= QUICK_HASH_BYTES {
-        return None;
-    }
     let findings = evaluate(cluster, thresholds).findings;
     let strain =
         findings.iter().find(|it| it.severity < Severity::Info && STRAIN_RULES.contains(&it.rule));
@@ -177,7 +203,7 @@ fn reason_not_to_hash(
         )),
         None => (in_use > HASH_UP_TO_BYTES).then(|| {
             Gap::new(
-                format!("hashing {size} could pause each member for a long time"),
+                format!("hashing {size} would take a long time"),
                 "At a quiet time, run again with --force-hashes --hash-timeout=1m.",
             )
         }),

@@ -221,20 +221,23 @@ pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
     }
 }
 
-/// Finds the leases that leaked before the leader started, which its counters do not show.
+/// Finds the leaks that the leader's counters do not show: those from before it started, and those beside many renewals.
 fn abandoned_leases(
     cluster: &ClusterSnapshot,
     count: &LeaseCount,
     limits: &LoadLimits,
 ) -> Option<Finding> {
-    let LeaseCount { total, estimated_without_keys: unused, mean_ttl_seconds: ttl } = *count;
+    let LeaseCount { total, estimated_without_keys: unused, mean_ttl_seconds: ttl, .. } = *count;
     let renewals = leader_load(cluster).ok()?.1.leases?.renewed_per_second;
-    let is_leak = unused >= limits.leases
-        && ttl >= limits.lease_ttl.as_secs()
-        && !are_mostly_renewed(unused, ttl as f64, renewals);
+    let unrenewed = match count.estimated_overdue {
+        overdue if overdue >= limits.leases => format!("about {overdue} are overdue for renewal"),
+        _ if are_mostly_renewed(unused, ttl as f64, renewals) => return None,
+        _ => "few are renewed".to_owned(),
+    };
+    let is_leak = unused >= limits.leases && ttl >= limits.lease_ttl.as_secs();
     is_leak.then(|| {
         let evidence = format!(
-            "of {total} leases, about {unused} have no keys (estimated from a sample); their mean TTL is {ttl} s, and few are renewed"
+            "of {total} leases, about {unused} have no keys (estimated from a sample); their mean TTL is {ttl} s, and {unrenewed}"
         );
         with_prune(leak_finding(evidence), cluster)
     })

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::needs_longer_observation;
+use crate::audit::{Dated, LeaseCount};
 use crate::findings::{Finding, Severity, Thresholds, evaluate};
 use crate::model::{
     ClusterSnapshot, LeaseLoad, MemberLoad, MethodLoad, Source, Top, Usage, Value, samples,
@@ -131,6 +132,30 @@ fn leases_leak_if_they_pile_up_unused() {
     assert_eq!(leases(0.0, 0.0, 0.0, 10), ["warning lease-leak"], "left behind");
     assert_eq!(leases(50.0, 48.0, 0.0, 90_000), [""; 0], "keys with a TTL");
     assert_eq!(leases(50.0, 0.0, 25.0, 10), [""; 0], "sessions that are kept alive");
+}
+
+#[test]
+fn renewals_do_not_hide_overdue_leases() {
+    let with_overdue = |estimated_overdue| {
+        let leases = LeaseLoad {
+            granted_per_second: 0.0,
+            ended_per_second: 0.0,
+            renewed_per_second: 500.0,
+            added_since_start: 5000,
+            mean_ttl_seconds: Some(600.0),
+        };
+        let mut cluster = cluster(|load| load.leases = Some(leases));
+        let count = LeaseCount {
+            total: 5000,
+            estimated_without_keys: 4000,
+            estimated_overdue,
+            mean_ttl_seconds: 600,
+        };
+        cluster.audit.leases = Some(Dated { at: cluster.at, result: Ok(count) });
+        found(&cluster)
+    };
+    assert_eq!(with_overdue(0), [""; 0]);
+    assert_eq!(with_overdue(2000), ["warning lease-leak"]);
 }
 
 #[test]
