@@ -149,7 +149,9 @@ impl Index {
         while n_visited < WALK_CHUNK {
             let (leaf, next) = root.leaf(&from);
             let place = |key: &[u8]| leaf.find(key).unwrap_or_else(|place| place);
-            for position in place(&from)..end.map_or(leaf.len(), place) {
+            let positions = place(&from)..end.map_or(leaf.len(), place);
+            positions.clone().for_each(|position| leaf.item(position).prefetch());
+            for position in positions {
                 n_visited += 1;
                 if visit(leaf.key(position), &leaf.item(position).history()).is_break() {
                     return None;

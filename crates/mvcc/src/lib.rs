@@ -34,7 +34,7 @@ pub use counters::{Counter, Counters, Gauge};
 pub use error::MvccError;
 pub use key_range::KeyRange;
 pub use open::Opened;
-pub use pair::{EncodedPair, Pair};
+pub use pair::{EncodedPair, ListedKey, Pair};
 pub use range_stream::{RangeChunk, RangeEnd, RangeStream};
 pub use read_view::{RangeResult, ReadView};
 pub use store::{NEVER_COMPACTED, Store};

@@ -1,8 +1,10 @@
 //! The two forms in which a read returns key-value pairs: decoded, for callers that inspect them, or still encoded, for
 //! callers that only forward them.
 
+use super::index::Found;
 use bytes::Bytes;
 use prost::Message;
+use prost::encoding::{WireType, encode_key, encode_varint, int64};
 use quorate_etcd_files::rows::PairMetadata;
 use quorate_proto::mvccpb::KeyValue;
 
@@ -16,6 +18,45 @@ pub trait Pair: Clone + Default {
 
     /// Converts a pair that is not stored in this exact form.
     fn from_decoded(pair: KeyValue) -> Self;
+
+    /// Builds the pairs of a keys-only response, which have no value and, as in etcd 3.7, no lease.
+    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>>) -> Vec<Self> {
+        keys.map(|key| Self::from_decoded(key.into_pair())).collect()
+    }
+}
+
+/// A key and what the index knows about it.
+#[derive(Clone, Copy, Debug)]
+pub struct ListedKey<'a> {
+    pub(crate) key: &'a [u8],
+    pub(crate) found: Found,
+}
+
+impl ListedKey<'_> {
+    pub(crate) fn into_pair(self) -> KeyValue {
+        KeyValue {
+            key: Bytes::copy_from_slice(self.key),
+            create_revision: self.found.created,
+            mod_revision: self.found.modified.main,
+            version: self.found.version,
+            ..KeyValue::default()
+        }
+    }
+
+    /// Appends the encoding of [`ListedKey::into_pair`], without building the pair.
+    fn encode(self, buffer: &mut Vec<u8>) {
+        if !self.key.is_empty() {
+            encode_key(1, WireType::LengthDelimited, buffer);
+            encode_varint(self.key.len() as u64, buffer);
+            buffer.extend_from_slice(self.key);
+        }
+        let Found { created, modified, version } = self.found;
+        for (tag, number) in [(2, created), (3, modified.main), (4, version)] {
+            if number != 0 {
+                int64::encode(tag, &number, buffer);
+            }
+        }
+    }
 }
 
 impl Pair for KeyValue {
@@ -37,6 +78,19 @@ impl Pair for EncodedPair {
     fn from_decoded(pair: KeyValue) -> EncodedPair {
         pair.encode_to_vec().into()
     }
+
+    /// All pairs share one allocation.
+    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>>) -> Vec<EncodedPair> {
+        let mut buffer = Vec::new();
+        let encode = |key: ListedKey<'_>| {
+            let start = buffer.len();
+            key.encode(&mut buffer);
+            buffer.len() - start
+        };
+        let lengths: Vec<usize> = keys.map(encode).collect();
+        let mut buffer = Bytes::from(buffer);
+        lengths.into_iter().map(|length| buffer.split_to(length)).collect()
+    }
 }
 
 /// Both forms, for callers that inspect a pair and also forward it.
@@ -47,5 +101,30 @@ impl<P: Pair> Pair for (KeyValue, P) {
 
     fn from_decoded(pair: KeyValue) -> Self {
         (pair.clone(), P::from_decoded(pair))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Revision;
+    use proptest::prelude::*;
+
+    proptest! {
+        #[test]
+        fn listed_keys_are_encoded_like_pairs(
+            keys in prop::collection::vec(
+                (prop::collection::vec(any::<u8>(), 0..200), [0..3_i64, 0..i64::MAX, 0..300]),
+                0..5,
+            ),
+        ) {
+            let listed = keys.iter().map(|(key, [created, main, version])| {
+                let modified = Revision { main: *main, sub: 1 };
+                ListedKey { key, found: Found { modified, created: *created, version: *version } }
+            });
+            let pairs = KeyValue::from_keys(listed.clone());
+            let expected: Vec<_> = pairs.iter().map(Message::encode_to_vec).collect();
+            prop_assert_eq!(EncodedPair::from_keys(listed), expected);
+        }
     }
 }

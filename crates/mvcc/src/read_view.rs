@@ -4,6 +4,7 @@
 
 use super::bounded_read::Meter;
 use super::index::Found;
+use super::pair::ListedKey;
 use super::pending::Pending;
 use super::rows::decode;
 use super::{KeyRange, MvccError, Pair, Revision, Store};
@@ -13,7 +14,7 @@ use quorate_proto::etcdserverpb::RangeRequest;
 use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::mvccpb::KeyValue;
 use std::cmp::Ordering;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 /// The result of a range request, without the header fields that the store does not know.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -65,8 +66,18 @@ struct FetchPlan {
 /// A pair that may be in the result, with its metadata from the index.
 struct Candidate {
     found: Found,
-    /// Only set if no row will be read.
-    key: Bytes,
+    /// A range of [`Listing::keys`].
+    key: Range<usize>,
+}
+
+/// The result of walking the index.
+#[derive(Default)]
+struct Listing {
+    candidates: Vec<Candidate>,
+    /// The candidates' keys, one after the other. Only filled if no row will be read.
+    keys: Vec<u8>,
+    /// See [`Counting`].
+    count: i64,
 }
 
 impl<'a> ReadView<'a> {
@@ -128,7 +139,7 @@ impl<'a> ReadView<'a> {
     /// A pair with only the revisions and the version of `key`, if it exists. Reads no row.
     pub fn metadata(&self, key: &[u8]) -> Option<KeyValue> {
         let found = self.store.index.get(key, self.current)?;
-        Some(Candidate { found, key: Bytes::new() }.into_pair())
+        Some(ListedKey { key: &[], found }.into_pair())
     }
 
     /// Executes a range request that `api` has validated. Sorting, filters and the limit follow etcd.
@@ -181,7 +192,7 @@ impl<'a> ReadView<'a> {
         let needs_metadata = only_keys || is_filtered || sort.is_some();
         let fetch_plan =
             FetchPlan { fetch, with_keys: only_keys, with_metadata: needs_metadata, counting };
-        let (mut candidates, count) = self.candidates(range, at, fetch_plan);
+        let Listing { mut candidates, keys, count } = self.candidates(range, at, fetch_plan);
         candidates.retain(|candidate| passes_filters(request, &candidate.found));
         if let Some(sort) = sort.filter(|_| !needs_values) {
             sort.apply(&mut candidates, |candidate, target| match target {
@@ -197,7 +208,8 @@ impl<'a> ReadView<'a> {
             candidates.truncate(limit);
         }
         let kvs = if only_keys {
-            candidates.into_iter().map(Candidate::into_pair).map(P::from_decoded).collect()
+            let listed = |Candidate { found, key }| ListedKey { key: &keys[key], found };
+            P::from_keys(candidates.into_iter().map(listed))
         } else if let Some(sort) = sort.filter(|_| needs_values) {
             let mut kvs: Vec<(KeyValue, P)> = self.rows(&candidates)?;
             kvs.sort_by(|(a, _), (b, _)| sort.direct(a.value.cmp(&b.value)));
@@ -214,14 +226,8 @@ impl<'a> ReadView<'a> {
     }
 
     /// Lists the wanted pairs in the range, and counts its keys.
-    fn candidates(
-        &self,
-        range: &KeyRange,
-        at: i64,
-        fetch_plan: FetchPlan,
-    ) -> (Vec<Candidate>, i64) {
-        let mut candidates = Vec::new();
-        let mut count = 0;
+    fn candidates(&self, range: &KeyRange, at: i64, fetch_plan: FetchPlan) -> Listing {
+        let Listing { mut candidates, mut keys, mut count } = Listing::default();
         self.store.index.walk_while(range, |key, history| {
             if !self.meter.is_none_or(Meter::admit_key) {
                 return ControlFlow::Break(());
@@ -240,18 +246,18 @@ impl<'a> ReadView<'a> {
             };
             if let Some(found) = found {
                 count += 1;
-                let key = match fetch_plan.with_keys {
-                    true => key.to_vec().into(),
-                    false => Bytes::new(),
-                };
-                if let Some(meter) = self.meter {
-                    meter.add_bytes(key.len());
+                let start = keys.len();
+                if fetch_plan.with_keys {
+                    key.append_to(&mut keys);
                 }
-                candidates.push(Candidate { found, key });
+                if let Some(meter) = self.meter {
+                    meter.add_bytes(keys.len() - start);
+                }
+                candidates.push(Candidate { found, key: start..keys.len() });
             }
             ControlFlow::Continue(())
         });
-        (candidates, count)
+        Listing { candidates, keys, count }
     }
 
     /// Number of keys in the range at revision `at`.
@@ -290,20 +296,6 @@ impl<'a> ReadView<'a> {
                 revisions.iter().map(|revision| self.row(*revision)).collect()
             }
             _ => self.store.rows.get_many_metered(&revisions, self.meter),
-        }
-    }
-}
-
-impl Candidate {
-    /// The pair for a keys-only response: no value and, as in etcd 3.7, no lease.
-    fn into_pair(self) -> KeyValue {
-        KeyValue {
-            key: self.key,
-            create_revision: self.found.created,
-            mod_revision: self.found.modified.main,
-            version: self.found.version,
-            value: Bytes::new(),
-            lease: 0,
         }
     }
 }

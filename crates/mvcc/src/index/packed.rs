@@ -34,6 +34,11 @@ impl<'a> Key<'a> {
     pub(crate) fn to_vec(self) -> Vec<u8> {
         [self.shared, self.rest].concat()
     }
+
+    pub(crate) fn append_to(self, buffer: &mut Vec<u8>) {
+        buffer.extend_from_slice(self.shared);
+        buffer.extend_from_slice(self.rest);
+    }
 }
 
 /// Describes a key's suffix.

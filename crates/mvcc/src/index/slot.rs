@@ -28,6 +28,14 @@ impl Slot {
         }
     }
 
+    /// Loads the history into the CPU cache. A tight loop over many slots overlaps their cache misses, which a loop
+    /// that also visits them is too long to do.
+    pub(super) fn prefetch(&self) {
+        if let Slot::History(history) = self {
+            std::hint::black_box(history.is_alive());
+        }
+    }
+
     /// Adds rows to the history.
     pub(super) fn grow<R>(&mut self, change: impl FnOnce(&mut KeyIndex) -> R) -> R {
         if let Slot::History(history) = self {
