@@ -18,6 +18,8 @@ pub(super) type Edit<'a> = (&'a [u8], &'a [Extent]);
 #[derive(Debug, Default)]
 pub(super) struct Index {
     leaves: Vec<Arc<Leaf>>,
+    /// The [`head`] of each leaf's first key. Searching these avoids a cache miss at every step.
+    heads: Vec<u64>,
 }
 
 /// The leaves that are in only one of two indexes, in key order.
@@ -28,6 +30,10 @@ pub(super) struct Difference<'a> {
 }
 
 impl Index {
+    fn new(leaves: Vec<Arc<Leaf>>) -> Index {
+        Index { heads: leaves.iter().map(|leaf| head(leaf.first_key())).collect(), leaves }
+    }
+
     /// Reads the stored leaves.
     pub(super) fn load(tables: &dyn EngineView) -> Result<Index, EngineError> {
         let (mut leaves, mut is_intact) = (Vec::new(), true);
@@ -41,7 +47,7 @@ impl Index {
         if !is_intact {
             return Err(EngineError::Corrupt("the value index has a wrong checksum".to_owned()));
         }
-        Ok(Index { leaves })
+        Ok(Index::new(leaves))
     }
 
     pub(super) fn leaves(&self) -> impl Iterator<Item = &Leaf> {
@@ -61,7 +67,10 @@ impl Index {
 
     /// The position of the only leaf that could hold `key`.
     fn position_of(&self, key: &[u8]) -> usize {
-        self.leaves.partition_point(|leaf| leaf.first_key() <= key).saturating_sub(1)
+        let head = head(key);
+        let start = self.heads.partition_point(|other| *other < head);
+        let ties = &self.leaves[start..self.heads.partition_point(|other| *other <= head)];
+        (start + ties.partition_point(|leaf| leaf.first_key() <= key)).saturating_sub(1)
     }
 
     /// This index with `edits` applied, which must be sorted by key.
@@ -83,7 +92,7 @@ impl Index {
         }
         merge(std::iter::empty(), edits, &mut builder);
         builder.drain_into(&mut leaves);
-        Index { leaves }
+        Index::new(leaves)
     }
 
     /// This index with every extent in `blocks` replaced by the result of `relocate`.
@@ -101,7 +110,7 @@ impl Index {
                 })?);
             }
         }
-        Ok(Index { leaves })
+        Ok(Index::new(leaves))
     }
 
     /// How this index differs from `old`.
@@ -121,6 +130,12 @@ impl Index {
         difference.removed.extend(old.map(Arc::as_ref));
         difference
     }
+}
+
+/// The first eight bytes of a key as a number with the same order. For a revision key, that is the main revision.
+fn head(key: &[u8]) -> u64 {
+    let byte = |position| key.get(position).copied().unwrap_or(0);
+    u64::from_be_bytes(key.first_chunk().copied().unwrap_or_else(|| std::array::from_fn(byte)))
 }
 
 /// Pushes `rows` and `edits` in key order. An edit replaces the row with the same key.

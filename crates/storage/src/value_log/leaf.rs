@@ -148,7 +148,8 @@ impl Leaf {
         let (mut low, mut high) = (0, self.n_records);
         while low < high {
             let middle = low.midpoint(high);
-            if self.suffix(middle) < suffix { low = middle + 1 } else { high = middle }
+            // The first or second byte usually decides, which is cheaper than a call to `memcmp`.
+            if self.suffix(middle).iter().lt(suffix) { low = middle + 1 } else { high = middle }
         }
         low
     }
@@ -157,7 +158,7 @@ impl Leaf {
         if first == self.n_records {
             return None;
         }
-        let is_next_row = |record: &usize| self.suffix(*record) != self.suffix(first);
+        let is_next_row = |record: &usize| self.suffix(*record).iter().ne(self.suffix(first));
         let end = (first + 1..self.n_records).find(is_next_row).unwrap_or(self.n_records);
         Some(Row { leaf: self, records: first..end })
     }
