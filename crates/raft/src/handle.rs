@@ -9,6 +9,7 @@ use openraft::async_runtime::WatchReceiver;
 use parking_lot::Mutex;
 use quorate_proto::quoratepb as pb;
 use tokio::sync::{mpsc, watch};
+use tokio::time::{Instant, Interval, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::batching;
@@ -47,12 +48,26 @@ pub(crate) struct Shared<O> {
     pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
     pub(crate) removed: watch::Sender<bool>,
     pub(crate) stopping: CancellationToken,
+    /// The common origin of all periodic timers.
+    pub(crate) started: Instant,
     pub(crate) threads: Mutex<Vec<quorate_threads::JoinHandle<()>>>,
 }
 
 impl<O> Shared<O> {
     pub(crate) fn is_leader(&self) -> bool {
         self.leader.borrow().leader == Some(self.config.member_id)
+    }
+
+    /// See [`Raft::ticks`].
+    pub(crate) fn ticks(&self, period: Duration) -> Interval {
+        let mut ticks = tokio::time::interval_at(self.started, period);
+        ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
+        ticks
+    }
+
+    /// Ticks once per `--heartbeat-interval`.
+    pub(crate) fn heartbeats(&self) -> Interval {
+        self.ticks(self.config.heartbeat)
     }
 }
 
@@ -87,6 +102,12 @@ pub struct RaftStatus {
 }
 
 impl<O: Send + 'static> Raft<O> {
+    /// A timer that ticks immediately, and then at multiples of `period` since the member started. Timers whose periods
+    /// divide each other therefore wake the thread together. Wakeups are most of an idle member's CPU time.
+    pub fn ticks(&self, period: Duration) -> Interval {
+        self.shared.ticks(period)
+    }
+
     /// Index of the last entry that this member has applied.
     pub fn applied_index(&self) -> u64 {
         self.shared.progress.applied.borrow().index

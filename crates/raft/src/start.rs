@@ -116,6 +116,7 @@ impl<O: Send + 'static> Raft<O> {
             forward,
             removed,
             stopping: CancellationToken::new(),
+            started: tokio::time::Instant::now(),
             threads: parking_lot::Mutex::new(threads),
             config,
         });
@@ -123,7 +124,7 @@ impl<O: Send + 'static> Raft<O> {
             .spawn(&shared);
         spawn_until(
             shared.stopping.clone().cancelled_owned(),
-            monitor.run(shared.log.stall().clone()),
+            monitor.run(shared.heartbeats(), shared.log.stall().clone()),
         );
         Ok(Raft { shared })
     }
@@ -313,12 +314,11 @@ impl Tasks {
             core: shared.core.clone(),
             member_id: config.member_id,
             contact: self.contact,
-            heartbeat: config.heartbeat,
             election: config.election,
             info: self.leader_info,
         };
         let stop = || shared.stopping.clone().cancelled_owned();
-        spawn_until(stop(), leader_watch.run());
+        spawn_until(stop(), leader_watch.run(shared.heartbeats()));
         spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
         spawn_until(stop(), relay.run(self.relay_items));
         spawn_until(stop(), checker.run(self.checks));
@@ -370,8 +370,7 @@ async fn watch_removal<O>(shared: Arc<Shared<O>>) {
 async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
     let mut log = shared.log.fatal();
     let mut metrics = shared.core.metrics();
-    let mut ticker = tokio::time::interval(shared.config.heartbeat);
-    ticker.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticker = shared.heartbeats();
     loop {
         tokio::select! {
             _ = log.changed() => {}
@@ -404,8 +403,7 @@ async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
 
 /// On the leader: makes joining voters count towards the quorum once they have caught up.
 async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
-    let mut ticks = tokio::time::interval(shared.config.heartbeat);
-    ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut ticks = shared.heartbeats();
     loop {
         ticks.tick().await;
         if shared.leader.borrow().role != Role::Leader {

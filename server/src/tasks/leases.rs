@@ -69,10 +69,11 @@ impl LeaseManager {
 
     async fn expire(&self, term: u64) {
         let lessor = &self.state.lessor;
+        let mut ticks = self.raft.ticks(EXPIRY_INTERVAL);
         loop {
             // Expire leases only while a quorum confirms this leader. Without a quorum, clients cannot renew their leases.
             if !lessor.has_expired() || self.raft.confirm_leadership().await != Ok(Some(term)) {
-                tokio::time::sleep(EXPIRY_INTERVAL).await;
+                ticks.tick().await;
                 continue;
             }
             let expired = lessor.begin_revocations(EXPIRY_BATCH);

@@ -8,8 +8,8 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, RequestHeader, V2Request}
 use std::sync::Arc;
 use std::time::Duration;
 
-/// Polling interval, half of etcd's.
-const INTERVAL: Duration = Duration::from_millis(250);
+/// Polling interval. etcd's is 500 ms.
+const INTERVAL: Duration = Duration::from_millis(200);
 
 /// Pause after a failure.
 const PAUSE: Duration = Duration::from_secs(2);
@@ -23,8 +23,9 @@ pub struct V2Expirer {
 impl V2Expirer {
     /// Runs until the task is dropped.
     pub async fn run(self) {
+        let mut ticks = self.raft.ticks(INTERVAL);
         loop {
-            tokio::time::sleep(INTERVAL).await;
+            ticks.tick().await;
             if !self.raft.is_leader() {
                 continue;
             }

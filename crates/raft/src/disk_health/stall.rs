@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use quorate_threads::Activity;
 use tokio::sync::watch;
-use tokio::time::MissedTickBehavior;
+use tokio::time::Interval;
 
 use crate::config::RaftConfig;
 
@@ -80,10 +80,8 @@ impl StallMonitor {
         StallMonitor { workers, interval: config.heartbeat }
     }
 
-    /// Runs until it is dropped.
-    pub(crate) async fn run(mut self, state: StallState) {
-        let mut ticks = tokio::time::interval(self.interval);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    /// Runs until it is dropped. `ticks` must have the heartbeat interval.
+    pub(crate) async fn run(mut self, mut ticks: Interval, state: StallState) {
         loop {
             ticks.tick().await;
             self.workers.iter_mut().for_each(|worker| worker.sample(self.interval));

@@ -220,13 +220,14 @@ impl Inner {
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut prober = Prober::default();
         loop {
+            // Rate limit: a peer that can reach us but is unreachable itself must not cause a ping loop.
+            let earliest = Instant::now() + PING_MIN;
             let link_event = async {
-                // Rate limit: a peer that can reach us but is unreachable itself must not cause a ping loop.
-                tokio::time::sleep(PING_MIN).await;
                 tokio::select! {
                     () = peer.appeared.notified() => {}
                     () = peer.hung_up.notified() => tokio::time::sleep(APPLY_TIME).await,
                 }
+                tokio::time::sleep_until(earliest).await;
             };
             tokio::select! {
                 _ = ticks.tick() => {}

@@ -6,8 +6,6 @@
 
 use std::time::Duration;
 
-use tokio::time::MissedTickBehavior;
-
 use crate::handle::Raft;
 use crate::peer::transport::PeerStats;
 
@@ -19,8 +17,7 @@ const SILENCE_LIMIT_MIN: Duration = Duration::from_secs(3);
 pub(crate) async fn watch<O: Send + 'static>(raft: Raft<O>) {
     let (heartbeat, election) = (raft.shared.config.heartbeat, raft.shared.config.election);
     let time_limit = (3 * election).max(SILENCE_LIMIT_MIN);
-    let mut ticks = tokio::time::interval(heartbeat);
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    let mut ticks = raft.shared.heartbeats();
     // How long this leader has been cut off. It is counted in ticks instead of elapsed time, so that a process pause
     // does not trigger a transfer before the peers' queued requests have been handled.
     let mut cut_off = Duration::ZERO;

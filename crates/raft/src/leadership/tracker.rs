@@ -10,7 +10,7 @@ use openraft::async_runtime::WatchReceiver;
 use openraft::{Instant as _, ServerState};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, MissedTickBehavior};
+use tokio::time::{Instant, Interval};
 
 use crate::type_config::{Core, LeaderId};
 use quorate_state::types::MemberId;
@@ -76,17 +76,14 @@ pub(crate) struct LeaderWatch {
     pub(crate) core: Core,
     pub(crate) member_id: MemberId,
     pub(crate) contact: Arc<LastContact>,
-    pub(crate) heartbeat: Duration,
     pub(crate) election: Duration,
     pub(crate) info: watch::Sender<LeaderInfo>,
 }
 
 impl LeaderWatch {
-    /// Runs until openraft stops.
-    pub(crate) async fn run(self) {
+    /// Runs until openraft stops. A leader sends a heartbeat at each of `ticks`.
+    pub(crate) async fn run(self, mut ticks: Interval) {
         let mut metrics = self.core.server_metrics();
-        let mut ticks = tokio::time::interval(self.heartbeat);
-        ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut first_seen = None;
         loop {
             let is_tick = tokio::select! {
