@@ -9,6 +9,9 @@ use crate::support::{
     Agent, Cluster, Hook, QUORATE, client, get_all, put_many, server_binary, text,
 };
 
+/// Longer than Quorate takes to commit a write to its database.
+const FLUSH_TIME: Duration = Duration::from_millis(1500);
+
 const PASSWORD: &str = "a word for tests";
 
 /// Enough 1 MB values to fill more than one WAL segment.
@@ -111,7 +114,7 @@ async fn a_crash_at_startup_is_reported_immediately() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 3, 10).await;
     // The members' client URLs are in the database shortly after they were published.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    tokio::time::sleep(FLUSH_TIME).await;
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);
@@ -148,8 +151,8 @@ async fn a_truncated_log_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     let member = client(&cluster.endpoints()).await;
     put_many(&member, "k", 50, 10).await;
-    // After a clean shutdown, the database has every write.
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    // Wait until the database has every write.
+    tokio::time::sleep(FLUSH_TIME).await;
     cluster.kill(0);
     cut_log(&cluster.members[0].data_dir);
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -167,7 +170,7 @@ async fn a_truncated_log_is_reported() {
 async fn an_insufficient_quota_is_reported() {
     let mut cluster = Cluster::start(QUORATE, 1).await;
     put_many(&client(&cluster.endpoints()).await, "k", 20, 1_000_000).await;
-    tokio::time::sleep(Duration::from_millis(500)).await;
+    tokio::time::sleep(FLUSH_TIME).await;
     cluster.kill(0);
     let work = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);

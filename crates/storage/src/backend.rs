@@ -13,13 +13,15 @@
 //! Lock order: `current`, `writer`, `progress`. Reads take none of these locks.
 
 use super::engine::{EngineView, RowVisitor};
+use super::fatal::FatalErrors;
 use super::flusher::{self, Progress};
 use super::generation::{self, Generation, GenerationFiles};
 use super::layer::{Layer, Lookup};
 use super::rewrite::CatchUp;
 use super::view::PinnedView;
 use super::{
-    AppliedMark, BackendOptions, Batch, EngineError, Keyspace, StorageError, SyncedLog, View, mark,
+    AppliedMark, BackendOptions, Batch, EngineError, Keyspace, StorageError, SyncedLog,
+    ValueLayout, View, mark,
 };
 use arc_swap::ArcSwap;
 use bytes::Bytes;
@@ -113,7 +115,7 @@ pub(super) struct Shared {
     /// Wakes threads that are waiting for a flush or for buffer space.
     pub(super) flushed: Condvar,
     pub(super) durable: watch::Sender<Option<AppliedMark>>,
-    pub(super) fatal: watch::Sender<Option<StorageError>>,
+    pub(super) fatal: FatalErrors,
     poison: OnceLock<Arc<str>>,
     is_closed: AtomicBool,
     total_bytes: AtomicU64,
@@ -166,7 +168,7 @@ impl Backend {
             work: Condvar::new(),
             flushed: Condvar::new(),
             durable: watch::Sender::new(applied.clone()),
-            fatal: watch::Sender::new(None),
+            fatal: FatalErrors::new(path.to_owned()),
             applied_at_open: applied,
             synced_log,
             poison: OnceLock::new(),
@@ -304,7 +306,7 @@ impl Backend {
         self.shared.applied_at_open.clone()
     }
 
-    /// Set once, when a write has failed: the member must stop.
+    /// Set once, when a write has failed or a read has found the files unreadable: the member must stop.
     pub fn fatal(&self) -> watch::Receiver<Option<StorageError>> {
         self.shared.fatal.subscribe()
     }
@@ -318,8 +320,8 @@ impl Backend {
         let engine = current.generation.engine.pin().map_err(failed)?;
         let applied = mark::read(&*engine).map_err(failed)?.unwrap_or_default();
         let files = current.generation.files.clone();
-        let path = self.shared.path.clone();
-        Ok(Arc::new(PinnedView { applied, engine, path, _files: files }))
+        let fatal = self.shared.fatal.clone();
+        Ok(Arc::new(PinnedView { applied, engine, fatal, _files: files }))
     }
 
     /// Sizes after the last flush. Cheap enough for every request.
@@ -328,6 +330,11 @@ impl Backend {
             total_bytes: self.shared.total_bytes.load(Ordering::Relaxed),
             in_use_bytes: self.shared.in_use_bytes.load(Ordering::Relaxed),
         }
+    }
+
+    /// The layout of the live database.
+    pub fn value_layout(&self) -> ValueLayout {
+        self.shared.current.lock().generation.engine.value_layout()
     }
 
     /// The synced position of the write-ahead log. The WAL writer updates it, and every flush stores it.
@@ -357,7 +364,7 @@ impl Backend {
     }
 
     fn read_error(&self, error: EngineError) -> StorageError {
-        StorageError::engine("read", &self.shared.path, error)
+        self.shared.fatal.read_failed(error)
     }
 }
 
@@ -439,11 +446,7 @@ impl Shared {
         let reason = self.poison.get_or_init(|| Arc::from(error.to_string()));
         let fatal = self.poisoned(reason);
         tracing::error!(error = %fatal, "storage write failed; the state is poisoned and can no longer be used");
-        self.fatal.send_if_modified(|known| {
-            let is_first = known.is_none();
-            known.get_or_insert(fatal);
-            is_first
-        });
+        self.fatal.report(&fatal);
         let _progress = self.progress.lock();
         self.flushed.notify_all();
         self.caught_up.notify_all();

@@ -5,7 +5,7 @@
 //! defragmentation or snapshot installation: the backend copies rows into a new database, which works the same for all
 //! engines.
 
-use super::{EngineError, Keyspace};
+use super::{EngineError, Keyspace, ValueLayout};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 use std::sync::Arc;
@@ -109,4 +109,8 @@ pub trait Engine: Send + Sync {
 
     /// Sizes after the last commit. Cheap.
     fn sizes(&self) -> EngineSizes;
+
+    fn value_layout(&self) -> ValueLayout {
+        ValueLayout::Inline
+    }
 }

@@ -1,5 +1,8 @@
 //! Storage errors. Messages include the path and tell the operator what to do.
 
+use bytes::Bytes;
+use quorate_etcd_files::rows::{RevisionKey, user_key};
+use std::fmt;
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -12,6 +15,9 @@ pub enum EngineError {
     /// The data is readable but is not what this engine wrote.
     #[error("damaged: {0}")]
     Corrupt(String),
+    /// One value is damaged. The other rows may be intact.
+    #[error("damaged: {0}")]
+    DamagedValue(Box<DamagedValue>),
     /// A valid database of another program, or of a newer Quorate.
     #[error("not written by a compatible version: {0}")]
     Foreign(String),
@@ -29,12 +35,64 @@ pub enum EngineError {
     Other(String),
 }
 
+/// A value of the `key` keyspace that does not match its checksum.
+#[derive(Clone)]
+pub struct DamagedValue {
+    pub(crate) file: String,
+    pub(crate) offset: u64,
+    pub(crate) row_key: Bytes,
+    /// What the file holds instead. Never printed, because it may be secret.
+    pub(crate) found: Bytes,
+}
+
+impl DamagedValue {
+    /// The main revision that wrote the row.
+    pub fn revision(&self) -> Option<i64> {
+        RevisionKey::decode(&self.row_key).map(|row| row.revision.main)
+    }
+
+    /// The key that the revision changed. It is part of the damaged value, so it may be wrong.
+    pub fn probable_key(&self) -> Option<Bytes> {
+        user_key(&self.found).map(|key| Bytes::copy_from_slice(&key))
+    }
+}
+
+impl fmt::Display for DamagedValue {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str("wrong checksum")?;
+        if let Some(revision) = self.revision() {
+            write!(formatter, " for revision {revision}")?;
+        }
+        write!(formatter, " at offset {} of {}", self.offset, self.file)
+    }
+}
+
+impl fmt::Debug for DamagedValue {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Display::fmt(self, formatter)
+    }
+}
+
 impl EngineError {
+    /// True if the files cannot be read or hold wrong data, so that trying again would not help.
+    pub(super) fn is_unreadable(&self) -> bool {
+        match self {
+            EngineError::Io(error) => error.kind() != io::ErrorKind::WouldBlock,
+            EngineError::Corrupt(_) | EngineError::DamagedValue(_) => true,
+            EngineError::Foreign(_)
+            | EngineError::InUse
+            | EngineError::Moved
+            | EngineError::ViewExpired
+            | EngineError::Other(_) => false,
+        }
+    }
+
     /// True if the disk is full, or a disk quota or the file size limit is reached.
     pub fn is_no_space(&self) -> bool {
         match self {
             EngineError::Io(error) => is_no_space(error),
             EngineError::Corrupt(_)
+            | EngineError::DamagedValue(_)
             | EngineError::Foreign(_)
             | EngineError::InUse
             | EngineError::Moved
@@ -106,7 +164,13 @@ impl StorageError {
             }
             EngineError::Io(_) => "Check the disk and the permissions, then restart the member",
             EngineError::Corrupt(_) => {
-                "Do not delete it by hand: remove the member, and add it again with an empty data directory"
+                "If the other members have a quorum, remove this member and add it again with an empty data \
+                 directory. Otherwise keep the directory, and restore a backup into a new one"
+            }
+            EngineError::DamagedValue(_) => {
+                "If the other members have a quorum, remove this member and add it again with an empty data \
+                 directory. Otherwise keep the directory, and restore a backup into a new one, or save the intact \
+                 revisions with `quoratectl snapshot export DATA_DIR FILE --with-tail --skip-damaged`"
             }
             EngineError::Foreign(_) => {
                 "Start the version or the --storage-engine that wrote it, or restore from a snapshot"
@@ -145,6 +209,13 @@ impl StorageError {
                 false
             }
         }
+    }
+
+    /// The damaged value that caused this error, if any.
+    pub(super) fn damaged_value(&self) -> Option<&DamagedValue> {
+        let StorageError::Engine { source, .. } = self else { return None };
+        let EngineError::DamagedValue(value) = &**source else { return None };
+        Some(value)
     }
 
     /// True if another process has the state open.

@@ -1,7 +1,7 @@
 //! Test-only engine wrapper that fails commits on demand.
 
-use super::EngineError;
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView};
+use super::{EngineError, ValueLayout};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -60,5 +60,9 @@ impl Engine for FaultEngine {
 
     fn sizes(&self) -> EngineSizes {
         self.inner.sizes()
+    }
+
+    fn value_layout(&self) -> ValueLayout {
+        self.inner.value_layout()
     }
 }

@@ -79,7 +79,7 @@ impl Drop for GenerationFiles {
 /// Opens the live generation, or creates the first one if the directory is empty or missing.
 pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generation, StorageError> {
     if options.engine == EngineKind::Memory {
-        return create(directory, options, 1);
+        return create(directory, options, 1, ValueLayout::default());
     }
     let number = match read_current(directory, options)? {
         Some(number) => number,
@@ -94,7 +94,7 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
     let path = database_path(directory, options.engine, number);
     remove_strays(directory, options, &path)?;
     if number == NO_GENERATION {
-        let generation = create(directory, options, 1)?;
+        let generation = create(directory, options, 1, ValueLayout::default())?;
         make_current(directory, options, 1)?;
         return Ok(generation);
     }
@@ -165,18 +165,20 @@ fn make_directory(directory: &Path, options: &BackendOptions) -> std::io::Result
     parents.into_iter().try_for_each(|parent| disk.sync_dir(parent))
 }
 
-/// Creates an empty generation, which is not live yet.
+/// Creates an empty generation, which is not live yet. It has `layout`, unless the options ask for another.
 pub(super) fn create(
     directory: &Path,
     options: &BackendOptions,
     number: u64,
+    layout: ValueLayout,
 ) -> Result<Generation, StorageError> {
+    let layout = options.value_layout.unwrap_or(layout);
     let path = database_path(directory, options.engine, number);
     let failed = |error| StorageError::engine("create", path.clone(), error);
     if options.engine != EngineKind::Memory {
         remove(options, &path).map_err(|error| failed(error.into()))?;
     }
-    let engine = catch_panic(|| create_engine(&path, options)).map_err(failed)?;
+    let engine = catch_panic(|| create_engine(&path, options, layout)).map_err(failed)?;
     let generation = generation(engine, number, path, options);
     Ok(generation)
 }
@@ -405,10 +407,13 @@ fn open_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>,
     })
 }
 
-fn create_engine(path: &Path, options: &BackendOptions) -> Result<Arc<dyn Engine>, EngineError> {
+fn create_engine(
+    path: &Path,
+    options: &BackendOptions,
+    layout: ValueLayout,
+) -> Result<Arc<dyn Engine>, EngineError> {
     Ok(match options.engine {
         EngineKind::Redb => {
-            let layout = options.value_layout;
             let tables = RedbEngine::create(&*options.disk, path, redb_options(options), layout)?;
             with_values(tables, path, options, |values| options.disk.create(values))?
         }
@@ -424,7 +429,7 @@ fn with_values(
     options: &BackendOptions,
     open: impl FnOnce(&Path) -> std::io::Result<Arc<dyn File>>,
 ) -> Result<Arc<dyn Engine>, EngineError> {
-    if tables.layout() == ValueLayout::Inline {
+    if tables.value_layout() == ValueLayout::Inline {
         return Ok(Arc::new(tables));
     }
     let path = path.with_extension(VALUES);

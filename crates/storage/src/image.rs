@@ -49,7 +49,9 @@ impl Image {
         let scan =
             |keyspace, visit: &mut RowVisitor<'_>| self.view.scan(keyspace, &[], None, visit);
         let (mut out, layout) = write_buckets(self.view.as_ref(), out, scan)?;
-        debug_assert_eq!(layout, self.layout);
+        if layout != self.layout {
+            return Err(io::Error::other("the rows differ between two reads of the same view"));
+        }
         out.flush()
     }
 }

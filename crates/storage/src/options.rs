@@ -66,6 +66,16 @@ pub enum ValueLayout {
     Inline,
 }
 
+impl fmt::Display for ValueLayout {
+    /// The name as in `--storage-layout`.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        formatter.write_str(match self {
+            ValueLayout::Log => "value-log",
+            ValueLayout::Inline => "inline",
+        })
+    }
+}
+
 /// Whether writes wait for the disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum SyncPolicy {
@@ -84,8 +94,9 @@ pub type CommitObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 pub struct BackendOptions {
     /// The engine of a new state; an existing one must match.
     pub engine: EngineKind,
-    /// The layout of each new database, including one that a defragmentation builds. An existing one keeps its layout.
-    pub value_layout: ValueLayout,
+    /// The layout of each redb database that is created or rewritten. With `None`, a rewrite keeps the layout, so that the
+    /// release that wrote the database can still open it.
+    pub value_layout: Option<ValueLayout>,
     /// Maximum time before written rows are flushed (etcd's `--backend-batch-interval`).
     pub flush_interval: Duration,
     /// A flush also starts once this many rows are pending (etcd's `--backend-batch-limit`).
@@ -98,7 +109,7 @@ pub struct BackendOptions {
     /// Size of the engine's page cache, in bytes. The OS also caches the file and serves pages cheaply, so this only
     /// needs to hold the inner pages.
     pub cache_bytes: usize,
-    /// Database size, in bytes, at which redb's quick repair is enabled. Each commit then also records the free pages
+    /// Size of redb's file, in bytes, at which its quick repair is enabled. Each commit then also records the free pages
     /// and syncs twice (unless syncing is off). A smaller database is read in full after a crash, which takes at least
     /// a second per GiB.
     pub quick_repair_from: u64,
@@ -115,7 +126,7 @@ impl Default for BackendOptions {
     fn default() -> Self {
         BackendOptions {
             engine: EngineKind::default(),
-            value_layout: ValueLayout::default(),
+            value_layout: None,
             flush_interval: Duration::from_secs(1),
             flush_rows: 10_000,
             flush_bytes: 2 << 20,

@@ -139,11 +139,6 @@ impl RedbEngine {
         Ok(engine)
     }
 
-    /// The layout that the database was created with.
-    pub fn layout(&self) -> ValueLayout {
-        self.layout
-    }
-
     fn start(file: Arc<dyn File>, options: RedbOptions) -> Result<Self, EngineError> {
         let written = Arc::new(WrittenPages::default());
         for range in file.data_ranges()? {
@@ -222,6 +217,10 @@ impl Engine for RedbEngine {
 
     fn sizes(&self) -> EngineSizes {
         EngineSizes { total: self.written.bytes(), in_use: self.in_use.load(Ordering::Relaxed) }
+    }
+
+    fn value_layout(&self) -> ValueLayout {
+        self.layout
     }
 }
 

@@ -182,7 +182,7 @@ impl Replacement {
 
 /// Copies the rows and switches databases. Returns how long flushes were blocked.
 fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
-    let read_error = |error| StorageError::engine("read", &shared.path, error);
+    let read_error = |error| shared.fatal.read_failed(error);
     let view = {
         let mut current = shared.current.lock();
         current.catch_up = Some(CatchUp::default());
@@ -239,8 +239,11 @@ fn take_catch_up(shared: &Shared) -> CatchUp {
 }
 
 fn next_generation(shared: &Shared) -> Result<Generation, StorageError> {
-    let number = shared.current.lock().generation.number + 1;
-    generation::create(&shared.path, &shared.options, number)
+    let (number, layout) = {
+        let live = &shared.current.lock().generation;
+        (live.number + 1, live.engine.value_layout())
+    };
+    generation::create(&shared.path, &shared.options, number, layout)
 }
 
 impl Current {

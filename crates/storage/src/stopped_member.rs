@@ -6,6 +6,7 @@
 //! temporary bbolt file) and combined with the member's log, which is in etcd's format.
 
 use super::overlay_disk::OverlayDisk;
+use super::salvage::{Salvage, SkippedRevision};
 use super::{
     AppliedMark, Backend, BackendOptions, EngineKind, Image, Keyspace, RowVisitor, StorageError,
     View, engine_of,
@@ -42,6 +43,7 @@ pub struct StoppedMember {
     data_dir: DataDir,
     lock_timeout: Option<Duration>,
     scratch: PathBuf,
+    skips_damaged: bool,
 }
 
 /// A stopped member's database and log, open for reading. The server cannot start while this exists.
@@ -50,6 +52,7 @@ pub struct OpenMember {
     files: Survivor,
     owner: Owner,
     held: HeldState,
+    skipped: Vec<SkippedRevision>,
 }
 
 /// The lock that prevents the server from starting, and any staged files. Both are released on drop.
@@ -80,6 +83,8 @@ pub struct Exported {
     pub tail: u64,
     /// A description of synced entries that the log has lost, if any.
     pub lost: Option<String>,
+    /// See [`StoppedMember::with_skip_damaged`].
+    pub skipped: Vec<SkippedRevision>,
 }
 
 /// Why a stopped member cannot be read.
@@ -97,6 +102,11 @@ pub enum StoppedError {
 }
 
 impl StoppedError {
+    /// Classifies an error of [`Image`], which reads the state and writes a file.
+    fn of_staging(error: io::Error) -> StoppedError {
+        error.downcast().map_or_else(StoppedError::Room, StoppedError::State)
+    }
+
     /// True if a server still has the directory open.
     pub fn is_in_use(&self) -> bool {
         match self {
@@ -109,7 +119,7 @@ impl StoppedError {
 
 /// How much of a state is staged.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Extent {
+enum Scope {
     /// All rows.
     Whole,
     /// Only the newest row of the `key` keyspace, which gives the revision. Other keyspaces are complete.
@@ -120,13 +130,23 @@ impl StoppedMember {
     /// Does not access the directory.
     pub fn new(root: &Path, wal: Option<&Path>, lock_timeout: Option<Duration>) -> StoppedMember {
         let data_dir = DataDir::new(root, wal);
-        StoppedMember { data_dir, lock_timeout, scratch: std::env::temp_dir() }
+        StoppedMember {
+            data_dir,
+            lock_timeout,
+            scratch: std::env::temp_dir(),
+            skips_damaged: false,
+        }
     }
 
     /// Sets the directory for temporary files, which can be as large as the state. Defaults to the system's temporary
     /// directory.
     pub fn with_scratch(self, scratch: &Path) -> StoppedMember {
         StoppedMember { scratch: scratch.to_owned(), ..self }
+    }
+
+    /// Makes an export omit revisions whose value has a wrong checksum, instead of failing. Only a value log has checksums.
+    pub fn with_skip_damaged(self, skips_damaged: bool) -> StoppedMember {
+        StoppedMember { skips_damaged, ..self }
     }
 
     /// The path of etcd's database.
@@ -155,7 +175,7 @@ impl StoppedMember {
     /// # Errors
     /// A server has the directory open, the database or log is damaged, or there is a gap between them.
     pub fn outline(&self) -> Result<OpenMember, StoppedError> {
-        self.open(Extent::Outline)
+        self.open(Scope::Outline)
     }
 
     /// Writes the state, with the log replayed, to a snapshot file at `target`, which must not exist.
@@ -163,12 +183,13 @@ impl StoppedMember {
     /// # Errors
     /// As [`StoppedMember::outline`], or a log entry cannot be applied.
     pub fn export(&self, policy: TailPolicy, target: &Path) -> Result<Exported, StoppedError> {
-        let member = self.open(Extent::Whole)?;
+        let member = self.open(Scope::Whole)?;
         let files = &member.files;
         Ok(Exported {
             tail: files.tail_len(),
             lost: files.lost().map(|lost| lost.to_string()),
             rescued: rescue(files, policy, target)?,
+            skipped: member.skipped,
         })
     }
 
@@ -191,12 +212,17 @@ impl StoppedMember {
         self.data_dir.snap().join(STATE)
     }
 
-    fn open(&self, extent: Extent) -> Result<OpenMember, StoppedError> {
+    fn open(&self, scope: Scope) -> Result<OpenMember, StoppedError> {
         let owner = self.owner()?;
         let Owner::Quorate(engine) = owner else {
             let claim = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let files = Survivor::open(&self.data_dir)?;
-            return Ok(OpenMember { files, owner, held: HeldState::Etcd(claim) });
+            return Ok(OpenMember {
+                files,
+                owner,
+                held: HeldState::Etcd(claim),
+                skipped: Vec::new(),
+            });
         };
         let export_dir =
             tempfile::Builder::new().prefix("quorate-export-").tempdir_in(&self.scratch);
@@ -215,16 +241,21 @@ impl StoppedMember {
         };
         let stage = DataDir::new(export_dir.path(), Some(&self.data_dir.wal()));
         let view = backend.view()?;
-        let view = if extent == Extent::Outline { Outline::of(view)? } else { view };
+        let salvage = Arc::new(Salvage::new(view.clone()));
+        let view = match scope {
+            Scope::Outline => Outline::of(view)?,
+            Scope::Whole if self.skips_damaged => salvage.clone(),
+            Scope::Whole => view,
+        };
         fs::DirBuilder::new()
             .recursive(true)
             .owner_only()
             .create(stage.snap())
             .and_then(|()| Image::new(view)?.write(&mut File::create_new(stage.database())?))
-            .map_err(StoppedError::Room)?;
+            .map_err(StoppedError::of_staging)?;
         let files = Survivor::open(&stage)?;
         let held = HeldState::Quorate(Stage { backend, _temp_dir: export_dir });
-        Ok(OpenMember { files, owner, held })
+        Ok(OpenMember { files, owner, held, skipped: salvage.skipped() })
     }
 
     /// Opens a state exclusively.

@@ -1,10 +1,10 @@
 //! A view of the whole state at one applied mark, for snapshots and hashes.
 
 use super::engine::{EngineView, LengthVisitor, RowVisitor};
+use super::fatal::FatalErrors;
 use super::generation::GenerationFiles;
 use super::{AppliedMark, Keyspace, StorageError};
 use bytes::Bytes;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 /// All rows as of one applied mark, unaffected by later writes. It retains old rows, so drop it promptly.
@@ -36,7 +36,7 @@ pub trait View: Send + Sync {
 pub(super) struct PinnedView {
     pub(super) applied: AppliedMark,
     pub(super) engine: Arc<dyn EngineView>,
-    pub(super) path: PathBuf,
+    pub(super) fatal: FatalErrors,
     pub(super) _files: Arc<GenerationFiles>,
 }
 
@@ -46,9 +46,7 @@ impl View for PinnedView {
     }
 
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, StorageError> {
-        self.engine
-            .get(keyspace, key)
-            .map_err(|error| StorageError::engine("read", &self.path, error))
+        self.engine.get(keyspace, key).map_err(|error| self.fatal.read_failed(error))
     }
 
     fn scan(
@@ -58,9 +56,7 @@ impl View for PinnedView {
         to: Option<&[u8]>,
         visit: &mut RowVisitor<'_>,
     ) -> Result<(), StorageError> {
-        self.engine
-            .scan(keyspace, from, to, visit)
-            .map_err(|error| StorageError::engine("read", &self.path, error))
+        self.engine.scan(keyspace, from, to, visit).map_err(|error| self.fatal.read_failed(error))
     }
 
     fn scan_lengths(
@@ -68,8 +64,6 @@ impl View for PinnedView {
         keyspace: Keyspace,
         visit: &mut LengthVisitor<'_>,
     ) -> Result<(), StorageError> {
-        self.engine
-            .scan_lengths(keyspace, visit)
-            .map_err(|error| StorageError::engine("read", &self.path, error))
+        self.engine.scan_lengths(keyspace, visit).map_err(|error| self.fatal.read_failed(error))
     }
 }

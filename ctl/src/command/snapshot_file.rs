@@ -12,7 +12,7 @@ use quorate_etcd_files::datadir::{
     parse_urls, restore, restore_for,
 };
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_storage::StoppedMember;
+use quorate_storage::{SkippedRevision, StoppedMember};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -99,6 +99,10 @@ pub struct ExportArgs {
     /// member
     #[arg(long)]
     with_tail: bool,
+    /// Omit and list the revisions whose values have a wrong checksum, instead of failing. Their
+    /// keys keep an older value or go missing. Use only if no intact member or recent backup exists
+    #[arg(long)]
+    skip_damaged: bool,
 }
 
 #[derive(clap::Args, Debug)]
@@ -140,7 +144,8 @@ pub fn run_hash(args: HashArgs, files: &OfflineContext) -> Outcome {
 fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
-    let exported = export(&stopped, policy, &args.file)?;
+    let exported = export(&stopped.with_skip_damaged(args.skip_damaged), policy, &args.file)?;
+    warn_of_skipped(&exported.skipped);
     let rescued = &exported.rescued;
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
@@ -157,8 +162,28 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
             ("entriesFromLog", rescued.entries.into()),
             ("tailEntries", exported.tail.into()),
             ("tailTaken", args.with_tail.into()),
+            ("skippedRevisions", (exported.skipped.len() as u64).into()),
         ],
     })
+}
+
+fn warn_of_skipped(skipped: &[SkippedRevision]) {
+    let unknown = || "unknown".to_owned();
+    for SkippedRevision { revision, probable_key } in skipped {
+        let revision = revision.map_or_else(unknown, |revision| revision.to_string());
+        let key = probable_key.as_ref().map_or_else(unknown, |key| key.escape_ascii().to_string());
+        log(
+            "warn",
+            "skipped a damaged revision",
+            &[("revision", &revision), ("probable-key", &key)],
+        );
+    }
+    if !skipped.is_empty() {
+        let text = "the snapshot is incomplete. Each key above may have an older value, be missing, or exist \
+            although it was deleted, and the newest transactions that compared it may have a different outcome. Restore \
+            with --bump-revision 1000000000 --mark-compacted, then check those keys";
+        log("warn", text, &[("skipped", &skipped.len().to_string())]);
+    }
 }
 
 fn run_restore(args: RestoreArgs) -> Outcome {

@@ -45,8 +45,9 @@ pub fn start(
             Err(error) => {
                 timer.stop_and_discard();
                 tracing::warn!(%error, "failed to send the complete snapshot to the client");
-                // The client may have disconnected already.
-                let _ = sender.try_send(Err(Status::unknown(format!("etcdserver: {error}"))));
+                // Wait for room in the queue, or the stream would end as if the snapshot were complete.
+                let failure = Err(Status::unknown(format!("etcdserver: {error}")));
+                drop(tokio::spawn(async move { sender.send(failure).await }));
             }
         }
         drop(permit);

@@ -7,6 +7,7 @@ use super::{
     AuthToken, Discovery, FeatureGates, ListenUrl, LogConfig, Safeguards, UrlError,
     parse_auth_token,
 };
+use crate::storage::ValueLayout;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -83,6 +84,8 @@ pub struct Config {
     pub grpc_keepalive_timeout: Duration,
     pub socket_reuse_port: bool,
     pub storage_engine: String,
+    /// `None` for `auto`.
+    pub storage_layout: Option<ValueLayout>,
     pub strict_reconfig_check: bool,
     pub pre_vote: bool,
     pub auto_compaction_mode: String,
@@ -190,6 +193,7 @@ impl Config {
             grpc_keepalive_timeout: read.time("grpc-keepalive-timeout")?,
             socket_reuse_port: read.switch("socket-reuse-port")?,
             storage_engine: one_of(&read, "storage-engine", ["redb", "sled"])?,
+            storage_layout: storage_layout(&read)?,
             strict_reconfig_check: read.switch("strict-reconfig-check")?,
             pre_vote: read.switch("pre-vote")?,
             auto_compaction_mode: one_of(&read, "auto-compaction-mode", ["periodic", "revision"])?,
@@ -248,6 +252,18 @@ impl Config {
     pub fn state_path(&self) -> PathBuf {
         self.data_dir.join("member").join("snap")
     }
+}
+
+fn storage_layout(read: &Reader<'_>) -> Result<Option<ValueLayout>, ConfigError> {
+    let layout = one_of(read, "storage-layout", ["auto", "value-log", "inline"])?;
+    if layout == "auto" {
+        return Ok(None);
+    }
+    if !read.text("storage-engine").eq_ignore_ascii_case("redb") {
+        let text = format!("--storage-layout={layout} requires --storage-engine=redb");
+        return Err(ConfigError::Invalid(text));
+    }
+    Ok(Some(if layout == "inline" { ValueLayout::Inline } else { ValueLayout::Log }))
 }
 
 fn slow_request(read: &Reader<'_>) -> Result<Duration, ConfigError> {

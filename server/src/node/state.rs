@@ -1,9 +1,11 @@
-//! Opens a member's database, and defragments it at startup if configured.
+//! Opens a member's database, and converts or defragments it at startup if configured.
 
 use super::error::{Context as _, Result};
 use crate::config::Config;
 use crate::metrics::Metrics;
-use crate::storage::{Backend, BackendOptions, Batch, Keyspace, SyncPolicy};
+use crate::storage::{
+    Backend, BackendOptions, Batch, EngineKind, Keyspace, SyncPolicy, ValueLayout,
+};
 use crate::types::{STORAGE_VERSION, STORAGE_VERSION_ROW};
 use std::sync::Arc;
 
@@ -14,6 +16,7 @@ use std::sync::Arc;
 pub fn backend_options(config: &Config) -> Result<BackendOptions> {
     Ok(BackendOptions {
         engine: config.storage_engine.parse().context("--storage-engine")?,
+        value_layout: config.storage_layout,
         flush_interval: config.flush_interval,
         flush_rows: config.flush_rows,
         sync: if config.unsafe_no_fsync { SyncPolicy::Never } else { SyncPolicy::Always },
@@ -35,6 +38,7 @@ pub(super) fn open_backend(
         on_commit: Some(Arc::new(move |took| commits.observe(took.as_secs_f64()))),
         ..options
     };
+    let engine = options.engine;
     let backend = Backend::open(&config.state_path().join("state"), options)
         .context("cannot open the database")?;
     let version =
@@ -44,8 +48,31 @@ pub(super) fn open_backend(
         batch.put(Keyspace::Meta, STORAGE_VERSION_ROW, STORAGE_VERSION);
         backend.write(batch).context("failed to write the database")?;
     }
+    if engine == EngineKind::Redb {
+        convert_layout(config, &backend)?;
+    }
     defragment_at_start(config, &backend)?;
     Ok(backend)
+}
+
+/// Rewrites the database if `--storage-layout` asks for a layout that it does not have.
+fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
+    match (backend.value_layout(), config.storage_layout) {
+        (from, Some(to)) if from != to => {
+            let size_bytes = backend.sizes().in_use_bytes;
+            tracing::info!(%from, %to, size_bytes, "converting the database's layout");
+            let report = backend.defragment().context(
+                "failed to convert the database. Start without --storage-layout to use it as it is",
+            )?;
+            tracing::info!(took = ?report.elapsed, "converted the database's layout");
+        }
+        (ValueLayout::Inline, None) => tracing::info!(
+            "the database has the inline layout. Once you no longer need to downgrade, restart with \
+             --storage-layout=value-log to reduce disk writes and CPU time"
+        ),
+        _ => {}
+    }
+    Ok(())
 }
 
 /// Defragments if that frees at least `--bootstrap-defrag-threshold-megabytes`.

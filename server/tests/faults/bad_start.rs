@@ -329,7 +329,7 @@ fn zeroed_sector() {
         put_by_json(node.client());
     }
     // Long enough for the database to be flushed after the last write.
-    std::thread::sleep(Duration::from_secs(1));
+    std::thread::sleep(Duration::from_secs(2));
     process.kill().unwrap();
     fs::remove_file(&process.log).unwrap();
     let log =

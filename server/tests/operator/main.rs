@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod compaction;
+mod damaged_values;
 mod dns;
 mod elections;
 mod errors;

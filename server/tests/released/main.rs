@@ -110,7 +110,8 @@ impl Written {
     }
 }
 
-/// Asserts that every key with its revisions, the v2 keys, the KV hash, the lease and the cluster ID are unchanged.
+/// Asserts that every key with its revisions, the v2 keys, the KV hash, the lease and the cluster ID are unchanged: as the
+/// release left them, after a conversion to a value log, and after converting back.
 async fn assert_opens_intact(release: &Path, name: &str) {
     let description = fs::read(release.join(format!("{name}.json"))).unwrap();
     let written: Written = serde_json::from_slice(&description).unwrap();
@@ -119,14 +120,31 @@ async fn assert_opens_intact(release: &Path, name: &str) {
     let mut unpack = Command::new("tar");
     unpack.arg("-xzf").arg(&archive).arg("-C").arg(dir.path());
     assert!(unpack.status().unwrap().success(), "{}", archive.display());
-    let mut members = written.members(&dir.path().join(name));
-    members.iter_mut().for_each(|member| member.start().unwrap());
-    for member in &mut members {
-        member.wait_ready(TIMEOUT).unwrap();
+    let dir = dir.path().join(name);
+    let layouts: &[_] = match &*written.engine {
+        "redb" => &["auto", "value-log", "inline"],
+        _ => &["auto"],
+    };
+    for layout in layouts {
+        let mut members = written.members(&dir);
+        for member in &mut members {
+            member.add_argument(&format!("--storage-layout={layout}"));
+            member.start().unwrap();
+        }
+        for member in &mut members {
+            member.wait_ready(TIMEOUT).unwrap();
+        }
+        for url in &written.client_urls {
+            written.compare(url).await;
+        }
+        assert_eq!(has_value_log(&dir.join("m1")), *layout == "value-log", "{name}, {layout}");
+        members.iter_mut().for_each(|member| member.kill().unwrap());
     }
-    for url in &written.client_urls {
-        written.compare(url).await;
-    }
+}
+
+fn has_value_log(data_dir: &Path) -> bool {
+    let mut files = fs::read_dir(data_dir.join("member/snap/state")).unwrap();
+    files.any(|file| file.unwrap().path().extension().is_some_and(|suffix| suffix == "values"))
 }
 
 /// Runs sequentially, because the archives use the same fixed ports.

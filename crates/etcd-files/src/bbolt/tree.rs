@@ -7,8 +7,8 @@ use super::page::PAGE_SIZE;
 
 /// Pages are filled to 90%, like etcd's buckets of sequential keys.
 const FILL: usize = PAGE_SIZE * 9 / 10;
-/// A leaf that already exceeds a page takes further rows up to this size. Giving each such row its
-/// own pages would waste a quarter of a file of Kubernetes objects.
+/// A leaf whose first row overfills a page takes further rows up to this size. Giving each large row
+/// its own pages would waste a quarter of a file of Kubernetes objects.
 const LARGE_LEAF_MAX: usize = 8 * PAGE_SIZE;
 /// A bucket up to this size is inlined in its parent.
 const INLINE_MAX: usize = PAGE_SIZE / 4;

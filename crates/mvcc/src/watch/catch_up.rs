@@ -81,7 +81,7 @@ impl Hub {
                 if store.is_retired() {
                     return;
                 }
-                // The state is damaged or gone. Applying the next entry will stop the member.
+                // The backend has reported the failure, so the member stops and the client resumes on another.
                 tracing::error!(%error, watch_id = watcher.id, "cannot read history for a watcher");
                 return;
             }

@@ -181,7 +181,7 @@ impl Store {
             Err(MvccError::MissingRow(_)) if at < self.compact_revision() => None,
             Err(_) if self.is_retired() => None,
             Err(error) => {
-                // The state is damaged or gone. Applying the next entry will stop the member.
+                // The backend has reported the failure, so the member stops. etcd omits the previous value too.
                 tracing::error!(%error, "cannot read the previous value of a watched key");
                 None
             }

@@ -336,6 +336,22 @@ fn failed_replacement_leaves_the_old_state() {
     assert_eq!(names, ["000001.redb", "000001.values", "CURRENT", "LOCK"]);
 }
 
+/// Only an explicit option changes the layout, so that a defragmentation or a leader's snapshot never prevents a downgrade.
+#[test]
+fn rewrites_keep_the_layout_unless_told_otherwise() {
+    use crate::ValueLayout::{Inline, Log};
+    let directory = tempfile::tempdir().unwrap();
+    let steps = [(Some(Inline), Inline), (None, Inline), (Some(Log), Log), (None, Log)];
+    for (value_layout, expected) in steps {
+        let options = BackendOptions { value_layout, ..BackendOptions::default() };
+        let backend = Backend::open(directory.path(), options).unwrap();
+        backend.defragment().unwrap();
+        assert_eq!(backend.value_layout(), expected);
+        backend.replace_all([], mark(1)).unwrap();
+        assert_eq!(backend.value_layout(), expected);
+    }
+}
+
 /// A closed backend fails every call with a clear error.
 #[test]
 fn closed_backend_returns_an_error() {

@@ -35,7 +35,7 @@ fn put(backend: &Backend, rows: std::ops::Range<u32>, index: u64) {
 #[test]
 fn a_damaged_database_never_opens_as_empty() {
     for quick_repair_from in [u64::MAX, 0] {
-        for value_layout in [ValueLayout::Log, ValueLayout::Inline] {
+        for value_layout in [ValueLayout::Log, ValueLayout::Inline].map(Some) {
             let defaults = BackendOptions::default();
             damage_everywhere(&BackendOptions { quick_repair_from, value_layout, ..defaults });
         }

@@ -43,7 +43,8 @@ impl Round {
     /// A third of the rounds start with the older layout, which their later runs convert if they defragment.
     fn options_of_run(&self, disk: &LossyDisk, run_index: u64) -> BackendOptions {
         let is_older = self.seed.is_multiple_of(3) && run_index == 0;
-        let value_layout = if is_older { ValueLayout::Inline } else { ValueLayout::Log };
+        let value_layout =
+            if is_older { Some(ValueLayout::Inline) } else { Some(ValueLayout::Log) };
         BackendOptions { value_layout, ..self.options(disk) }
     }
 

@@ -6,7 +6,7 @@ use super::reader::Reader;
 use super::view::View;
 use super::writer::Writer;
 use crate::engine::{Change, Durability, Engine, EngineSizes, EngineView};
-use crate::{EngineError, Keyspace};
+use crate::{EngineError, Keyspace, ValueLayout};
 use parking_lot::Mutex;
 use quorate_etcd_files::disk::File;
 use std::collections::BTreeMap;
@@ -25,6 +25,31 @@ struct Commits {
     is_last_durable: bool,
     /// False turns every sync into a no-op (`--unsafe-no-fsync`).
     syncs: bool,
+    /// Size of the keys and values in the `key` keyspace.
+    row_bytes: u64,
+    /// Size of the rows that hold the leaves.
+    index_bytes: u64,
+}
+
+impl Commits {
+    fn account(&mut self, difference: &Difference<'_>) {
+        let stored_bytes = |leaf: &Leaf| (leaf.first_key().len() + leaf.encoded().len()) as u64;
+        for leaf in &difference.added {
+            self.row_bytes += leaf.row_bytes();
+            self.index_bytes += stored_bytes(leaf);
+        }
+        for leaf in &difference.removed {
+            self.row_bytes -= leaf.row_bytes();
+            self.index_bytes -= stored_bytes(leaf);
+        }
+    }
+
+    /// Counts the rows as in use, and the index only as overhead.
+    fn sizes(&self, tables: &dyn Engine) -> EngineSizes {
+        let EngineSizes { total, in_use } = tables.sizes();
+        let in_use = in_use.saturating_sub(self.index_bytes) + self.row_bytes;
+        EngineSizes { total: total + self.writer.file_len(), in_use }
+    }
 }
 
 impl ValueLogEngine {
@@ -43,13 +68,24 @@ impl ValueLogEngine {
             let what = format!("{name} is truncated: it has {file_len} bytes, but needs {needed}");
             return Err(EngineError::Corrupt(what));
         }
-        let writer = Writer::new(file.clone(), file_len, &index);
-        let sizes = sizes(&*tables, &index, file_len);
+        if syncs {
+            // The files may have been copied, or written without syncs. Opening `tables` has made the index durable.
+            file.sync_data()?;
+        }
+        let mut commits = Commits {
+            writer: Writer::new(file.clone(), file_len, &index),
+            is_last_durable: true,
+            syncs,
+            row_bytes: 0,
+            index_bytes: 0,
+        };
+        commits.account(&index.diff(&Index::default()));
+        let sizes = commits.sizes(&*tables);
         let reader = Arc::new(Reader::new(file, name));
         let view = Arc::new(View { tables: view, index: Arc::new(index), reader });
         Ok(ValueLogEngine {
             tables,
-            commits: Mutex::new(Commits { writer, is_last_durable: true, syncs }),
+            commits: Mutex::new(commits),
             latest: Mutex::new((view, sizes)),
         })
     }
@@ -78,10 +114,12 @@ impl Engine for ValueLogEngine {
         if is_durable && commits.syncs {
             commits.writer.sync()?;
         }
-        let leaves = leaf_changes(&index.since(&old.index));
+        let difference = index.diff(&old.index);
+        commits.account(&difference);
+        let leaves = leaf_changes(&difference);
         self.tables.commit(&[before, &leaves, after].concat(), durability)?;
         commits.is_last_durable = is_durable;
-        let sizes = sizes(&*self.tables, &index, commits.writer.file_len());
+        let sizes = commits.sizes(&*self.tables);
         let view = View { tables: self.tables.pin()?, index, reader: old.reader.clone() };
         *self.latest.lock() = (Arc::new(view), sizes);
         Ok(())
@@ -98,6 +136,10 @@ impl Engine for ValueLogEngine {
     fn sizes(&self) -> EngineSizes {
         self.latest.lock().1
     }
+
+    fn value_layout(&self) -> ValueLayout {
+        ValueLayout::Log
+    }
 }
 
 /// The changes that bring the stored leaves up to date.
@@ -108,14 +150,4 @@ fn leaf_changes(difference: &Difference<'_>) -> Vec<Change> {
     let keyspace = Keyspace::Key;
     let rows = rows.into_iter();
     rows.map(|(key, value)| Change { keyspace, key: key.clone(), value: value.cloned() }).collect()
-}
-
-/// Counts the rows as in use, and the index only as overhead.
-fn sizes(tables: &dyn Engine, index: &Index, file_len: u64) -> EngineSizes {
-    let EngineSizes { total, mut in_use } = tables.sizes();
-    for leaf in index.leaves() {
-        in_use += leaf.row_bytes();
-        in_use = in_use.saturating_sub((leaf.first_key().len() + leaf.encoded().len()) as u64);
-    }
-    EngineSizes { total: total + file_len, in_use }
 }

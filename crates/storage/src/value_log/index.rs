@@ -18,8 +18,8 @@ pub(super) type Edit<'a> = (&'a [u8], &'a [Extent]);
 #[derive(Debug, Default)]
 pub(super) struct Index {
     leaves: Vec<Arc<Leaf>>,
-    /// The [`head`] of each leaf's first key. Searching these avoids a cache miss at every step.
-    heads: Vec<u64>,
+    /// The [`rank`] of each leaf's first key. Searching these avoids a cache miss at every step.
+    ranks: Vec<u64>,
 }
 
 /// The leaves that are in only one of two indexes, in key order.
@@ -31,7 +31,7 @@ pub(super) struct Difference<'a> {
 
 impl Index {
     fn new(leaves: Vec<Arc<Leaf>>) -> Index {
-        Index { heads: leaves.iter().map(|leaf| head(leaf.first_key())).collect(), leaves }
+        Index { ranks: leaves.iter().map(|leaf| rank(leaf.first_key())).collect(), leaves }
     }
 
     /// Reads the stored leaves.
@@ -55,7 +55,13 @@ impl Index {
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Option<Row<'_>> {
-        self.leaves.get(self.position_of(key))?.find(key)
+        let position = self.position_of(key);
+        let leaf = self.leaves.get(position)?;
+        // Revisions are spread about evenly, so the key's place between this leaf and the next predicts its record.
+        let (first, next) = (self.ranks[position], self.ranks.get(position + 1));
+        let fraction =
+            |next: &u64| rank(key).saturating_sub(first) as f32 / (next - first).max(1) as f32;
+        leaf.find(key, next.map_or(1.0, fraction))
     }
 
     /// The rows from `from` (included) to `to` (excluded; `None` means the end).
@@ -67,9 +73,9 @@ impl Index {
 
     /// The position of the only leaf that could hold `key`.
     fn position_of(&self, key: &[u8]) -> usize {
-        let head = head(key);
-        let start = self.heads.partition_point(|other| *other < head);
-        let ties = &self.leaves[start..self.heads.partition_point(|other| *other <= head)];
+        let rank = rank(key);
+        let start = self.ranks.partition_point(|other| *other < rank);
+        let ties = &self.leaves[start..self.ranks.partition_point(|other| *other <= rank)];
         (start + ties.partition_point(|leaf| leaf.first_key() <= key)).saturating_sub(1)
     }
 
@@ -77,11 +83,12 @@ impl Index {
     pub(super) fn edited(&self, mut edits: &[Edit<'_>]) -> Index {
         let mut leaves = Vec::with_capacity(self.leaves.len() + 1);
         let mut builder = LeafBuilder::default();
+        let positions: Vec<usize> = edits.iter().map(|(key, _)| self.position_of(key)).collect();
+        let mut positions = positions.into_iter().peekable();
         for (position, leaf) in self.leaves.iter().enumerate() {
-            let next = self.leaves.get(position + 1);
-            let is_here = |(key, _): &&Edit<'_>| next.is_none_or(|next| next.first_key() > *key);
-            let (here, later) = edits.split_at(edits.iter().take_while(is_here).count());
-            edits = later;
+            let n_here = std::iter::from_fn(|| positions.next_if_eq(&position)).count();
+            let here;
+            (here, edits) = edits.split_at(n_here);
             // An underfull leaf absorbs its successor, so that deletes do not leave many tiny leaves behind.
             if here.is_empty() && !builder.is_underfull() {
                 builder.drain_into(&mut leaves);
@@ -113,8 +120,8 @@ impl Index {
         Ok(Index::new(leaves))
     }
 
-    /// How this index differs from `old`.
-    pub(super) fn since<'a>(&'a self, old: &'a Index) -> Difference<'a> {
+    /// How this index differs from `old`, from which it was derived.
+    pub(super) fn diff<'a>(&'a self, old: &'a Index) -> Difference<'a> {
         let mut difference = Difference::default();
         let mut old = old.leaves.iter().peekable();
         for leaf in &self.leaves {
@@ -133,7 +140,7 @@ impl Index {
 }
 
 /// The first eight bytes of a key as a number with the same order. For a revision key, that is the main revision.
-fn head(key: &[u8]) -> u64 {
+fn rank(key: &[u8]) -> u64 {
     let byte = |position| key.get(position).copied().unwrap_or(0);
     u64::from_be_bytes(key.first_chunk().copied().unwrap_or_else(|| std::array::from_fn(byte)))
 }

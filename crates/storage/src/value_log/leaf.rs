@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// With revision keys, this many records fill one page of the engine.
 const RECORDS_MAX: usize = 150;
+/// How far from its expected place a record usually is, at most.
+const NEAR_RECORDS: usize = 4;
 /// The longest key that a leaf can hold. A revision key has 18 bytes at most.
 pub(super) const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
@@ -80,7 +82,7 @@ impl Leaf {
     }
 
     fn from_intact(encoded: Bytes) -> Leaf {
-        let (prefix_len, suffix_width) = (number(&encoded), number(&encoded[2..]));
+        let (prefix_len, suffix_width) = (read_u16(&encoded), read_u16(&encoded[2..]));
         let record_bytes = encoded.len() - HEADER_BYTES - prefix_len - CHECKSUM_BYTES;
         let mut leaf = Leaf {
             first_key: Bytes::new(),
@@ -118,9 +120,10 @@ impl Leaf {
         (0..self.n_records).map(|record| self.extent(record))
     }
 
-    pub(super) fn find(&self, key: &[u8]) -> Option<Row<'_>> {
+    /// `guess` is the key's expected place in the leaf, from 0 to 1. It only affects the speed.
+    pub(super) fn find(&self, key: &[u8], guess: f32) -> Option<Row<'_>> {
         let suffix = key.strip_prefix(self.prefix())?;
-        let record = self.lower_bound(suffix);
+        let record = self.lower_bound(suffix, (guess * self.n_records as f32) as usize);
         self.row_at(record).filter(|_| self.suffix(record) == suffix)
     }
 
@@ -143,13 +146,15 @@ impl Leaf {
         Ok(Leaf::seal(body))
     }
 
-    /// The first record whose suffix is not less than `suffix`.
-    fn lower_bound(&self, suffix: &[u8]) -> usize {
+    /// The first record whose suffix is not less than `suffix`. Each step of the search is a cache miss, so it first
+    /// tries to confine itself to the records around `guess`.
+    fn lower_bound(&self, suffix: &[u8], guess: usize) -> usize {
         let (mut low, mut high) = (0, self.n_records);
+        let mut probes = [guess.saturating_sub(NEAR_RECORDS), guess + NEAR_RECORDS].into_iter();
         while low < high {
-            let middle = low.midpoint(high);
+            let probe = probes.next().unwrap_or(low.midpoint(high)).clamp(low, high - 1);
             // The first or second byte usually decides, which is cheaper than a call to `memcmp`.
-            if self.suffix(middle).iter().lt(suffix) { low = middle + 1 } else { high = middle }
+            if self.suffix(probe).iter().lt(suffix) { low = probe + 1 } else { high = probe }
         }
         low
     }
@@ -169,7 +174,7 @@ impl Leaf {
 
     fn suffix(&self, record: usize) -> &[u8] {
         let record = &self.encoded[self.record_offset(record)..];
-        &record[..number(&record[self.suffix_width..])]
+        &record[..read_u16(&record[self.suffix_width..])]
     }
 
     fn extent(&self, record: usize) -> Extent {
@@ -187,7 +192,7 @@ impl Leaf {
 }
 
 /// The big-endian `u16` at the start of `bytes`.
-fn number(bytes: &[u8]) -> usize {
+fn read_u16(bytes: &[u8]) -> usize {
     usize::from(u16::from_be_bytes([bytes[0], bytes[1]]))
 }
 

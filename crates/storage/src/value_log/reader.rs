@@ -1,7 +1,8 @@
 //! Reads values from the value file and verifies their checksums.
 
-use super::extent::Extent;
-use crate::{EngineError, nonblocking};
+use super::leaf::Row;
+use crate::{DamagedValue, EngineError, nonblocking};
+use bytes::Bytes;
 use quorate_etcd_files::disk::File;
 use std::sync::Arc;
 
@@ -17,25 +18,42 @@ impl Reader {
         Reader { file, name }
     }
 
-    /// Fills the start of `buffer` with the pieces, one after the other. Adjacent pieces share a system call.
-    pub(super) fn read(
+    /// Reads the values of `rows` into the start of `buffer`, one after the other. The buffer grows if necessary. Each
+    /// value must pass [`Reader::verify`] before it is used.
+    pub(super) fn read<'a>(
         &self,
-        extents: &[Extent],
-        mut buffer: &mut [u8],
+        rows: impl Iterator<Item = &'a Row<'a>>,
+        buffer: &mut Vec<u8>,
     ) -> Result<(), EngineError> {
-        for run in extents.chunk_by(|a, b| a.end() == b.offset) {
-            let start = run[0].offset;
-            let (bytes, rest) = buffer.split_at_mut((run[run.len() - 1].end() - start) as usize);
-            buffer = rest;
+        let extents: Vec<_> = rows.flat_map(Row::extents).collect();
+        let len = extents.iter().map(|extent| usize::from(extent.len)).sum();
+        if buffer.len() < len {
+            *buffer = vec![0; len];
+        }
+        let mut rest = &mut buffer[..];
+        for adjacent in extents.chunk_by(|a, b| a.end() == b.offset) {
+            let (start, end) = (adjacent[0].offset, adjacent[adjacent.len() - 1].end());
+            let bytes;
+            (bytes, rest) = rest.split_at_mut((end - start) as usize);
             self.read_at(bytes, start)?;
-            for extent in run {
-                let piece = &bytes[(extent.offset - start) as usize..][..extent.len.into()];
-                if crc32c::crc32c(piece) != extent.checksum {
-                    let (name, offset) = (&self.name, extent.offset);
-                    let what =
-                        format!("the value at offset {offset} of {name} has a wrong checksum");
-                    return Err(EngineError::Corrupt(what));
-                }
+        }
+        Ok(())
+    }
+
+    pub(super) fn verify(&self, row: &Row<'_>, value: &[u8]) -> Result<(), EngineError> {
+        let mut rest = value;
+        for extent in row.extents() {
+            let piece;
+            (piece, rest) = rest.split_at(extent.len.into());
+            if crc32c::crc32c(piece) != extent.checksum {
+                let mut row_key = Vec::new();
+                row.append_key(&mut row_key);
+                return Err(EngineError::DamagedValue(Box::new(DamagedValue {
+                    file: self.name.clone(),
+                    offset: extent.offset,
+                    row_key: row_key.into(),
+                    found: Bytes::copy_from_slice(value),
+                })));
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
 /// A fuller block is never evacuated, so at most one byte is copied for each byte that is gained. The file grows only
-/// while all its blocks are fuller than this, so it stays below twice the peak size of its values.
+/// while all its blocks are fuller than this or held by a view, so it stays below twice the peak size of their values.
 const EVACUATED_BYTES_MAX: u32 = BLOCK_BYTES as u32 / 2;
 
 #[derive(Debug)]
@@ -40,7 +40,7 @@ impl Space {
     pub(super) fn new(index: &Index, file_len: u64) -> Space {
         let live = vec![Some(0); file_len.div_ceil(BLOCK_BYTES) as usize];
         let mut space = Space { live, free: BTreeSet::new(), retired: VecDeque::new() };
-        space.account(&index.since(&Index::default()));
+        space.account(&index.diff(&Index::default()));
         space.free = space.take_empty(None).into_iter().collect();
         space
     }

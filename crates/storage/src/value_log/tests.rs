@@ -193,7 +193,7 @@ fn a_flipped_bit_fails_only_its_row() {
     churn.commit(&engine, 40);
     let view = engine.pin().unwrap();
     let error = view.get(Keyspace::Key, &damaged.key).unwrap_err().to_string();
-    assert!(error.contains("of values has a wrong checksum"), "{error}");
+    assert!(error.contains("wrong checksum at offset"), "{error}");
     assert!(!error.contains("offset 0 "), "the row was not moved: {error}");
     assert!(view.get_many(Keyspace::Key, &[&damaged.key], &mut |_, _| panic!()).is_err());
     assert!(rows_of(&*view).is_err());

@@ -20,22 +20,6 @@ pub(super) struct View {
     pub(super) reader: Arc<Reader>,
 }
 
-impl View {
-    /// Reads the values of `rows` into `buffer`, one after the other. The buffer grows if necessary.
-    fn read<'a>(
-        &self,
-        rows: impl Iterator<Item = &'a Row<'a>>,
-        buffer: &mut Vec<u8>,
-    ) -> Result<(), EngineError> {
-        let extents: Vec<_> = rows.flat_map(Row::extents).collect();
-        let len = extents.iter().map(|extent| usize::from(extent.len)).sum();
-        if buffer.len() < len {
-            *buffer = vec![0; len];
-        }
-        self.reader.read(&extents, buffer)
-    }
-}
-
 /// Takes items until their total size reaches `bytes`.
 fn take_batch<T>(
     items: &mut impl Iterator<Item = T>,
@@ -59,7 +43,8 @@ impl EngineView for View {
         }
         let Some(row) = self.index.find(key) else { return Ok(None) };
         let mut value = Vec::new();
-        self.read(std::iter::once(&row), &mut value)?;
+        self.reader.read(std::iter::once(&row), &mut value)?;
+        self.reader.verify(&row, &value)?;
         Ok(Some(value.into()))
     }
 
@@ -80,10 +65,12 @@ impl EngineView for View {
                 return Ok(());
             }
             let mut values = Vec::new();
-            self.read(batch.iter().map(|(_, row)| row), &mut values)?;
+            self.reader.read(batch.iter().map(|(_, row)| row), &mut values)?;
             let mut values = Bytes::from(values);
             for (position, row) in batch {
-                found(position, values.split_to(row.value_len()));
+                let value = values.split_to(row.value_len());
+                self.reader.verify(&row, &value)?;
+                found(position, value);
             }
         }
     }
@@ -105,11 +92,12 @@ impl EngineView for View {
             if batch.is_empty() {
                 return Ok(());
             }
-            self.read(batch.iter(), &mut buffer)?;
+            self.reader.read(batch.iter(), &mut buffer)?;
             let mut values = &buffer[..];
             for row in batch {
                 let (value, rest) = values.split_at(row.value_len());
                 values = rest;
+                self.reader.verify(&row, value)?;
                 key.clear();
                 row.append_key(&mut key);
                 if visit(&key, value).is_break() {

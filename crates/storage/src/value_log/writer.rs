@@ -62,7 +62,7 @@ impl Writer {
     ) -> Result<Index, EngineError> {
         let n_written_before = self.n_written;
         let edited = self.append_changes(current, changes)?;
-        self.space.account(&edited.since(current));
+        self.space.account(&edited.diff(current));
         // An evacuated block is not available before the next commit. Assume that commit is as large as this one, and
         // evacuates as much again.
         let victims = self.space.victims(2 * (self.n_written - n_written_before), self.head);
@@ -71,7 +71,7 @@ impl Writer {
         } else {
             let relocated = edited.relocated(&victims, |extent| Ok(self.copy(extent)?))?;
             self.write_pages()?;
-            self.space.account(&relocated.since(&edited));
+            self.space.account(&relocated.diff(&edited));
             relocated
         };
         self.space.retire(current, self.head);

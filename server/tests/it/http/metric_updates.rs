@@ -353,7 +353,7 @@ fn peer_activity_updates_its_metrics() {
     // Write enough entries that the log is purged beyond the stopped member's last entry at the next flush.
     let segments = || {
         put(&urls[leader], 60);
-        std::thread::sleep(Duration::from_millis(300));
+        std::thread::sleep(Duration::from_millis(1500));
         put(&urls[leader], 60);
         cluster.members[away].process.start().unwrap();
         cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
