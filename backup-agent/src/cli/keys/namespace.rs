@@ -198,20 +198,25 @@ async fn check_addresses(
 ) -> Result<()> {
     let services = Selection::Prefix([&namespace.root()[..], b"services/specs/"].concat().into());
     let mut wanted: HashMap<String, Bytes> = HashMap::new();
+    let mut unreadable = Vec::new();
+    let mut addresses_of = |entry: &Entry, service: Option<Object>| {
+        unreadable.extend(service.is_none().then(|| entry.key.clone()));
+        service.iter().flat_map(addresses).collect::<Vec<_>>()
+    };
     for entry in plan.steps.iter().filter_map(|step| step.wanted.as_ref()) {
         if services.contains(&entry.key) {
-            let found = addresses(read(source, entry, encryption).await?);
+            let found = addresses_of(entry, read(source, entry, encryption).await?);
             wanted.extend(found.into_iter().map(|address| (address, entry.key.clone())));
         }
     }
-    if wanted.is_empty() {
-        return Ok(());
-    }
     let live = View::Live(plan.target.clone());
-    let mut others = live.entries(&services, &display::progress("reading Services")).await?;
+    let mut others = match wanted.is_empty() {
+        true => Vec::new(),
+        false => live.entries(&services, &display::progress("reading Services")).await?,
+    };
     others.retain(|entry| plan.steps.iter().all(|step| step.key != entry.key));
     for other in &others {
-        for address in addresses(read(&live, other, encryption).await?) {
+        for address in addresses_of(other, read(&live, other, encryption).await?) {
             if let Some(key) = wanted.get(&address) {
                 return Err(AgentError::refused(
                     format!(
@@ -224,12 +229,17 @@ async fn check_addresses(
             }
         }
     }
+    if let Some(key) = unreadable.first() {
+        tracing::warn!(
+            "cannot check for cluster IPs and node ports that are already taken, because {} cannot be decoded. If Services are encrypted at rest, pass --encryption-config",
+            printable(key)
+        );
+    }
     Ok(())
 }
 
 /// A Service's cluster IPs and node ports, as text for a message.
-fn addresses(service: Option<Object>) -> Vec<String> {
-    let Some(service) = service else { return Vec::new() };
+fn addresses(service: &Object) -> Vec<String> {
     let spec = &service.json()["spec"];
     let ips = spec["clusterIPs"].as_array().into_iter().flatten().chain([&spec["clusterIP"]]);
     let ips = ips.filter_map(|ip| ip.as_str()).filter(|ip| *ip != "None");

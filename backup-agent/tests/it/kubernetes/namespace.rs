@@ -21,7 +21,7 @@ resources:
     providers: [{aescbc: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZg==}]}}]
   - resources: [secrets]
     providers: [{aescbc: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1ub3BxcnN0dXY=}]}}, {identity: {}}]
-  - resources: [serviceaccounts]
+  - resources: [serviceaccounts, services]
     providers: [{aesgcm: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1u}]}}]
   - resources: [rolebindings.rbac.authorization.k8s.io]
     providers: [{secretbox: {keys: [{name: k1, secret: MDEyMzQ1Njc4OWFiY2RlZmdoaWprbG1ub3BxcnN0dXY=}]}}]
@@ -62,6 +62,9 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     );
     let taken = Agent::shell(&format!("{restore} --dry-run")).await.fails(7).stderr;
     assert!(taken.contains("had cluster IP 10.96.0.10, which now belongs to"), "{taken}");
+    let blind = format!("{} --dry-run", restore.replace(&config, ""));
+    let unchecked = Agent::shell(&blind).await.ok().stderr;
+    assert!(unchecked.contains("cannot check for cluster IPs"), "{unchecked}");
     plane.kubectl("delete service thief --namespace=shop-2");
     let restored =
         Agent::shell(&format!("{restore} --yes --undo-file {}", plane.path("undo"))).await.ok();
