@@ -132,22 +132,24 @@ fn preallocation_leaves_a_complete_log() {
 /// segment.
 #[test]
 fn zeros_on_a_slow_disk_spare_all_records() {
-    let lossy = crate::lossy_disk::LossyDisk::default();
-    lossy.set_sync_delay(std::time::Duration::from_millis(1));
-    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(lossy.clone()), Path::new("/wal"));
-    let options = Options { segment_bytes: 256 << 10, prepare_ahead: true };
-    let mut writer = Writer::create(disk.clone(), dir, Default::default(), options).unwrap();
-    for index in 1..=200 {
-        writer.append(&EntryParts { index, term: 1, data: &[7; 6000], ..Default::default() });
-        writer.write().unwrap();
-        writer.sync().unwrap();
-    }
-    let n_writer_syncs = 200 + 3 * writer.segments().len() as u64;
-    drop(writer);
-    assert!(lossy.n_syncs() > n_writer_syncs, "the filler never ran");
-    let mut reader = Reader::open(&disk, dir).unwrap();
-    assert_eq!(Replay::read(&mut reader).unwrap().last_index(), 200);
-    assert!(!reader.tail().is_torn);
+    let n_syncs = |prepare_ahead| {
+        let lossy = crate::lossy_disk::LossyDisk::default();
+        lossy.set_sync_delay(std::time::Duration::from_millis(1));
+        let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(lossy.clone()), Path::new("/wal"));
+        let options = Options { segment_bytes: 256 << 10, prepare_ahead };
+        let mut writer = Writer::create(disk.clone(), dir, Default::default(), options).unwrap();
+        for index in 1..=200 {
+            writer.append(&EntryParts { index, term: 1, data: &[7; 6000], ..Default::default() });
+            writer.write().unwrap();
+            writer.sync().unwrap();
+        }
+        drop(writer);
+        let mut reader = Reader::open(&disk, dir).unwrap();
+        assert_eq!(Replay::read(&mut reader).unwrap().last_index(), 200);
+        assert!(!reader.tail().is_torn);
+        lossy.n_syncs()
+    };
+    assert!(n_syncs(true) > n_syncs(false), "the filler never ran");
 }
 
 /// Purging stops at the segment that holds the index, and at the number of segments to keep.
