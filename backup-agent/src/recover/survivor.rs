@@ -48,7 +48,7 @@ fn stopped(data_dir: &DataDir) -> StoppedMember {
 
 /// [`read_survivor`] on the current thread.
 pub fn read_stopped(data_dir: &DataDir) -> Result<SurvivorFacts> {
-    let read = stopped(data_dir).outline().and_then(|open| Ok(facts_of(&open)?));
+    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open));
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
@@ -146,12 +146,14 @@ fn damaged_member(what: String) -> AgentError {
     }
 }
 
-fn facts_of(open: &OpenMember) -> quorate_etcd_files::Result<SurvivorFacts> {
+fn facts_of(open: &OpenMember) -> Result<SurvivorFacts, StoppedError> {
+    // Damage must be known when the source is chosen. The export would find it only after the members have been stopped.
+    open.verify_values()?;
     let server = match open.owner() {
         Owner::Etcd => ServerKind::Etcd,
         Owner::Quorate(_) => ServerKind::Quorate,
     };
-    facts(open.survivor(), server, open.size_bytes())
+    Ok(facts(open.survivor(), server, open.size_bytes())?)
 }
 
 fn facts(

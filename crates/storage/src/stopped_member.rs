@@ -9,14 +9,14 @@ use super::overlay_disk::OverlayDisk;
 use super::salvage::{Salvage, SkippedRevision};
 use super::{
     AppliedMark, Backend, BackendOptions, EngineKind, Image, Keyspace, RowVisitor, StorageError,
-    View, engine_of,
+    ValueLayout, View, engine_of,
 };
 use bytes::Bytes;
 use quorate_etcd_files::datadir::{
     Access, DataDir, Defragmented, FileLock, Survivor, TailPolicy, defragment,
 };
 use quorate_etcd_files::disk::{Disk, OsDisk};
-use quorate_etcd_files::rescue::{Rescued, rescue};
+use quorate_etcd_files::rescue::{Rescued, SideEffects, rescue, rescue_incomplete};
 use quorate_files::OwnerOnly;
 use std::fs::{self, File};
 use std::io;
@@ -85,6 +85,8 @@ pub struct Exported {
     pub lost: Option<String>,
     /// See [`StoppedMember::with_skip_damaged`].
     pub skipped: Vec<SkippedRevision>,
+    /// Empty unless revisions were skipped.
+    pub side_effects: SideEffects,
 }
 
 /// Why a stopped member cannot be read.
@@ -185,10 +187,15 @@ impl StoppedMember {
     pub fn export(&self, policy: TailPolicy, target: &Path) -> Result<Exported, StoppedError> {
         let member = self.open(Scope::Whole)?;
         let files = &member.files;
+        let (rescued, side_effects) = match member.skipped.last() {
+            None => (rescue(files, policy, target)?, SideEffects::default()),
+            Some(newest) => rescue_incomplete(files, policy, target, newest.revision.unwrap_or(0))?,
+        };
         Ok(Exported {
             tail: files.tail_len(),
             lost: files.lost().map(|lost| lost.to_string()),
-            rescued: rescue(files, policy, target)?,
+            rescued,
+            side_effects,
             skipped: member.skipped,
         })
     }
@@ -298,6 +305,24 @@ impl OpenMember {
     /// The database and log. For a Quorate member opened as an outline, the database has no keys except the newest row.
     pub fn survivor(&self) -> &Survivor {
         &self.files
+    }
+
+    /// Reads all values that have a checksum, which an outline does not.
+    ///
+    /// # Errors
+    /// A value is damaged.
+    pub fn verify_values(&self) -> Result<(), StoppedError> {
+        if let HeldState::Quorate(Stage { backend, .. }) = &self.held
+            && backend.value_layout() == ValueLayout::Log
+        {
+            backend.view()?.scan(
+                Keyspace::Key,
+                &[],
+                None,
+                &mut |_, _| ControlFlow::Continue(()),
+            )?;
+        }
+        Ok(())
     }
 
     /// Bytes in use in the database.

@@ -11,6 +11,7 @@ use quorate_etcd_files::datadir::{
     Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
     parse_urls, restore, restore_for,
 };
+use quorate_etcd_files::rescue::{KeyRange, SideEffects};
 use quorate_etcd_files::snapfile::SnapshotFile;
 use quorate_storage::{SkippedRevision, StoppedMember};
 use std::ffi::OsString;
@@ -145,7 +146,7 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export(&stopped.with_skip_damaged(args.skip_damaged), policy, &args.file)?;
-    warn_of_skipped(&exported.skipped);
+    warn_of_skipped(&exported.skipped, &exported.side_effects);
     let rescued = &exported.rescued;
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
@@ -167,21 +168,31 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     })
 }
 
-fn warn_of_skipped(skipped: &[SkippedRevision]) {
+fn warn_of_skipped(skipped: &[SkippedRevision], side_effects: &SideEffects) {
+    let escaped = |key: &[u8]| key.escape_ascii().to_string();
     let unknown = || "unknown".to_owned();
     for SkippedRevision { revision, probable_key } in skipped {
         let revision = revision.map_or_else(unknown, |revision| revision.to_string());
-        let key = probable_key.as_ref().map_or_else(unknown, |key| key.escape_ascii().to_string());
+        let key = probable_key.as_deref().map_or_else(unknown, escaped);
         log(
             "warn",
             "skipped a damaged revision",
             &[("revision", &revision), ("probable-key", &key)],
         );
     }
+    for KeyRange { key, range_end } in &side_effects.unwritten {
+        let text =
+            "a recent write changed nothing when it was replayed; it may have succeeded originally";
+        let fields = [("key", &*escaped(key)), ("range-end", &*escaped(range_end))];
+        log("warn", text, if range_end.is_empty() { &fields[..1] } else { &fields });
+    }
+    for key in &side_effects.expired {
+        log("warn", "deleted a key whose lease no longer exists", &[("key", &escaped(key))]);
+    }
     if !skipped.is_empty() {
         let text = "the snapshot is incomplete. Each key above may have an older value, be missing, or exist \
-            although it was deleted, and the newest transactions that compared it may have a different outcome. Restore \
-            with --bump-revision 1000000000 --mark-compacted, then check those keys";
+            although it was deleted. A probable key is read from damaged data, so it may be wrong. Restore with \
+            --bump-revision 1000000000 --mark-compacted, then check those keys";
         log("warn", text, &[("skipped", &skipped.len().to_string())]);
     }
 }

@@ -10,6 +10,7 @@ mod input;
 mod leases;
 mod output;
 mod pages;
+mod salvage;
 mod stopped;
 mod termination;
 mod v2;
@@ -32,14 +33,15 @@ fn start(dir: &Path, members: usize) -> Cluster {
     Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
 }
 
-/// Runs quoratectl under its own name.
+/// quoratectl under its own name, without the caller's variables.
+fn command(arguments: &[&str]) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
+    command.env_clear().env("PATH", std::env::var_os("PATH").unwrap()).args(arguments);
+    command
+}
+
 fn ctl(arguments: &[&str]) -> Output {
-    Command::new(env!("CARGO_BIN_EXE_quoratectl"))
-        .env_clear()
-        .env("PATH", std::env::var_os("PATH").unwrap())
-        .args(arguments)
-        .output()
-        .unwrap()
+    command(arguments).output().unwrap()
 }
 
 /// Runs quoratectl, asserts success and returns stdout.

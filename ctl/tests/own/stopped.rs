@@ -59,36 +59,6 @@ fn a_killed_etcd_member_is_exported_completely() {
     hash_survives(Cluster::start(&plan).unwrap(), directory.path());
 }
 
-/// A damaged value fails an export with the remedy, and that remedy saves everything else.
-#[test]
-fn an_export_skips_damaged_values_only_on_request() {
-    let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(directory.path(), 1);
-    let url = cluster.client_urls()[0].clone();
-    write(&url, 0, 5);
-    ctl_ok(&["--endpoints", &url, "put", "victim", "rotting"]);
-    write(&url, 5, 5);
-    cluster.members[0].process.stop(LIMIT).unwrap();
-    let (dir, saved) = (directory.path().join("m1"), directory.path().join("saved.db"));
-    let path = dir.join("member/snap/state/000001.values");
-    let mut values = std::fs::read(&path).unwrap();
-    let offset = values.windows(7).position(|bytes| bytes == b"rotting").unwrap();
-    values[offset] ^= 1;
-    std::fs::write(path, values).unwrap();
-
-    let export = ["snapshot", "export", dir.to_str().unwrap(), saved.to_str().unwrap()];
-    let refused = ctl(&export);
-    let stderr = String::from_utf8_lossy(&refused.stderr);
-    assert!(!refused.status.success() && !saved.exists());
-    assert!(stderr.contains("revision 7") && stderr.contains("--skip-damaged"), "{stderr}");
-
-    let salvaged = ctl(&[&export[..], &["--with-tail", "--skip-damaged"]].concat());
-    let stderr = String::from_utf8_lossy(&salvaged.stderr);
-    assert!(salvaged.status.success() && stderr.contains("victim"), "{stderr}");
-    let status = json(&["snapshot", "status", saved.to_str().unwrap()]);
-    assert_eq!((&status["revision"], &status["totalKey"]), (&12.into(), &10.into()));
-}
-
 /// An export of a Quorate member restores into every etcd release with the same hash, using etcdutl
 /// or `--for-etcd`.
 #[test]

@@ -8,7 +8,7 @@ use quorate_proto::raftpb;
 
 /// The range `[key, range_end)`. An empty `range_end` means a single key, and a zero byte means all
 /// keys from `key` on.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct KeyRange {
     pub key: Bytes,
     pub range_end: Bytes,

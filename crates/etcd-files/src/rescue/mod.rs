@@ -6,6 +6,7 @@
 mod apply;
 mod auth;
 mod describe;
+mod incomplete;
 mod permission;
 mod state;
 mod store;
@@ -14,4 +15,5 @@ mod v2;
 mod write;
 
 pub use describe::{KeyRange, affected_keys};
+pub use incomplete::{SideEffects, rescue_incomplete};
 pub use write::{Rescued, rescue};

@@ -5,6 +5,7 @@ use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::{Path, PathBuf};
 
 use quorate_files::OwnerOnly;
+use quorate_proto::raftpb;
 use sha2::{Digest, Sha256};
 
 use super::apply::{Applied, apply};
@@ -32,15 +33,30 @@ pub struct Rescued {
 /// Atomically writes a dead member's state as a snapshot file at `target`, which must not exist.
 /// Fails if an entry cannot be applied faithfully, such as an unknown request type.
 pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<Rescued> {
-    if target.exists() {
-        return Err(Error::Refused(format!("{} already exists", target.display())));
-    }
     let mut state = State::load(survivor.database())?;
+    let replayed = replay(&mut state, survivor, policy, |_| {})?;
+    write(state, replayed, survivor, target)
+}
+
+/// The part of [`Rescued`] that the log determines.
+pub(super) struct Replayed {
+    applied_index: u64,
+    entries: u64,
+    refused: Vec<(u64, &'static str)>,
+}
+
+/// Applies the pending entries. `on_no_change` sees each entry that created no revision.
+pub(super) fn replay(
+    state: &mut State<'_>,
+    survivor: &Survivor,
+    policy: TailPolicy,
+    mut on_no_change: impl FnMut(&raftpb::Entry),
+) -> Result<Replayed> {
     let (mut applied_index, mut term) = (survivor.consistent_index(), None);
     let (mut entries, mut refused) = (0, Vec::new());
     for entry in survivor.pending(policy) {
-        let entry = entry?;
-        match apply(&mut state, &entry)? {
+        let (entry, revision) = (entry?, state.revision);
+        match apply(state, &entry)? {
             Applied::Done => {}
             Applied::Refused(text) => refused.push((entry.index(), text)),
             Applied::Impossible(why) => {
@@ -48,23 +64,37 @@ pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<
                 return Err(Error::unsupported(survivor.database().path(), text));
             }
         }
+        if state.revision == revision {
+            on_no_change(&entry);
+        }
         (applied_index, term) = (entry.index(), Some(entry.term()));
         entries += 1;
     }
     let mark = applied_index.to_be_bytes().to_vec();
     state.change(bucket::META, meta::CONSISTENT_INDEX, Some(mark));
-    if let Some(term) = term.filter(|_| entries > 0) {
+    if let Some(term) = term {
         // Update the row only if it exists: its absence identifies a release before 3.5.
         if state.row(bucket::META, meta::TERM)?.is_some() {
             state.change(bucket::META, meta::TERM, Some(term.to_be_bytes().to_vec()));
         }
     }
-    let revision = state.revision;
-    let size = write(survivor, state.plan, target)?;
-    Ok(Rescued { revision, applied_index, entries, refused, size })
+    Ok(Replayed { applied_index, entries, refused })
 }
 
-fn write(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u64> {
+pub(super) fn write(
+    state: State<'_>,
+    Replayed { applied_index, entries, refused }: Replayed,
+    survivor: &Survivor,
+    target: &Path,
+) -> Result<Rescued> {
+    if target.exists() {
+        return Err(Error::Refused(format!("{} already exists", target.display())));
+    }
+    let size = write_file(survivor, state.plan, target)?;
+    Ok(Rescued { revision: state.revision, applied_index, entries, refused, size })
+}
+
+fn write_file(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u64> {
     let mut building = target.as_os_str().to_owned();
     building.push(".part");
     let building = PathBuf::from(building);

@@ -1,0 +1,136 @@
+//! `snapshot export --skip-damaged` saves everything but the damaged revisions, and names each key that may be wrong.
+
+use super::{command, ctl, ctl_ok, json, quorate_server};
+use std::fs;
+use std::path::PathBuf;
+use testbed::{Cluster, Plan};
+
+/// A member that commits its database only when it compacts, so that later writes are only in its log.
+struct Member {
+    cluster: Cluster,
+    dir: tempfile::TempDir,
+}
+
+impl Member {
+    fn start() -> Member {
+        let (dir, extra) = (tempfile::tempdir().unwrap(), ["--backend-batch-interval=1h".into()]);
+        let plan = Plan { program: &quorate_server(), members: 1, dir: dir.path(), extra: &extra };
+        Member { cluster: Cluster::start(&plan).unwrap(), dir }
+    }
+
+    fn run(&self, arguments: &[&str]) -> String {
+        ctl_ok(&[&["--endpoints", &self.cluster.client_urls()[0]], arguments].concat())
+    }
+
+    fn commit(&self) {
+        self.run(&["compaction", "--physical", "1"]);
+    }
+
+    /// Puts a key if its revision is as expected, as Kubernetes does.
+    fn update(&self, key: &str, revision: i64, value: &str) {
+        let script = format!("mod(\"{key}\") = \"{revision}\"\n\nput {key} {value}\n\n\n");
+        let path = self.path("txn");
+        fs::write(&path, script).unwrap();
+        let mut txn = command(&["--endpoints", &self.cluster.client_urls()[0], "txn"]);
+        let output = txn.stdin(fs::File::open(path).unwrap()).output().unwrap();
+        assert!(output.stdout.starts_with(b"SUCCESS"), "{output:?}");
+    }
+
+    fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).to_str().unwrap().to_owned()
+    }
+
+    /// Kills the member, and calls `damage` with its value log and the position of the last `marker` in it.
+    fn crash(&mut self, marker: &str, damage: impl FnOnce(&mut Vec<u8>, usize)) {
+        self.cluster.members[0].process.kill().unwrap();
+        let mut values = fs::read(self.values()).unwrap();
+        let position = values.windows(marker.len()).rposition(|bytes| bytes == marker.as_bytes());
+        damage(&mut values, position.unwrap());
+        fs::write(self.values(), values).unwrap();
+    }
+
+    fn values(&self) -> PathBuf {
+        self.dir.path().join("m1/member/snap/state/000001.values")
+    }
+
+    /// Returns whether the export succeeded, and its messages.
+    fn export(&self, flags: &[&str]) -> (bool, String) {
+        let export =
+            ["snapshot", "export", &self.path("m1"), &self.path("saved.db"), "--with-tail"];
+        let output = ctl(&[&export[..], flags].concat());
+        (output.status.success(), String::from_utf8_lossy(&output.stderr).into_owned())
+    }
+
+    /// Returns the messages, and the snapshot's revision and number of keys.
+    fn salvage(&self) -> (String, (i64, i64)) {
+        let (is_saved, messages) = self.export(&["--skip-damaged"]);
+        assert!(is_saved, "{messages}");
+        let status = json(&["snapshot", "status", &self.path("saved.db")]);
+        (messages, (status["revision"].as_i64().unwrap(), status["totalKey"].as_i64().unwrap()))
+    }
+}
+
+#[test]
+fn damage_to_the_newest_revision_does_not_affect_later_transactions() {
+    let mut member = Member::start();
+    member.run(&["put", "intact", "1"]);
+    member.run(&["put", "victim", "rotting"]);
+    member.commit();
+    for revision in [0, 4, 5] {
+        member.update("unrelated", revision, "1");
+    }
+    member.crash("rotting", |values, position| values[position] ^= 1);
+
+    let (is_saved, refusal) = member.export(&[]);
+    assert!(!is_saved && !member.dir.path().join("saved.db").exists());
+    assert!(refusal.contains("revision 3") && refusal.contains("--skip-damaged"), "{refusal}");
+    let (messages, saved) = member.salvage();
+    assert!(messages.contains("victim") && !messages.contains("unrelated"), "{messages}");
+    assert_eq!(saved, (6, 2));
+}
+
+#[test]
+fn writes_that_are_lost_in_the_replay_are_listed() {
+    let mut member = Member::start();
+    member.run(&["put", "victim", "rotting"]);
+    member.commit();
+    member.update("victim", 2, "new");
+    member.update("unrelated", 0, "1");
+    member.update("unrelated", 4, "2");
+    member.crash("rotting", |values, position| values[position] ^= 1);
+    let (messages, _) = member.salvage();
+    let lost = messages.lines().filter(|line| line.contains("may have succeeded"));
+    let lost: Vec<_> = lost.collect();
+    assert!(lost.len() == 2 && lost[0].contains("unrelated"), "{messages}");
+}
+
+#[test]
+fn a_lock_does_not_outlive_its_lease() {
+    let mut member = Member::start();
+    let granted = member.run(&["lease", "grant", "1000"]);
+    let lease = granted.split(' ').nth(1).unwrap();
+    member.run(&["put", "/lock/holder", "", "--lease", lease]);
+    member.run(&["lease", "revoke", lease]);
+    member.commit();
+    member.crash("/lock/holder", |values, position| values[position] ^= 1);
+    let (messages, (_, n_keys)) = member.salvage();
+    assert!(messages.contains("lease no longer exists"), "{messages}");
+    assert_eq!(n_keys, 0);
+}
+
+/// The procedure of the troubleshooting guide.
+#[test]
+fn a_truncated_value_log_is_salvaged_after_it_is_extended() {
+    let mut member = Member::start();
+    member.run(&["put", "intact", "1"]);
+    member.run(&["put", "victim", "cut off"]);
+    member.commit();
+    member.crash("cut off", Vec::truncate);
+    let (_, refusal) = member.export(&["--skip-damaged"]);
+    let needed = refusal.split_once("but needs ").unwrap().1.split('.').next().unwrap();
+    let file = fs::OpenOptions::new().write(true).open(member.values()).unwrap();
+    file.set_len(needed.parse().unwrap()).unwrap();
+    let (messages, saved) = member.salvage();
+    assert!(messages.contains("victim"), "{messages}");
+    assert_eq!(saved, (2, 1));
+}
