@@ -1,7 +1,7 @@
 //! Bulk-loads a new database that is not in use yet. One commit is written while the rows for the next are read.
 //! [`super::rewrite`] then makes the database live.
 
-use super::backend::Shared;
+use super::backend::{Shared, Sizes};
 use super::engine::{Change, Durability};
 use super::generation::{self, Generation};
 use super::{EngineError, StorageError};
@@ -55,6 +55,12 @@ impl BulkLoad {
     pub(super) fn sync(&mut self) -> Result<(), StorageError> {
         self.begin_commit(Durability::Synced)?;
         self.end_commit()
+    }
+
+    /// The sizes as of the last [`BulkLoad::sync`].
+    pub(super) fn sizes(&self) -> Sizes {
+        let sizes = self.generation().engine.sizes();
+        Sizes { total_bytes: sizes.total, in_use_bytes: sizes.in_use }
     }
 
     /// Prepares the loaded and synced database to become the live one, and returns its generation number.

@@ -146,6 +146,9 @@ pub enum StorageError {
     /// See [`super::Backend::cancel_rewrites`].
     #[error("cancelled because the member is stopping; its state is unchanged")]
     Cancelled,
+    /// See [`super::Backend::defragment_within`].
+    #[error("the new database would take {bytes} bytes")]
+    TooLarge { bytes: u64 },
     /// The rows for [`super::Backend::replace_all`] are invalid or unreadable. The old state is unchanged.
     #[error("the received state cannot be installed: {0}")]
     BadReplacement(String),
@@ -160,7 +163,7 @@ impl StorageError {
     ) -> Self {
         let advice = match &source {
             EngineError::Io(error) if is_no_space(error) => {
-                "Free disk space, then restart the member"
+                "Free disk space, then try again. Restart the member if it has stopped"
             }
             EngineError::Io(_) => "Check the disk and the permissions, then restart the member",
             EngineError::Corrupt(_) => {
@@ -169,8 +172,9 @@ impl StorageError {
             }
             EngineError::DamagedValue(_) => {
                 "If the other members have a quorum, remove this member and add it again with an empty data \
-                 directory. Otherwise keep the directory, and restore a backup into a new one, or save the intact \
-                 revisions with `quoratectl snapshot export DATA_DIR FILE --with-tail --skip-damaged`"
+                 directory. Otherwise keep the directory, and recover from an intact member. If there is none, \
+                 restore a backup into a new directory, or save the intact revisions with \
+                 `quoratectl snapshot export DATA_DIR FILE --with-tail --skip-damaged`"
             }
             EngineError::Foreign(_) => {
                 "Start the version or the --storage-engine that wrote it, or restore from a snapshot"
@@ -194,6 +198,7 @@ impl StorageError {
             StorageError::Poisoned { .. }
             | StorageError::Closed
             | StorageError::Cancelled
+            | StorageError::TooLarge { .. }
             | StorageError::BadReplacement(_) => self.to_string(),
         }
     }
@@ -205,9 +210,10 @@ impl StorageError {
             StorageError::Engine { source, .. } => {
                 !matches!(**source, EngineError::Moved | EngineError::ViewExpired)
             }
-            StorageError::Closed | StorageError::Cancelled | StorageError::BadReplacement(_) => {
-                false
-            }
+            StorageError::Closed
+            | StorageError::Cancelled
+            | StorageError::TooLarge { .. }
+            | StorageError::BadReplacement(_) => false,
         }
     }
 
@@ -231,6 +237,7 @@ impl StorageError {
             | StorageError::Refused { .. }
             | StorageError::Closed
             | StorageError::Cancelled
+            | StorageError::TooLarge { .. }
             | StorageError::BadReplacement(_) => false,
         }
     }

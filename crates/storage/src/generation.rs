@@ -434,8 +434,10 @@ fn with_values(
     }
     let path = path.with_extension(VALUES);
     let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-    let file = open(&path)
-        .map_err(|error| std::io::Error::new(error.kind(), format!("{name}: {error}")))?;
+    let file = open(&path).map_err(|error| match error.kind() {
+        std::io::ErrorKind::NotFound => EngineError::Corrupt(format!("{name} is missing")),
+        kind => std::io::Error::new(kind, format!("{name}: {error}")).into(),
+    })?;
     let syncs = options.sync == SyncPolicy::Always;
     Ok(Arc::new(ValueLogEngine::open(Box::new(tables), file, name, syncs)?))
 }

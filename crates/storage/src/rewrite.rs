@@ -65,12 +65,20 @@ impl Backend {
     /// Copies the live rows into a new database and switches to it, while serving. A crash leaves either the old or the
     /// new database. Takes seconds per GiB, so do not call it from async tasks.
     pub fn defragment(&self) -> Result<DefragmentReport, StorageError> {
+        self.defragment_within(u64::MAX)
+    }
+
+    /// Like [`Backend::defragment`], for a change of the layout, which can make the database larger.
+    ///
+    /// # Errors
+    /// [`StorageError::TooLarge`] if the copy's [`Sizes::quota_bytes`] exceeds `bytes_max`. The old database stays in use.
+    pub fn defragment_within(&self, bytes_max: u64) -> Result<DefragmentReport, StorageError> {
         let shared = &self.shared;
         let _permit = RewritePermit::wait(shared);
         shared.flush()?;
         let start = Instant::now();
         let before = self.sizes();
-        let outcome = defragment(shared);
+        let outcome = defragment(shared, bytes_max);
         shared.current.lock().catch_up = None;
         shared.caught_up.notify_all();
         let pause = outcome?;
@@ -181,7 +189,7 @@ impl Replacement {
 }
 
 /// Copies the rows and switches databases. Returns how long flushes were blocked.
-fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
+fn defragment(shared: &Arc<Shared>, bytes_max: u64) -> Result<Duration, StorageError> {
     let read_error = |error| shared.fatal.read_failed(error);
     let view = {
         let mut current = shared.current.lock();
@@ -201,6 +209,10 @@ fn defragment(shared: &Arc<Shared>) -> Result<Duration, StorageError> {
     }
     drop(view);
     fill.sync()?;
+    let bytes = fill.sizes().quota_bytes();
+    if bytes > bytes_max {
+        return Err(StorageError::TooLarge { bytes });
+    }
     for _ in 0..CATCH_UP_ROUNDS_MAX {
         shared.check()?;
         let behind = take_catch_up(shared);

@@ -52,9 +52,13 @@ pub fn from_transfer(error: TransferError) -> Status {
 
 /// The status of a rejected or failed read.
 pub fn from_mvcc(error: &MvccError) -> Status {
-    match error.refusal() {
-        Some(refusal) => refusal.into(),
-        None => Status::unknown(error.to_string()),
+    match error {
+        MvccError::Refused(refusal) => (*refusal).into(),
+        // Clients retry a read with this code, and another member can serve it.
+        MvccError::Storage(_) => Status::unavailable(error.to_string()),
+        MvccError::MissingRow(_) | MvccError::DamagedRow { .. } => {
+            Status::unknown(error.to_string())
+        }
     }
 }
 

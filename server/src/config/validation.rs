@@ -7,7 +7,6 @@ use super::{
     AuthToken, Discovery, FeatureGates, ListenUrl, LogConfig, Safeguards, UrlError,
     parse_auth_token,
 };
-use crate::storage::ValueLayout;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use std::path::PathBuf;
 use std::time::Duration;
@@ -84,8 +83,7 @@ pub struct Config {
     pub grpc_keepalive_timeout: Duration,
     pub socket_reuse_port: bool,
     pub storage_engine: String,
-    /// `None` for `auto`.
-    pub storage_layout: Option<ValueLayout>,
+    pub storage_layout: String,
     pub strict_reconfig_check: bool,
     pub pre_vote: bool,
     pub auto_compaction_mode: String,
@@ -158,7 +156,6 @@ impl Config {
         let initial_cluster = initial_cluster(&read, &name, &advertise_peer)?;
         check_advertised(&read)?;
         let (heartbeat, election) = timers(&read)?;
-        let quota: i64 = read.number("quota-backend-bytes")?;
         let progress = read.time_or("watch-progress-notify-interval", Duration::from_secs(600))?;
         let feature_gates = FeatureGates::read(&read)?;
         let defrag_megabytes: u64 = read.number("bootstrap-defrag-threshold-megabytes")?;
@@ -182,7 +179,7 @@ impl Config {
                 == "new",
             initial_cluster_token: read.text("initial-cluster-token"),
             wals_max: read.number("max-wals")?,
-            quota_bytes: if quota == 0 { crate::types::QUOTA_BYTES_DEFAULT } else { quota },
+            quota_bytes: quota(&read)?,
             flush_interval: read.time_or("backend-batch-interval", Duration::from_secs(1))?,
             flush_rows: read.number_or("backend-batch-limit", 10_000)?,
             txn_ops_max: read.number("max-txn-ops")?,
@@ -254,16 +251,18 @@ impl Config {
     }
 }
 
-fn storage_layout(read: &Reader<'_>) -> Result<Option<ValueLayout>, ConfigError> {
+fn quota(read: &Reader<'_>) -> Result<i64, ConfigError> {
+    let quota = read.number("quota-backend-bytes")?;
+    Ok(if quota == 0 { crate::types::QUOTA_BYTES_DEFAULT } else { quota })
+}
+
+fn storage_layout(read: &Reader<'_>) -> Result<String, ConfigError> {
     let layout = one_of(read, "storage-layout", ["auto", "value-log", "inline"])?;
-    if layout == "auto" {
-        return Ok(None);
-    }
-    if !read.text("storage-engine").eq_ignore_ascii_case("redb") {
+    if layout != "auto" && !read.text("storage-engine").eq_ignore_ascii_case("redb") {
         let text = format!("--storage-layout={layout} requires --storage-engine=redb");
         return Err(ConfigError::Invalid(text));
     }
-    Ok(Some(if layout == "inline" { ValueLayout::Inline } else { ValueLayout::Log }))
+    Ok(layout)
 }
 
 fn slow_request(read: &Reader<'_>) -> Result<Duration, ConfigError> {

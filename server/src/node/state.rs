@@ -1,10 +1,10 @@
 //! Opens a member's database, and converts or defragments it at startup if configured.
 
-use super::error::{Context as _, Result};
+use super::error::{Context as _, Result, refuse};
 use crate::config::Config;
 use crate::metrics::Metrics;
 use crate::storage::{
-    Backend, BackendOptions, Batch, EngineKind, Keyspace, SyncPolicy, ValueLayout,
+    Backend, BackendOptions, Batch, EngineKind, Keyspace, StorageError, SyncPolicy, ValueLayout,
 };
 use crate::types::{STORAGE_VERSION, STORAGE_VERSION_ROW};
 use std::sync::Arc;
@@ -16,12 +16,18 @@ use std::sync::Arc;
 pub fn backend_options(config: &Config) -> Result<BackendOptions> {
     Ok(BackendOptions {
         engine: config.storage_engine.parse().context("--storage-engine")?,
-        value_layout: config.storage_layout,
+        value_layout: requested_layout(config),
         flush_interval: config.flush_interval,
         flush_rows: config.flush_rows,
         sync: if config.unsafe_no_fsync { SyncPolicy::Never } else { SyncPolicy::Always },
         ..BackendOptions::default()
     })
+}
+
+/// `None` for `auto`.
+fn requested_layout(config: &Config) -> Option<ValueLayout> {
+    let layouts = [ValueLayout::Log, ValueLayout::Inline];
+    layouts.into_iter().find(|layout| layout.to_string() == config.storage_layout)
 }
 
 /// Opens the database, or creates an empty one.
@@ -57,13 +63,21 @@ pub(super) fn open_backend(
 
 /// Rewrites the database if `--storage-layout` asks for a layout that it does not have.
 fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
-    match (backend.value_layout(), config.storage_layout) {
+    match (backend.value_layout(), requested_layout(config)) {
         (from, Some(to)) if from != to => {
             let size_bytes = backend.sizes().in_use_bytes;
             tracing::info!(%from, %to, size_bytes, "converting the database's layout");
-            let report = backend.defragment().context(
-                "failed to convert the database. Start without --storage-layout to use it as it is",
-            )?;
+            // One member above the quota would make the whole cluster read-only.
+            let room = u64::try_from(config.quota_bytes).map_or(u64::MAX, |quota| quota / 10 * 9);
+            let report = match backend.defragment_within(room.max(backend.sizes().quota_bytes())) {
+                Err(StorageError::TooLarge { bytes }) => refuse!(
+                    "with the {to} layout, the database would take {bytes} bytes and exceed 90 % of the quota. Raise \
+                     --quota-backend-bytes, or start without --storage-layout to use the database as it is"
+                ),
+                converted => converted.context(
+                    "failed to convert the database. Start without --storage-layout to use it as it is",
+                )?,
+            };
             tracing::info!(took = ?report.elapsed, "converted the database's layout");
         }
         (ValueLayout::Inline, None) => tracing::info!(

@@ -52,7 +52,9 @@ async fn a_range_fails_and_stops_the_member() {
     let (cluster, caller) = damaged_member(dir.path()).await;
     let get = |key: &'static str| pb::RangeRequest { key: key.into(), ..Default::default() };
     caller.kv().range(get("k7")).await.unwrap();
-    caller.kv().range(get("victim")).await.unwrap_err();
+    let failure = caller.kv().range(get("victim")).await.unwrap_err();
+    let is_dropped = std::error::Error::source(&failure).is_some();
+    assert!(is_dropped || failure.code() == tonic::Code::Unavailable, "{failure}");
     assert_stops_and_stays_down(cluster).await;
 }
 

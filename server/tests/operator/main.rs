@@ -4,6 +4,7 @@
 
 mod bootstrap;
 mod compaction;
+mod conversion;
 mod damaged_values;
 mod dns;
 mod elections;
