@@ -46,7 +46,12 @@ async fn auth_survives_a_kill_right_after_it_is_enabled() {
 /// member serves only its old state. Afterwards it rejects anonymous reads.
 #[tokio::test]
 async fn permissions_arrive_with_a_snapshot() {
-    let flags = ["--snapshot-count=20", "--experimental-snapshot-catchup-entries=5"];
+    // The log is trimmed only as far as the database is committed.
+    let flags = [
+        "--snapshot-count=20",
+        "--experimental-snapshot-catchup-entries=5",
+        "--backend-batch-limit=10",
+    ];
     let mut fixture = Fixture::start(&ours(), 3, &flags);
     fixture.cluster.members[2].process.kill().unwrap();
     let (root, _) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;

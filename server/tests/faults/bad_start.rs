@@ -384,7 +384,7 @@ fn full_disk() {
     let mount = node.dir.path().join("small");
     fs::create_dir(&mount).unwrap();
     let mounted =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=256k", "none"]).arg(&mount).status();
+        Command::new("mount").args(["-t", "tmpfs", "-o", "size=16k", "none"]).arg(&mount).status();
     assert!(mounted.unwrap().success(), "this test needs root to mount a tmpfs");
     let _unmount = Unmount(mount.clone());
     node.flags.push(format!("--data-dir={}", mount.join("data").display()));

@@ -65,7 +65,11 @@ async fn victims(fixture: &Fixture, rng: &mut StdRng) -> Vec<usize> {
 /// The flags take effect at each member's next start.
 fn shorten_logs(fixture: &mut Fixture) {
     for member in &mut fixture.cluster.members {
-        for flag in ["--snapshot-count=20", "--snapshot-catchup-entries=5"] {
+        for flag in [
+            "--snapshot-count=20",
+            "--snapshot-catchup-entries=5",
+            "--backend-batch-interval=100ms",
+        ] {
             member.process.add_argument(flag);
         }
     }

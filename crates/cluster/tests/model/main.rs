@@ -112,7 +112,11 @@ async fn healthy_cluster_snapshot_is_complete() {
         let unknown = fields.filter(|(_, value)| value.get("unknown").is_some());
         let unknown: Vec<&str> = unknown.map(|(name, _)| name.as_str()).collect();
         // There is no TLS here, and nobody has compacted or defragmented.
-        assert_eq!(unknown, ["certificate_ends", "last_compaction", "live_size"], "{member:#?}");
+        assert_eq!(
+            unknown,
+            ["certificate_ends", "last_compaction", "live_size", "stored_hash_revision"],
+            "{member:#?}"
+        );
     }
 }
 

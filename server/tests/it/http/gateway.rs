@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Plan, Version, reference, wait_for};
 
 type Table = Vec<(&'static str, HttpRequest)>;
 
@@ -230,6 +230,12 @@ fn unlisted_hosts_and_origins_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--host-whitelist=good.example,127.0.0.1", "--cors=http://good.example:8080"];
     let (ours, etcd) = both(dir.path(), &flags);
+    let has_versions = || {
+        let versions = ask(&etcd.members[0].client_url, &get("/version")).body;
+        anyhow::ensure!(versions.matches("3.7.0").count() == 2, "{versions}");
+        Ok(())
+    };
+    wait_for("etcd to set its cluster and storage versions", has_versions).unwrap();
     let with = |name: &'static str, value: &str| get("/version").header(name, value);
     let table = vec![
         ("own host", get("/version")),
