@@ -19,7 +19,8 @@ const PROGRESS_MAX: usize = 64;
 /// Then removes the member, adds it again as a learner, and waits until you have started it with
 /// an empty data directory. Finally promotes it, compares the hashes again and disarms the alarm.
 ///
-/// To resume an interrupted repair, pass the learner that it added.
+/// To resume an interrupted repair, pass the learner that it added. A learner cannot be hashed, so
+/// one that has already started is replaced again.
 #[derive(clap::Args, Debug)]
 #[command(override_usage = "quoratectl repair <MEMBER> --dry-run    (show the plan)\n       \
                             quoratectl repair <MEMBER> --guarded    (run it)")]

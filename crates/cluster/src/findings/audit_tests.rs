@@ -58,6 +58,18 @@ fn divergent_member_is_named_by_hash_or_by_revision() {
 }
 
 #[test]
+fn a_divergent_learner_is_removed_and_never_promoted() {
+    let report = report(|s| {
+        at_rest(s, [3, 3, 2]);
+        s.members[2].is_learner = true;
+        s.members[0].commit_index = Value::Known(9);
+    });
+    assert_eq!(report.findings[0].remedies[0].act, Some(Operation::Remove { member: IDS[2] }));
+    let promote = &report.findings.iter().find(|it| it.rule == "learner").unwrap().remedies[0];
+    assert!(promote.commands.is_empty() && promote.title.contains("differs"), "{promote:?}");
+}
+
+#[test]
 fn without_a_majority_no_member_is_blamed() {
     let all_differ = report(|s| at_rest(s, [1, 2, 3]));
     let one_missing = report(|s| {

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::coverage::{names, not_audited};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
+use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::plan::command::Etcdctl;
 use crate::plan::{Operation, Target};
 use crate::text::ago;
@@ -95,6 +95,15 @@ fn by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
     split(revisions, &format!("revision at applied index {index}"))
 }
 
+/// Whether a learner has arrived at another revision than a voter that has applied the same entries.
+pub(crate) fn differs_from_a_voter(cluster: &ClusterSnapshot, learner: MemberId) -> bool {
+    by_revision(cluster).is_some_and(|Split { groups, .. }| {
+        let (own, others): (Vec<_>, Vec<_>) =
+            groups.into_iter().partition(|group| group.iter().any(|it| it.id == learner));
+        !own.is_empty() && voters(others.into_iter().flatten()) > 0
+    })
+}
+
 /// `None` if all members report the same value.
 fn split<'a>(
     reports: impl Iterator<Item = (&'a MemberSnapshot, i64)>,
@@ -134,12 +143,21 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
 fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let name = member.label();
     let title = format!("{name} holds different data than the majority");
+    let finding = Finding::new("consistency", Severity::Critical, title).about([member.id]);
+    // A repair would add a voter, which the operator may not want.
+    if member.is_learner {
+        let remove = Operation::Remove { member: member.id };
+        return finding
+            .advice(format!(
+                "Do not promote {name}. Remove it, keep its data directory, and add it again with an empty one."
+            ))
+            .remedy(Remedy::by_plan(cluster, &format!("remove learner {name}"), remove));
+    }
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
     let is_writable =
         !cluster.alarms.last().into_iter().flatten().any(|it| it.kind == AlarmKind::Corrupt);
     let impact = if is_writable { "Its clients get wrong answers. " } else { "" };
-    Finding::new("consistency", Severity::Critical, title)
-        .about([member.id])
+    finding
         .advice(format!(
             "{impact}Replace {name}, so that it copies the majority's data. This discards any data that only {name} \
              has, so save a snapshot of it first if that may matter."

@@ -33,6 +33,7 @@ pub use report::{
 };
 pub use thresholds::Thresholds;
 
+pub(crate) use consistency::differs_from_a_voter;
 use report::{Verdict, all_unknown};
 pub(crate) use stall::STALL_AFTER;
 

@@ -6,6 +6,7 @@ use super::checks::{
 };
 use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
+use crate::findings::differs_from_a_voter;
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role};
 
 /// The fraction of the leader's log that a learner needs for promotion (`etcd:server/etcdserver/server.go`,
@@ -159,7 +160,7 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let is_learner = member.is_some_and(|member| member.is_learner);
     let share = ready_share(cluster, member);
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
-    let checks = vec![
+    let mut checks = vec![
         serving(cluster),
         known(member, id),
         Check::new(
@@ -187,6 +188,10 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
             if share.is_some() { Verdict::Blocks } else { Verdict::Warns },
         ),
     ];
+    if differs_from_a_voter(cluster, id) {
+        let found = "the learner's data differs from a voter's";
+        checks.push(Check::new("learner has the voters' revision", found, false, Verdict::Blocks));
+    }
     let step = Step {
         what: format!("promote learner {label} ({id})"),
         command: Etcdctl::of(cluster).line(&["member", "promote", &id.to_string()]),

@@ -17,7 +17,7 @@ pub(super) fn repair(
 ) -> Plan {
     let member = cluster.member(id);
     if let Some(learner) = member.filter(|member| member.is_learner) {
-        return resume(cluster, learner, name);
+        return resume(cluster, learner, name, peer_urls);
     }
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
     let mut plan = replace::replace_even_if_running(cluster, id, name, peer_urls);
@@ -45,32 +45,29 @@ pub(super) fn repair(
 }
 
 /// Finishes a repair that was interrupted after it had added the replacement as a learner.
-fn resume(cluster: &ClusterSnapshot, learner: &MemberSnapshot, name: Option<&str>) -> Plan {
-    let mut plan = replace::finish_joining(cluster, learner, name);
-    plan.title = format!("finish the repair: {}", plan.title);
+///
+/// A learner cannot be hashed. Its data is known to be the voters' only if it starts empty after they have been
+/// compared, so a learner that has already started is replaced again.
+fn resume(
+    cluster: &ClusterSnapshot,
+    learner: &MemberSnapshot,
+    name: Option<&str>,
+    peer_urls: &[String],
+) -> Plan {
+    let mut plan = if has_started(learner) {
+        let mut plan = replace::replace_even_if_running(cluster, learner.id, name, peer_urls);
+        let label = learner.label();
+        plan.title = format!("replace learner {label} with a voter");
+        let why = format!("{label} cannot be hashed, so it is replaced and its data is discarded.");
+        plan.effects.insert(0, why);
+        plan
+    } else {
+        let plan = replace::finish_joining(cluster, learner, name);
+        Plan { title: format!("finish the repair: {}", plan.title), ..plan }
+    };
+    plan.steps.insert(0, compare_step(cluster, None, None));
     plan.steps.extend(last_steps(cluster, learner.id));
-    if has_started(learner) {
-        let is_plausible = voters(cluster).any(|voter| can_share_a_history(learner, voter));
-        let found = match is_plausible {
-            true => "",
-            false => {
-                "the learner is not responding, or its data differs: remove it, and add it again with an empty data directory"
-            }
-        };
-        let what = "learner's revision matches the voters'";
-        plan.checks.push(Check::new(what, found, is_plausible, Verdict::Blocks));
-        plan.effects.push(
-            "A learner cannot be hashed, so its data is compared after the promotion.".into(),
-        );
-    }
     plan
-}
-
-/// A log entry adds at most one revision, so members with the same history differ by no more revisions than entries.
-fn can_share_a_history(one: &MemberSnapshot, other: &MemberSnapshot) -> bool {
-    let position = |it: &MemberSnapshot| Some((*it.revision.known()?, *it.applied_index.known()?));
-    let both = position(one).zip(position(other));
-    both.is_some_and(|(one, other)| one.0.abs_diff(other.0) <= one.1.abs_diff(other.1))
 }
 
 fn last_steps(cluster: &ClusterSnapshot, id: MemberId) -> [Step; 2] {
@@ -99,20 +96,4 @@ fn checks(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check;
         Check::new("enough voters to identify the divergent member", enough, n_voters >= 3, blocks),
         Check::new("member is responding", if responds { "" } else { silent }, responds, blocks),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::model::{Value, samples};
-
-    #[test]
-    fn a_learner_with_another_revision_is_not_promoted() {
-        let mut cluster = samples::healthy();
-        cluster.members[2].is_learner = true;
-        let id = cluster.members[2].id;
-        assert!(repair(&cluster, id, None, &[]).blocking().is_none());
-        cluster.members[2].revision = Value::Known(7);
-        assert!(repair(&cluster, id, None, &[]).blocking().unwrap().found.contains("differs"));
-    }
 }

@@ -4,7 +4,6 @@
 use super::checks::{new_peer_urls, no_voter_down, one_change_at_a_time, quorum, serving, without};
 use super::command::Etcdctl;
 use super::members::{add_step, majorities, majorities_at, remove_checks, remove_step};
-use super::preconditions::has_started;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
@@ -33,7 +32,7 @@ pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) 
     }
 }
 
-/// The rest of [`join`] for a member that is already a learner. One that has never started has no name yet.
+/// The rest of [`join`] for a learner that has never started, and therefore has no name yet.
 pub(super) fn finish_joining(
     cluster: &ClusterSnapshot,
     learner: &MemberSnapshot,
@@ -50,11 +49,7 @@ pub(super) fn finish_joining(
     let is_named = Check::new("learner has a name", found, !name.is_empty(), Verdict::Blocks);
     plan.checks = vec![serving(cluster), no_voter_down(cluster), is_named];
     plan.steps = join_steps(&new);
-    plan.steps.retain(|step| match step.action {
-        Action::AddMember { .. } => false,
-        Action::WaitForStart { .. } => !has_started(learner),
-        _ => true,
-    });
+    plan.steps.retain(|step| !matches!(step.action, Action::AddMember { .. }));
     plan
 }
 
@@ -106,7 +101,7 @@ pub(super) fn replace_even_if_running(
     // etcd allows one learner by default. The old member would be removed, and the new one rejected.
     let learner = others.clone().find(|other| other.is_learner);
     checks.extend(learner.map(|learner| {
-        let found = format!("{} is a learner: promote or remove it", learner.label());
+        let found = format!("{} is a learner: remove it first", learner.label());
         Check::new("there is no other learner", found, false, Verdict::Blocks)
     }));
     let missing = others.filter(|m| !m.is_learner && !m.state.is_alive());

@@ -3,7 +3,7 @@
 use std::ops::ControlFlow;
 
 use prost::Message as _;
-use quorate_cluster::model::AlarmKind;
+use quorate_cluster::model::{AlarmKind, MemberId};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 
@@ -101,8 +101,7 @@ async fn corrupt_member_is_replaced() {
 /// is the leader and the operator's only endpoint.
 #[tokio::test(flavor = "multi_thread")]
 async fn repair_needs_a_majority_and_handles_the_leader() {
-    let flags = [[].as_slice(), &["--feature-gates=InitialCorruptCheck=false"]];
-    for (server, flags) in both().iter().zip(flags) {
+    for (server, flags) in both().iter().zip(UNCHECKED) {
         let mut cluster = start(server, 3, flags);
         let all = client(&cluster).await;
         put(&all, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
@@ -167,11 +166,7 @@ async fn interrupted_repair_is_resumed() {
         shell(&format!("! {}", plan(&snapshot, &repair(old, None)).steps[0].command));
         done(&client, &Operation::Remove { member: old }).await;
         let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
-        // etcd rejects a new member until the others have been connected for five seconds.
-        shell(&format!(
-            "for _ in $(seq 30); do etcdctl --endpoints={} member add n4 --learner --peer-urls={peer} && exit; sleep 1; done; false",
-            cluster.endpoint(0)
-        ));
+        add_learner(&cluster, &peer);
         let client = client.at(&cluster.endpoint(0)).expect("an endpoint");
         let snapshot = poll(&client).await;
         let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
@@ -183,4 +178,63 @@ async fn interrupted_repair_is_resumed() {
         let steps = plan(&snapshot, &resume).steps;
         shell(&steps[steps.len() - 2].command);
     }
+}
+
+/// Adds the learner `n4` without starting it. Returns its `--initial-cluster`.
+fn add_learner(cluster: &Cluster, peer: &str) -> String {
+    // etcd rejects a new member until the others have been connected for five seconds.
+    let output = shell(&format!(
+        "for _ in $(seq 30); do etcdctl --endpoints={} member add n4 --learner --peer-urls={peer} && exit; sleep 1; done; false",
+        cluster.endpoint(0)
+    ));
+    let initial = output.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+    initial.expect("the settings are printed").trim_matches('"').to_owned()
+}
+
+/// The flags of each of [`both`] that let a damaged member start.
+const UNCHECKED: [&[&str]; 2] = [&[], &["--feature-gates=InitialCorruptCheck=false"]];
+
+fn repair(member: MemberId) -> Operation {
+    let peer_urls = vec![format!("http://127.0.0.1:{}", crate::cluster::free_port())];
+    Operation::RepairMember { member, name: Some("n5".into()), peer_urls }
+}
+
+/// The learner has the voters' revision, so nothing shows that one of its values differs.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_started_learner_is_replaced_and_not_promoted() {
+    for (server, flags) in both().iter().zip(UNCHECKED) {
+        let mut cluster = start(server, 2, flags);
+        let client = client(&cluster).await;
+        put(&client, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
+        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        let initial = add_learner(&cluster, &peer);
+        let at = cluster.join(server, "n4", &peer, &initial);
+        cluster.stop(at);
+        damage(&cluster.dir().join("n4"), b'A');
+        cluster.restart(at);
+        let snapshot = settled(&client).await;
+        let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+        run_with_start(&mut cluster, &client, server, &repair(learner)).await;
+        let after = settled(&client).await;
+        assert!(after.member(learner).is_none() && after.members.iter().all(|it| !it.is_learner));
+        let new = client.at(&cluster.endpoint(at + 1)).expect("an endpoint");
+        assert_eq!(new.kv().get("marked").await.expect("a read").kvs[0].value, INTACT_VALUE);
+    }
+}
+
+/// The learner would copy the leader's data, which may be the wrong data.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repair_is_not_resumed_while_the_voters_differ() {
+    let mut cluster = start(&reference(Version::V3_7_4, "etcd"), 3, &[]);
+    let client = client(&cluster).await;
+    put(&client, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
+    settled(&client).await;
+    cluster.stop(2);
+    damage(&cluster.dir().join("n3"), b'A');
+    cluster.restart(2);
+    add_learner(&cluster, &format!("http://127.0.0.1:{}", crate::cluster::free_port()));
+    let snapshot = poll(&client).await;
+    let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+    let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
+    assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
 }
