@@ -14,12 +14,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
-use quorate_client::{Client, EtcdError};
+use quorate_client::{Client, ClientError, EtcdError, MemberClient};
+use quorate_proto::etcdserverpb as pb;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Comparison, Gap, MemberHash};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::plan::{Target, is_quorate};
 use crate::text::short_duration;
 
@@ -34,6 +35,14 @@ const RETRY_PAUSE: Duration = Duration::from_millis(300);
 
 /// Asks for the member's current revision. Unlike an explicit revision, this works right after a compaction.
 const LATEST: i64 = 0;
+
+/// What to hash, and up to which revision.
+#[derive(Debug, Clone, Copy)]
+pub(super) enum Source {
+    Data(i64),
+    /// The hash that the compaction to this revision has stored.
+    Compaction(i64),
+}
 
 /// The result for a database that is not hashed automatically.
 pub(super) fn only_on_request() -> Comparison {
@@ -50,14 +59,11 @@ pub async fn compare_hashes(
     limit: Duration,
 ) -> Comparison {
     let mut unconfirmed: Option<Comparison> = None;
-    // A request for the revision of a compaction would return the stored hash, and not read the current data.
-    let mut use_latest =
-        voters(&snapshots.borrow()).any(|it| it.compact_revision.known() == it.revision.known());
     for _ in 0..ATTEMPTS {
         let cluster = snapshots.borrow().clone();
         let applied_by_all = voters(&cluster).filter_map(|member| member.revision.known()).min();
-        let revision = applied_by_all.copied().filter(|_| !use_latest).unwrap_or(LATEST);
-        match attempt(client, &cluster, revision, limit).await {
+        let revision = applied_by_all.copied().unwrap_or_default();
+        match attempt(client, &cluster, Source::Data(revision), limit).await {
             // If a hash is missing, that member may still be hashing, so the comparison is not repeated.
             Some(found) if differs(&found) && found.gaps.is_empty() && unconfirmed.is_none() => {
                 unconfirmed = Some(found);
@@ -67,7 +73,7 @@ pub async fn compare_hashes(
                 let is_fuller = |first: &Comparison| first.hashes.len() > found.hashes.len();
                 return unconfirmed.filter(is_fuller).unwrap_or(found);
             }
-            None => use_latest = !use_latest,
+            None => {}
         }
         sleep(RETRY_PAUSE).await;
     }
@@ -92,7 +98,7 @@ pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberS
 pub(super) async fn attempt(
     client: &Client,
     cluster: &ClusterSnapshot,
-    revision: i64,
+    source: Source,
     limit: Duration,
 ) -> Option<Comparison> {
     let mut voters: Vec<&MemberSnapshot> = voters(cluster).collect();
@@ -107,8 +113,7 @@ pub(super) async fn attempt(
     let at_once = if voters.iter().all(|member| is_quorate(member)) { voters.len() } else { 1 };
     let limit = limit.saturating_mul(at_once as u32);
     for batch in voters.chunks(at_once) {
-        let requests =
-            batch.iter().map(|it| hash(client, Target::of(cluster, it), revision, limit));
+        let requests = batch.iter().map(|it| hash(client, Target::of(cluster, it), source, limit));
         let mut has_timed_out = false;
         for result in join_all(requests).await {
             match result {
@@ -154,7 +159,7 @@ enum HashError {
 async fn hash(
     client: &Client,
     target: Target,
-    revision: i64,
+    source: Source,
     limit: Duration,
 ) -> Result<MemberHash, HashError> {
     let failed = |reason: String, remedy: &str| HashError::Failed(Gap::new(reason, remedy));
@@ -163,18 +168,53 @@ async fn hash(
         let remedy = "Run this from a host that can reach the member's advertised client URL.";
         failed(format!("cannot confirm a connection to {name}"), remedy)
     })?;
-    let request = async { member.with_timeout(None).maintenance().hash_kv(revision).await };
+    let request = async {
+        match source {
+            Source::Data(revision) => hash_data(&member, revision).await,
+            Source::Compaction(revision) => request_hash(&member, revision).await,
+        }
+    };
     let response = timeout(limit, request).await.map_err(|_| HashError::TimedOut(name.into()))?;
-    let response = response.map_err(|error| match error.etcd() {
+    response.map_err(|error| match error.etcd() {
         Some(EtcdError::Compacted) => HashError::Compacted,
         Some(EtcdError::PermissionDenied | EtcdError::UserNameIsEmpty) => {
             failed("hashing needs the root role".into(), "Pass a --user that has the root role.")
         }
         _ => failed(format!("{name} returned no hash: {}", error.message()), "Check its log."),
-    })?;
+    })
+}
+
+/// Makes the member read its data up to `revision`. If that revision has been compacted, the result is for the member's
+/// latest revision, which on an idle cluster is the same one.
+///
+/// Asked for the revision of a compaction, older releases fail, and newer ones return the hash that they stored back then.
+pub(crate) async fn hash_data(
+    member: &MemberClient,
+    revision: i64,
+) -> Result<MemberHash, ClientError> {
+    let just_before = pb::RangeRequest {
+        key: "health".into(),
+        revision: revision - 1,
+        serializable: true,
+        count_only: true,
+        ..Default::default()
+    };
+    match member.kv().range(just_before).await {
+        Ok(_) => request_hash(member, revision).await,
+        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
+            let latest = request_hash(member, LATEST).await?;
+            // After a compaction to revision 0, etcd has a stored hash even for `LATEST`.
+            if latest.compact_revision < revision { Err(error) } else { Ok(latest) }
+        }
+        Err(error) => Err(error),
+    }
+}
+
+async fn request_hash(member: &MemberClient, revision: i64) -> Result<MemberHash, ClientError> {
+    let response = member.with_timeout(None).maintenance().hash_kv(revision).await?;
     let header = response.header.unwrap_or_default();
     Ok(MemberHash {
-        member: target.id(),
+        member: MemberId(header.member_id),
         revision: if revision == LATEST { header.revision } else { revision },
         // A store that was never compacted reports -1 or 0.
         compact_revision: response.compact_revision.max(0),

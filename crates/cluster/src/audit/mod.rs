@@ -15,6 +15,7 @@ mod schedule;
 mod stored_hashes;
 
 pub use backup::{BackupSource, agent_for, background_command};
+pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
 pub use results::{

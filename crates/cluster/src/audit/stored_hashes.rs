@@ -9,7 +9,7 @@ use std::time::Duration;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 
-use super::hashes::{attempt, voters};
+use super::hashes::{Source, attempt, voters};
 use super::{Comparison, HASH_TIMEOUT};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 use crate::text::ago;
@@ -33,7 +33,7 @@ pub async fn compare_stored_hashes(
     cluster: &ClusterSnapshot,
 ) -> Result<Comparison, String> {
     let (revision, at) = last_compaction(cluster)?;
-    let found = attempt(client, cluster, revision, HASH_TIMEOUT).await;
+    let found = attempt(client, cluster, Source::Compaction(revision), HASH_TIMEOUT).await;
     let found = found.ok_or("the members' last compactions cover different revisions")?;
     Ok(Comparison { stored_at: Some(at), ..found })
 }

@@ -12,7 +12,7 @@ use super::checks::voters;
 use super::execute::{StepError, StepOutput};
 use super::run::{PAUSE, Runner};
 use super::target::Target;
-use crate::audit::simultaneous_revisions;
+use crate::audit::{hash_data, simultaneous_revisions};
 use crate::model::MemberId;
 
 /// A compaction between two members' responses makes their hashes incomparable, so the comparison is repeated.
@@ -50,13 +50,13 @@ pub(super) async fn compare(
     }
     let connections = targets.iter().map(|target| target.connect(runner.client()));
     let members = try_join_all(connections).await?;
-    let (mut revision, mut fingerprints) = fingerprint_all(&targets, &members, false).await?;
+    let (mut revision, mut fingerprints) = fingerprint_all(&targets, &members).await?;
     for _ in 1..ATTEMPTS {
         if !spans_a_compaction(&fingerprints) {
             break;
         }
         tokio::time::sleep(PAUSE).await;
-        (revision, fingerprints) = fingerprint_all(&targets, &members, true).await?;
+        (revision, fingerprints) = fingerprint_all(&targets, &members).await?;
     }
     if spans_a_compaction(&fingerprints) {
         return Err(StepError::Refused(
@@ -78,7 +78,6 @@ pub(super) async fn compare(
 async fn fingerprint_all(
     targets: &[Target],
     members: &[MemberClient],
-    try_latest: bool,
 ) -> Result<(i64, Vec<Fingerprint>), StepError> {
     let revisions = simultaneous_revisions(members).await;
     let revisions = revisions
@@ -89,34 +88,19 @@ async fn fingerprint_all(
     // One member at a time, because an etcd member serves no requests while it hashes.
     for ((target, member), revision) in targets.iter().zip(members).zip(revisions) {
         fingerprints.push(match revision == common {
-            true => {
-                hash(member, common, try_latest).await.map_err(|error| failed(target, &error))?
-            }
+            true => hash(member, common).await.map_err(|error| failed(target, &error))?,
             false => Fingerprint::Revision(revision),
         });
     }
     Ok((common, fingerprints))
 }
 
-/// On an idle cluster, `revision` may be that of the last compaction. Older releases then reject it, and newer ones
-/// return a cached hash unless they have restarted. `try_latest` avoids both by asking for "the latest revision".
-async fn hash(
-    member: &MemberClient,
-    revision: i64,
-    try_latest: bool,
-) -> Result<Fingerprint, ClientError> {
-    let maintenance = member.with_timeout(None).maintenance();
-    let latest = if try_latest { Some(maintenance.hash_kv(0).await?) } else { None };
-    let latest =
-        latest.filter(|it| it.header.as_ref().is_some_and(|header| header.revision == revision));
-    let response = match latest {
-        Some(response) => Ok(response),
-        None => maintenance.hash_kv(revision).await,
-    };
-    match response {
-        Ok(it) => {
-            Ok(Fingerprint::Hash { hash: it.hash, compact_revision: it.compact_revision.max(0) })
+async fn hash(member: &MemberClient, revision: i64) -> Result<Fingerprint, ClientError> {
+    match hash_data(member, revision).await {
+        Ok(it) if it.revision == revision => {
+            Ok(Fingerprint::Hash { hash: it.hash, compact_revision: it.compact_revision })
         }
+        Ok(_) => Ok(Fingerprint::Compacted),
         Err(error) if error.etcd() == Some(EtcdError::Compacted) => Ok(Fingerprint::Compacted),
         Err(error) => Err(error),
     }

@@ -3,7 +3,8 @@
 use std::ops::ControlFlow;
 
 use prost::Message as _;
-use quorate_cluster::model::{AlarmKind, MemberId};
+use quorate_cluster::audit::{HASH_TIMEOUT, compare_hashes};
+use quorate_cluster::model::{AlarmKind, MemberId, Value};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 
@@ -237,4 +238,38 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
     assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
+}
+
+/// Overwrites the marked value in place, as a failing disk would. etcd sees the change through its memory map.
+fn damage_while_running(member: &Path) {
+    use std::os::unix::fs::FileExt as _;
+    let path = member.join("member/snap/db");
+    let bytes = std::fs::read(&path).expect("the database");
+    let file = std::fs::OpenOptions::new().write(true).open(&path).expect("the database");
+    for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(INTACT_VALUE)) {
+        file.write_all_at(b"A", at as u64).expect("written");
+    }
+}
+
+/// Every member has stored an equal hash for the current revision, before one of them was damaged.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_hash_of_a_compaction_is_not_taken_for_the_current_data() {
+    for version in [Version::V3_4_23, Version::V3_6_18, Version::V3_7_4] {
+        let cluster = start(&reference(version, "etcd"), 3, &[]);
+        let client = client(&cluster).await;
+        let revision = put(&client, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
+        shell(&format!(
+            "etcdctl --endpoints={} compact {revision} --physical",
+            cluster.endpoint(0)
+        ));
+        let mut snapshot = ClusterSnapshot::clone(&*settled(&client).await);
+        damage_while_running(&cluster.dir().join("n3"));
+        let error = run(&client, &repair(snapshot.members[0].id)).await.1.expect_err("n1 is sound");
+        assert!(error.to_string().contains("Repair n3"), "{error}");
+
+        // Without metrics, the audit does not know the revision of the compaction.
+        snapshot.members.iter_mut().for_each(|it| it.compact_revision = Value::unknown("404"));
+        let found = compare_hashes(&client, &watch::channel(snapshot.into()).1, HASH_TIMEOUT).await;
+        assert!(found.hashes.iter().any(|it| it.hash != found.hashes[0].hash), "{found:?}");
+    }
 }
