@@ -44,7 +44,10 @@ pub(super) async fn compare(
     suspect: Option<MemberId>,
 ) -> Result<StepOutput, StepError> {
     let cluster = runner.poll().await;
-    let targets: Vec<Target> = voters(&cluster).map(|voter| Target::of(&cluster, voter)).collect();
+    let leader = cluster.leader_member().map(|leader| leader.id);
+    let mut targets: Vec<_> = voters(&cluster).map(|voter| Target::of(&cluster, voter)).collect();
+    // The leader is hashed last, because its pause also delays the lease renewals of all members.
+    targets.sort_by_key(|target| Some(target.id()) == leader);
     if targets.is_empty() {
         return Err(StepError::Refused("no member is responding".into()));
     }
@@ -68,7 +71,7 @@ pub(super) async fn compare(
     }
     let comparison = Comparison::new(revision, targets.iter().zip(fingerprints));
     let verdict = match suspect {
-        Some(suspect) => comparison.only_differs(suspect, cluster.leader_member().map(|m| m.id)),
+        Some(suspect) => comparison.only_differs(suspect, leader),
         None => comparison.all_agree(),
     };
     verdict.map(StepOutput::Other).map_err(StepError::Refused)
@@ -192,7 +195,9 @@ impl<'a> Comparison<'a> {
 }
 
 fn names(group: &[&Target]) -> String {
-    group.iter().map(|target| target.label()).collect::<Vec<_>>().join(" and ")
+    let mut labels: Vec<&str> = group.iter().map(|target| target.label()).collect();
+    labels.sort_unstable();
+    labels.join(" and ")
 }
 
 #[cfg(test)]

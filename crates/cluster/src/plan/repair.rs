@@ -4,7 +4,7 @@ use super::checks::voters;
 use super::command::Etcdctl;
 use super::members::step_down;
 use super::preconditions::has_started;
-use super::space::{compare_step, set};
+use super::space::{compare_step, hash_pause, set};
 use super::{Action, Check, Plan, Step, Verdict, replace};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
@@ -28,6 +28,7 @@ pub(super) fn repair(
     steps.append(&mut plan.steps);
     steps.extend(last_steps(cluster, id));
     plan.steps = steps;
+    plan.effects.splice(..0, hash_pause(cluster));
     plan.effects.insert(
         0,
         format!("Data that only {label} has will remain only in its old data directory."),
@@ -65,6 +66,7 @@ fn resume(
         let plan = replace::finish_joining(cluster, learner, name);
         Plan { title: format!("finish the repair: {}", plan.title), ..plan }
     };
+    plan.effects.splice(..0, hash_pause(cluster));
     plan.steps.insert(0, compare_step(cluster, None, None));
     plan.steps.extend(last_steps(cluster, learner.id));
     plan

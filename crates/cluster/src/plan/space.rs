@@ -1,6 +1,6 @@
 //! Plans for compaction and for disarming alarms.
 
-use super::checks::{serving, voters};
+use super::checks::{is_quorate, serving, voters};
 use super::command::{Etcdctl, quote};
 use super::members::single_step_plan;
 use super::nospace::{below_quota, full_learner_check};
@@ -59,7 +59,10 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         checks.extend(full_learner_check(cluster));
     }
     let mut steps = Vec::new();
+    let mut effects =
+        vec!["Writes are accepted again. An alarm returns if its cause persists.".into()];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+        effects.extend(hash_pause(cluster));
         steps.push(compare_step(cluster, None, None));
     }
     steps.extend(disarm_steps(cluster, &alarms));
@@ -67,7 +70,7 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         title: "disarm alarms".into(),
         checks,
         steps,
-        effects: vec!["Writes are accepted again. An alarm returns if its cause persists.".into()],
+        effects,
         undo: "None needed: the servers raise an alarm again if its cause persists.".into(),
         confirmation: Confirmation::Simple,
         cluster: cluster.cluster_id.last().copied(),
@@ -98,6 +101,13 @@ pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<S
         action: Action::Disarm { member: alarm.member, alarm: alarm.kind.clone() },
     };
     alarms.iter().map(step).collect()
+}
+
+/// The impact of a [`compare_step`]. Quorate keeps serving while it hashes.
+pub(super) fn hash_pause(cluster: &ClusterSnapshot) -> Option<String> {
+    let pause = "Comparing hashes pauses each etcd voter in turn, the leader last: about a second per GiB, and much \
+                 longer if its database is not in the page cache.";
+    (!cluster.members.iter().any(is_quorate)).then(|| pause.to_owned())
 }
 
 /// The step that compares the voters' data. If `except` is set, that member must differ. `gone` is a member that an

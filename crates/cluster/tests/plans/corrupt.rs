@@ -84,6 +84,8 @@ async fn corrupt_member_is_replaced() {
             name: Some("n4".into()),
             peer_urls: vec![peer.clone()],
         };
+        let impact = plan(&snapshot, &cure(odd)).effects.concat();
+        assert_eq!(impact.contains("pauses each etcd voter"), *server != quorate(), "{impact}");
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
         // The printed command reaches the same verdicts.
