@@ -128,7 +128,7 @@ pub(super) fn compare_step(
     let trusted = agreeing.iter().filter(|voter| Some(voter.id) != gone);
     let revision =
         trusted.filter_map(|voter| voter.revision.last()).max().copied().unwrap_or_default();
-    let words = ["endpoint", "hashkv", "--rev", &revision.to_string()];
+    let words = ["endpoint", "hashkv", "--rev", &revision.to_string(), "-w", "json"];
     let etcdctl = Etcdctl::without(cluster, gone);
     let suspect = except.and_then(|id| cluster.member(id)).map(|it| Target::of(cluster, it));
     let hashes = match gone {
@@ -142,19 +142,25 @@ pub(super) fn compare_step(
     // A learner that a repair is about to promote is a voter by the time of this step.
     let is_promoted = gone.and_then(|id| cluster.member(id)).is_some_and(|it| it.is_learner);
     let n_agreeing = agreeing.len() + usize::from(is_promoted);
-    // The command fails unless the hashes are as expected, so that the commands pasted after it do not run.
-    let command = match suspect {
-        None => format!(
-            "{hashes} | awk -F', ' '{{ print; n[$2]++; hash = $2 }} END {{ exit n[hash] != {n_agreeing} }}'"
-        ),
-        // A suspect that has lost writes returns an error instead of a hash.
-        Some(suspect) => format!(
-            "{hashes} 2>&1 | awk -F', ' -v suspect={} '{{ print }} $1 == suspect {{ odd = $2; next }} \
-             index($0, suspect \" (\") && /future revision/ {{ odd = \"none\" }} \
-             $2 ~ /^[0-9]+$/ {{ n[$2]++; hash = $2 }} \
-             END {{ exit n[hash] != {n_agreeing} || odd == \"\" || odd == hash }}'",
-            quote(suspect.url())
-        ),
-    };
+    let command = format!("{hashes} 2>&1 | {}", verify_hashes(n_agreeing, suspect.as_ref()));
     Step { what, command, action: Action::CompareContents { except } }
+}
+
+/// A filter for the JSON output of `endpoint hashkv`. It fails unless the hashes are as expected, so that the commands
+/// pasted after it do not run. Hashes with different compact revisions are not comparable, and fail too.
+fn verify_hashes(n_agreeing: usize, suspect: Option<&Target>) -> String {
+    let awk = r#"awk -F'"Endpoint":"'"#;
+    // This leaves the hash in `f[1]` and the compact revision in `f[3]`.
+    let each = r#"for (i = 2; i <= NF; i++) { s = $i; sub(/.*"hash":/, "", s); split(s, f, /[:,}]/); ranges += !seen[f[3]]++;"#;
+    let (count, fails) = ("n[hash = f[1]]++", format!("ranges != 1 || n[hash] != {n_agreeing}"));
+    let Some(suspect) = suspect else {
+        return format!("{awk} '{{ print; {each} {count} }} }} END {{ exit {fails} }}'");
+    };
+    // A suspect that has lost writes returns an error instead of a hash.
+    format!(
+        "{awk} -v suspect={} '{{ print; {each} if (index($i, suspect \"\\\"\") == 1) odd = f[1]; else {count} }} }} \
+         index($0, suspect \" (\") && /future revision/ {{ odd = \"none\" }} \
+         END {{ exit {fails} || odd == \"\" || odd == hash }}'",
+        quote(suspect.url())
+    )
 }

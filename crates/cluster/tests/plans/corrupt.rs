@@ -275,3 +275,20 @@ async fn the_hash_of_a_compaction_is_not_taken_for_the_current_data() {
         assert!(found.hashes.iter().any(|it| it.hash != found.hashes[0].hash), "{found:?}");
     }
 }
+
+/// For the revision of a compaction, a restarted member returns a hash of another range than the others' stored ones.
+#[tokio::test(flavor = "multi_thread")]
+async fn the_printed_comparison_rejects_different_compact_revisions() {
+    let mut cluster = start(&reference(Version::V3_7_4, "etcd"), 3, &[]);
+    let client = client(&cluster).await;
+    put(&client, "key", vec![1]).await.expect("a write");
+    let revision = put(&client, "key", vec![2]).await.expect("a write");
+    shell(&format!("etcdctl --endpoints={} compact {revision} --physical", cluster.endpoint(2)));
+    cluster.stop(2);
+    cluster.restart(2);
+    let snapshot = settled(&client).await;
+    let first = &plan(&snapshot, &repair(snapshot.members[2].id)).steps[0];
+    let output = shell(&format!("! {}", first.command));
+    let ranges = [-1, revision].map(|it| format!("\"compact_revision\":{it}"));
+    assert!(ranges.iter().all(|it| output.contains(it)), "{output}");
+}
