@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use testbed::{Cluster, Leaf, Pki, Plan, Version, free_ports, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
-fn doctor(arguments: &[&str]) -> Value {
+pub(super) fn doctor(arguments: &[&str]) -> Value {
     let output = ctl(&[&["doctor", "-w", "json"], arguments].concat());
     let errors = String::from_utf8_lossy(&output.stderr);
     let report: Value = serde_json::from_slice(&output.stdout).expect(&errors);
@@ -20,7 +20,7 @@ fn doctor(arguments: &[&str]) -> Value {
 }
 
 /// Repeats `doctor` until its report satisfies `fits`, because a busy host can make any member look slow for a moment.
-fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) -> Value {
+pub(super) fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) -> Value {
     let deadline = Instant::now() + Duration::from_secs(60);
     loop {
         let report = doctor(arguments);
@@ -32,21 +32,21 @@ fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) -> Value {
 }
 
 /// The first entry for `rule` in one of the report's lists.
-fn entry<'a>(report: &'a Value, list: &str, rule: &str) -> Option<&'a Value> {
+pub(super) fn entry<'a>(report: &'a Value, list: &str, rule: &str) -> Option<&'a Value> {
     report[list].as_array().unwrap().iter().find(|entry| entry["rule"] == rule)
 }
 
-fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
+pub(super) fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
     let mut findings = report["findings"].as_array().unwrap().iter();
     findings.any(|it| it["rule"] == rule && it["title"].as_str().unwrap().contains(title))
 }
 
-fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
+pub(super) fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
     let program = reference(version, "etcd");
     Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
 }
 
-fn restart(cluster: &mut Cluster) {
+pub(super) fn restart(cluster: &mut Cluster) {
     for member in &mut cluster.members {
         member.process.start().unwrap();
     }

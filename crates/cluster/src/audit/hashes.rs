@@ -149,6 +149,13 @@ fn too_slow(name: &str, limit: Duration) -> Gap {
     )
 }
 
+pub(super) fn unconfirmed(name: &str) -> Gap {
+    Gap::new(
+        format!("cannot confirm a connection to {name}"),
+        "Run this from a host that can reach the member's advertised client URL.",
+    )
+}
+
 enum HashError {
     Compacted,
     /// The named member is still hashing.
@@ -164,10 +171,7 @@ async fn hash(
 ) -> Result<MemberHash, HashError> {
     let failed = |reason: String, remedy: &str| HashError::Failed(Gap::new(reason, remedy));
     let name = target.label();
-    let member = target.connect(client).await.map_err(|_| {
-        let remedy = "Run this from a host that can reach the member's advertised client URL.";
-        failed(format!("cannot confirm a connection to {name}"), remedy)
-    })?;
+    let member = target.connect(client).await.map_err(|_| HashError::Failed(unconfirmed(name)))?;
     let request = async {
         match source {
             Source::Data(revision) => hash_data(&member, revision).await,

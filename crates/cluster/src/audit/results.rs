@@ -12,6 +12,8 @@ pub struct Audit {
     pub data: Option<Dated<Comparison>>,
     /// The voters' revisions at one instant. Unequal revisions mean unequal data.
     pub revisions: Option<Dated<Vec<MemberRevision>>>,
+    /// Why responding voters are missing from `revisions`.
+    pub revision_gaps: Vec<Gap>,
     pub certificates: Option<Dated<Certificates>>,
     pub anonymous_access: Option<Dated<AnonymousAccess>>,
     pub leases: Option<Dated<Result<LeaseCount, Gap>>>,

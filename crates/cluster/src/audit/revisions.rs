@@ -8,31 +8,53 @@ use std::time::Duration;
 
 use futures::future::{join_all, try_join_all};
 use quorate_client::{Client, ClientError, MemberClient};
+use tokio::time::timeout;
 
-use super::MemberRevision;
+use super::hashes::{unconfirmed, voters};
+use super::{Gap, MemberRevision};
 use crate::model::ClusterSnapshot;
 use crate::plan::Target;
+use crate::text::short_duration;
 
-/// Empty if the reads fail, which other rules report.
+/// The revisions, and why responding voters are missing from them.
 pub(super) async fn compare(
     client: &Client,
     cluster: &ClusterSnapshot,
     limit: Duration,
-) -> Vec<MemberRevision> {
-    let voters = cluster.members.iter().filter(|m| !m.is_learner && m.revision.known().is_some());
-    let connections = voters.map(|voter| async move {
+) -> (Vec<MemberRevision>, Vec<Gap>) {
+    let (mut ids, mut members, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
+    if voters(cluster).count() < 2 {
+        return (Vec::new(), gaps);
+    }
+    let connections = voters(cluster).map(|voter| async move {
         let target = Target::of(cluster, voter);
-        let member = tokio::time::timeout(limit, target.connect(client)).await.ok()?.ok()?;
-        Some((voter.id, member))
+        (voter, timeout(limit, target.connect(client)).await.ok().and_then(Result::ok))
     });
-    let (ids, members): (Vec<_>, Vec<_>) =
-        join_all(connections).await.into_iter().flatten().unzip();
-    let revisions = tokio::time::timeout(limit, simultaneous_revisions(&members)).await;
-    let revisions = revisions.ok().and_then(Result::ok).unwrap_or_default();
-    ids.into_iter()
-        .zip(revisions)
-        .map(|(member, revision)| MemberRevision { member, revision })
-        .collect()
+    for (voter, connection) in join_all(connections).await {
+        match connection {
+            Some(member) => {
+                ids.push(voter.id);
+                members.push(member);
+            }
+            None => gaps.push(unconfirmed(&voter.label())),
+        }
+    }
+    let cause = match timeout(limit, simultaneous_revisions(&members)).await {
+        Ok(Ok(revisions)) => {
+            let each = ids.into_iter().zip(revisions);
+            return (
+                each.map(|(member, revision)| MemberRevision { member, revision }).collect(),
+                gaps,
+            );
+        }
+        Ok(Err(error)) => error.message(),
+        Err(_) => format!("no response within {}", short_duration(limit)),
+    };
+    gaps.push(Gap::new(
+        format!("revisions were not compared, because a linearizable read failed: {cause}"),
+        "Fix the findings first, or pass a --user that has the root role. Then check again.",
+    ));
+    (Vec::new(), gaps)
 }
 
 /// A revision for each member. They are all equal unless the members have diverged.

@@ -164,8 +164,10 @@ impl Task {
                 if differs { PAUSE_WHILE_URGENT } else { PAUSE }
             }
             Check::Revisions => {
-                let found = revisions::compare(&self.client, cluster, self.timeout).await;
-                self.results.send_modify(|audit| audit.revisions = dated(found));
+                let (found, gaps) = revisions::compare(&self.client, cluster, self.timeout).await;
+                self.results.send_modify(|audit| {
+                    (audit.revisions, audit.revision_gaps) = (dated(found), gaps)
+                });
                 QUERY_PAUSE
             }
             Check::Leases => {

@@ -97,6 +97,9 @@ fn consistency_passes_only_if_every_voter_was_hashed() {
         &report(|s| comparison(s).gaps = vec![Gap::new("a", "b")]),
         "consistency"
     ));
+    assert!(is_unchecked(&report(|s| s.audit.revisions = None), "consistency"));
+    let unread = report(|s| s.audit.revision_gaps = vec![Gap::new("a", "b")]);
+    assert!(is_unchecked(&unread, "consistency"));
     let single = report(|s| s.members.truncate(1));
     assert!(single.not_applicable.iter().any(|it| it.rule == "consistency"));
 }

@@ -37,8 +37,13 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     }
     let Some(data) = data else { return Verdict::Blocked(not_audited(cluster)) };
     let Comparison { hashes, gaps, stored_at } = &data.result;
+    let more = cluster.audit.revision_gaps.iter().filter(|gap| !gaps.contains(gap));
+    let gaps: Vec<Gap> = gaps.iter().chain(more).cloned().collect();
     if !gaps.is_empty() {
-        return Verdict::Partly(Vec::new(), gaps.clone());
+        return Verdict::Partly(Vec::new(), gaps);
+    }
+    if cluster.audit.revisions.is_none() {
+        return Verdict::Blocked(not_audited(cluster));
     }
     let voters: Vec<_> = cluster.members.iter().filter(|member| !member.is_learner).collect();
     if voters.len() == 1 {

@@ -67,6 +67,7 @@ fn audit() -> Audit {
     Audit {
         data: dated(Comparison { hashes: IDS.map(hash).into(), ..Comparison::default() }),
         revisions: dated(Vec::new()),
+        revision_gaps: Vec::new(),
         leases: dated(Ok(Default::default())),
         certificates: dated(Certificates { found, gaps: Vec::new() }),
         anonymous_access: dated(AnonymousAccess { closed: IDS.into(), ..Default::default() }),
