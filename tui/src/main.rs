@@ -11,7 +11,7 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_client::{Client, Config, Credentials, EtcdError};
-use quorate_cluster::audit::AuditOptions;
+use quorate_cluster::audit::{AuditOptions, Hashing};
 use quorate_cluster::model::{Collector, CollectorOptions};
 use quorate_connection::{EtcdctlVariables, Target, discover};
 use quorate_kubernetes::EncryptionConfig;
@@ -326,8 +326,9 @@ impl Start {
 }
 
 async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
-    // Monitoring runs this every minute, which is too often to list an object store.
+    // Monitoring runs this every minute, which is too often to list an object store or to hash a large database.
     if let Some(audit) = &mut session.options.audit {
+        audit.hashing = Hashing::IfSmall;
         audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
     }
     let snapshot = Collector::start(session.options).examine().await;

@@ -1,5 +1,6 @@
 //! `doctor` against real etcd and Quorate clusters.
 
+use super::audit::{dashboard_comparison, says};
 use super::{ctl, ctl_ok, quorate_server};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
@@ -11,7 +12,7 @@ use std::time::{Duration, Instant};
 use testbed::{Cluster, Leaf, Pki, Plan, Version, free_ports, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
-pub(super) fn doctor(arguments: &[&str]) -> Value {
+fn doctor(arguments: &[&str]) -> Value {
     let output = ctl(&[&["doctor", "-w", "json"], arguments].concat());
     let errors = String::from_utf8_lossy(&output.stderr);
     let report: Value = serde_json::from_slice(&output.stdout).expect(&errors);
@@ -46,7 +47,7 @@ pub(super) fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
     Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
 }
 
-pub(super) fn restart(cluster: &mut Cluster) {
+fn restart(cluster: &mut Cluster) {
     for member in &mut cluster.members {
         member.process.start().unwrap();
     }
@@ -184,18 +185,21 @@ async fn write_until(url: String, done: tokio::sync::watch::Receiver<bool>) -> V
 
 /// Compacts twice, after which `doctor` can rely on the hashes that etcd has stored.
 async fn compact_twice(client: &Client) {
+    for _ in 0..2 {
+        let put = pb::PutRequest { key: "/probe".into(), ..Default::default() };
+        compact(client, client.kv().put(put).await.unwrap().header.unwrap().revision).await;
+    }
+}
+
+/// Waits for every member, because none stores a hash for a compaction that is requested while the previous one runs.
+async fn compact(client: &Client, revision: i64) {
     let urls = &client.config().endpoints;
     let count = "etcd_debugging_mvcc_db_compaction_total_duration_milliseconds_count";
-    for _ in 0..2 {
-        let before = futures::future::join_all(urls.iter().map(|url| metric(url, count))).await;
-        let put = pb::PutRequest { key: "/probe".into(), ..Default::default() };
-        let revision = client.kv().put(put).await.unwrap().header.unwrap().revision;
-        ctl_ok(&["--endpoints", &urls[0], "compaction", &revision.to_string()]);
-        // A member stores no hash for a compaction that is requested while the previous one runs.
-        for (url, before) in urls.iter().zip(before) {
-            while metric(url, count).await == before {
-                tokio::time::sleep(Duration::from_millis(100)).await;
-            }
+    let before = futures::future::join_all(urls.iter().map(|url| metric(url, count))).await;
+    ctl_ok(&["--endpoints", &urls[0], "compaction", &revision.to_string()]);
+    for (url, before) in urls.iter().zip(before) {
+        while metric(url, count).await == before {
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
     }
 }
@@ -207,13 +211,13 @@ async fn metric(url: &str, name: &str) -> u64 {
 }
 
 /// How often the members have scanned their databases for a hash.
-async fn scans(cluster: &Cluster) -> u64 {
+pub(super) async fn scans(cluster: &Cluster) -> u64 {
     let urls = cluster.client_urls();
     let each = urls.iter().map(|url| metric(url, "etcd_mvcc_hash_rev_duration_seconds_count"));
     futures::future::join_all(each).await.into_iter().sum()
 }
 
-async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, Client) {
+pub(super) async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, Client) {
     // The file can be much larger than the size in use.
     let extra = &[format!("--quota-backend-bytes={}", 8_u64 << 30)];
     let cluster = Cluster::start(&Plan { program, members: 3, dir, extra }).unwrap();
@@ -227,18 +231,24 @@ async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, Client) {
 
 #[tokio::test]
 async fn large_etcd_is_scanned_only_on_request() {
+    for version in [Version::V3_6_18, Version::V3_7_4] {
+        scanned_only_on_request(version).await;
+    }
+}
+
+async fn scanned_only_on_request(version: Version) {
     let dir = tempfile::tempdir().unwrap();
-    let (mut cluster, client) =
-        filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    let (mut cluster, client) = filled(&reference(version, "etcd"), dir.path(), 66 << 20).await;
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
-    let says = |list: &'static str, text: &'static str| {
-        move |it: &Value| {
-            entry(it, list, "consistency").is_some_and(|it| it.to_string().contains(text))
-        }
-    };
     doctor_until(&[&endpoint], says("not_checked", "--force-hashes"));
+    for revision in [2, 3] {
+        compact(&client, revision).await;
+    }
+    doctor_until(&[&endpoint], says("not_checked", "only up to revision 3, and "));
     compact_twice(&client).await;
-    doctor_until(&[&endpoint], says("passed", "Later writes were not hashed"));
+    ctl_ok(&[&endpoint, "put", "/later", "1"]);
+    doctor_until(&[&endpoint], says("passed", "Later revisions not hashed: 1."));
+    assert!(dashboard_comparison(&client).await.stored_at.is_some());
 
     cluster.members[2].process.kill().unwrap();
     let file = dir.path().join("m3/member/snap/db");
@@ -295,7 +305,8 @@ async fn assert_quick_and_harmless(cluster: &Cluster) {
     measure(cluster, &["--skip-hashes"]).await;
     for _ in 0..3 {
         let (report, took, pause) = measure(cluster, &[]).await;
-        assert!(entry(&report, "passed", "consistency").is_some());
+        // The probes keep writing and nothing compacts, so stored hashes soon cover too little for a pass.
+        assert_eq!(report["audit"]["data"]["result"]["hashes"].as_array().unwrap().len(), 3);
         assert!(took < Duration::from_secs(10) && pause < Duration::from_secs(1));
     }
 }

@@ -44,14 +44,6 @@ pub(super) enum Source {
     Compaction(i64),
 }
 
-/// The result for a database that is not hashed automatically.
-pub(super) fn only_on_request() -> Comparison {
-    Comparison::from(Gap::new(
-        "hashes were not compared, because an etcd member pauses while it hashes",
-        "Run `quoratectl doctor`, or type :compare in the dashboard.",
-    ))
-}
-
 /// Compares the voters' data. Once a member takes longer than `limit`, no further member is hashed.
 pub async fn compare_hashes(
     client: &Client,
@@ -114,16 +106,22 @@ pub(super) async fn attempt(
     let limit = limit.saturating_mul(at_once as u32);
     for batch in voters.chunks(at_once) {
         let requests = batch.iter().map(|it| hash(client, Target::of(cluster, it), source, limit));
-        let mut has_timed_out = false;
+        let mut must_stop = false;
         for result in join_all(requests).await {
             match result {
+                // A stored hash starts at the compaction before.
+                Ok(hash) if matches!(source, Source::Compaction(at) if hash.compact_revision >= at) =>
+                {
+                    comparison.gaps.push(not_stored(cluster, hash.member));
+                    must_stop = true;
+                }
                 Ok(hash) => comparison.hashes.push(hash),
                 Err(HashError::Compacted) => return None,
                 Err(HashError::Failed(gap)) if comparison.gaps.contains(&gap) => {}
                 Err(HashError::Failed(gap)) => comparison.gaps.push(gap),
                 Err(HashError::TimedOut(name)) => {
                     comparison.gaps.push(too_slow(&name, limit));
-                    has_timed_out = true;
+                    must_stop = true;
                 }
             }
         }
@@ -131,7 +129,7 @@ pub(super) async fn attempt(
         if comparison.hashes.windows(2).any(|pair| range(&pair[0]) != range(&pair[1])) {
             return None;
         }
-        if has_timed_out {
+        if must_stop {
             break;
         }
     }
@@ -146,6 +144,16 @@ fn too_slow(name: &str, limit: Duration) -> Gap {
         ),
         "An etcd member serves no requests until it has finished. At a quiet time, run `quoratectl doctor \
          --force-hashes --hash-timeout=1m`.",
+    )
+}
+
+fn not_stored(cluster: &ClusterSnapshot, id: MemberId) -> Gap {
+    let name = cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label);
+    Gap::new(
+        format!(
+            "the comparison stopped, because {name} had no stored hash and paused to compute one"
+        ),
+        "Check again after the next compaction, or run `quoratectl doctor --force-hashes` at a quiet time.",
     )
 }
 

@@ -9,6 +9,7 @@ mod certificates;
 mod handshake;
 mod hashes;
 mod leases;
+mod method;
 mod results;
 mod revisions;
 mod schedule;
@@ -18,11 +19,11 @@ pub use backup::{BackupSource, agent_for, background_command};
 pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
+pub use method::Method;
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
     Dated, Gap, LeaseCount, MemberHash, MemberRevision,
 };
 pub(crate) use revisions::simultaneous_revisions;
 pub(crate) use schedule::Auditor;
-pub use schedule::{AuditOptions, QUICK_HASH_BYTES};
-pub use stored_hashes::compare_stored_hashes;
+pub use schedule::{AuditOptions, Hashing};

@@ -64,6 +64,9 @@ pub struct Comparison {
     /// When the members stored the hashes, if they are those of a compaction and not of the current data.
     #[serde(default)]
     pub stored_at: Option<Timestamp>,
+    /// How many revisions had been written after the stored hashes when they were compared.
+    #[serde(default)]
+    pub later_revisions: i64,
 }
 
 impl From<Gap> for Comparison {

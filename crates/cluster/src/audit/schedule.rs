@@ -9,10 +9,12 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
+use super::method::is_small;
 use super::{
-    Audit, BackupSource, Dated, HASH_TIMEOUT, anonymous, backup, certificates, compare_hashes,
-    hashes, leases, revisions,
+    Audit, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Method, anonymous, backup,
+    certificates, hashes, leases, revisions,
 };
+use crate::findings::Thresholds;
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The interval between runs. It is long because each run makes the members log rejected connections or scan their database.
@@ -30,13 +32,20 @@ const QUERY_PAUSE: Duration = Duration::from_secs(60);
 /// How often a waiting check looks for membership changes.
 const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
 
-/// A database of this size is hashed within a fraction of a second if it is in the page cache.
-pub const QUICK_HASH_BYTES: u64 = 64 << 20;
+/// When hashes are compared without a request.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
+pub enum Hashing {
+    /// Whenever [`Method::choose`] finds a safe way.
+    #[default]
+    IfSafe,
+    /// Only for a small database. This suits a program that is started every minute.
+    IfSmall,
+    Never,
+}
 
 #[derive(Debug, Clone, Default)]
 pub struct AuditOptions {
-    /// Whether hashes are compared only on request, even if the database is small.
-    pub hashes_only_on_request: bool,
+    pub hashing: Hashing,
     /// `None` looks for an agent on this host.
     pub backup: Option<BackupSource>,
 }
@@ -157,12 +166,7 @@ impl Task {
     async fn run(&self, cluster: &ClusterSnapshot, is_requested: bool) -> Duration {
         let config = self.client.config();
         match self.check {
-            Check::Data => {
-                self.compare_data(cluster, is_requested).await;
-                let audit = self.results.borrow();
-                let differs = audit.data.as_ref().is_some_and(|it| hashes::differs(&it.result));
-                if differs { PAUSE_WHILE_URGENT } else { PAUSE }
-            }
+            Check::Data => self.compare_data(is_requested).await,
             Check::Revisions => {
                 let (found, gaps) = revisions::compare(&self.client, cluster, self.timeout).await;
                 self.results.send_modify(|audit| {
@@ -195,16 +199,55 @@ impl Task {
         }
     }
 
-    async fn compare_data(&self, cluster: &ClusterSnapshot, is_requested: bool) {
-        let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
-        let is_quick = sizes.max().is_none_or(|size| *size <= QUICK_HASH_BYTES);
-        if is_requested || (is_quick && !self.options.hashes_only_on_request) {
-            let found = compare_hashes(&self.client, &self.snapshots, HASH_TIMEOUT).await;
-            self.results.send_modify(|audit| audit.data = dated(found));
-        } else if self.results.borrow().data.is_none() {
-            self.results.send_modify(|audit| audit.data = dated(hashes::only_on_request()));
-        }
+    /// Returns the pause before the next run.
+    async fn compare_data(&self, is_requested: bool) -> Duration {
+        let method = if is_requested { Ok(Method::Scan) } else { self.choose_method().await };
+        let (found, pause) = match method {
+            Ok(method) => {
+                (method.compare(&self.client, &self.snapshots, HASH_TIMEOUT).await, PAUSE)
+            }
+            // Choosing again sends no requests.
+            Err(gap) => (gap.into(), PAUSE_WHILE_URGENT),
+        };
+        let cluster = self.snapshots.borrow().clone();
+        self.results.send_modify(|audit| {
+            if audit.data.as_ref().is_none_or(|old| supersedes(&found, &old.result, &cluster)) {
+                audit.data = dated(found);
+            }
+        });
+        let differs =
+            self.results.borrow().data.as_ref().is_some_and(|it| hashes::differs(&it.result));
+        if differs && is_small(&cluster) { PAUSE_WHILE_URGENT } else { pause }
     }
+
+    async fn choose_method(&self) -> Result<Method, Gap> {
+        let mut snapshots = self.snapshots.clone();
+        let hashing = self.options.hashing;
+        if hashing == Hashing::Never
+            || (hashing == Hashing::IfSmall && !is_small(&snapshots.borrow()))
+        {
+            return Err(Gap::new(
+                "hashes were not compared, because a one-shot check hashes at most 64 MiB",
+                "Run `quoratectl doctor`.",
+            ));
+        }
+        let is_scraped = |cluster: &Arc<ClusterSnapshot>| {
+            is_small(cluster)
+                || hashes::voters(cluster).all(|it| !it.stored_hash_revision.is_pending())
+        };
+        drop(timeout(self.timeout * 2, snapshots.wait_for(is_scraped)).await);
+        let cluster = snapshots.borrow().clone();
+        Method::choose(&cluster, &Thresholds::default())
+    }
+}
+
+/// A mismatch between current members stands until a comparison of all current data disproves it.
+fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> bool {
+    let mut old = old.clone();
+    old.hashes.retain(|hash| cluster.member(hash.member).is_some());
+    let is_complete = new.stored_at.is_none()
+        && old.hashes.iter().all(|it| new.hashes.iter().any(|new| new.member == it.member));
+    is_complete || hashes::differs(new) || !hashes::differs(&old)
 }
 
 fn dated<T>(result: T) -> Option<Dated<T>> {
@@ -217,4 +260,26 @@ type Attendance = (MemberId, bool, Option<String>);
 fn attendance(cluster: &ClusterSnapshot) -> Vec<Attendance> {
     let silence = |m: &MemberSnapshot| m.term.known().is_none().then(|| m.state.word().to_owned());
     cluster.members.iter().map(|member| (member.id, member.is_learner, silence(member))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::samples;
+
+    #[test]
+    fn only_a_mismatch_outlives_a_weaker_result() {
+        let mut cluster = samples::healthy();
+        let equal = cluster.audit.data.take().unwrap().result;
+        let mut mismatch = equal.clone();
+        mismatch.hashes[2].hash += 1;
+        let stored = Comparison { stored_at: Some(cluster.at), ..equal.clone() };
+        let gap = Comparison::from(Gap::new("too large", ""));
+        assert!(supersedes(&gap, &equal, &cluster) && supersedes(&equal, &mismatch, &cluster));
+        assert!(
+            !supersedes(&gap, &mismatch, &cluster) && !supersedes(&stored, &mismatch, &cluster)
+        );
+        cluster.members.pop();
+        assert!(supersedes(&gap, &mismatch, &cluster));
+    }
 }

@@ -3,6 +3,7 @@
 //! A compaction hashes every key that is live at its revision, and the history since the previous compaction. HashKV
 //! returns that hash for exactly that revision (`HashByRev` in `server/storage/mvcc/hash.go`). A member that lacks the
 //! hash scans its database instead, so the request is sent only if the metrics show that every voter has it.
+//! The metrics can mislead, so the comparison also stops at the first member that has scanned.
 
 use std::time::Duration;
 
@@ -10,7 +11,7 @@ use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 
 use super::hashes::{Source, attempt, voters};
-use super::{Comparison, HASH_TIMEOUT};
+use super::{Comparison, Gap, HASH_TIMEOUT, MemberHash};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 use crate::text::ago;
 
@@ -24,22 +25,45 @@ const SPREAD_MAX: SignedDuration = SignedDuration::from_mins(1);
 /// An older hash says too little about the current data.
 const AGE_MAX: Duration = Duration::from_hours(25);
 
-/// Compares the voters' data as of their last compaction.
-///
-/// # Errors
-/// A lower-case reason why the stored hashes cannot be used.
-pub async fn compare_stored_hashes(
+/// This many revisions after the hash are always few, compared with the interval between two compactions.
+const LATER_REVISIONS_FEW: i64 = 1_000;
+
+/// Compares the voters' data as of the compaction that [`last_compaction`] returned.
+pub(super) async fn compare(
     client: &Client,
     cluster: &ClusterSnapshot,
-) -> Result<Comparison, String> {
-    let (revision, at) = last_compaction(cluster)?;
+    revision: i64,
+    at: Timestamp,
+) -> Comparison {
     let found = attempt(client, cluster, Source::Compaction(revision), HASH_TIMEOUT).await;
-    let found = found.ok_or("the members' last compactions cover different revisions")?;
-    Ok(Comparison { stored_at: Some(at), ..found })
+    let Some(mut found) = found else {
+        let reason = "the stored hashes are not comparable, because the members' last compactions cover different revisions";
+        return Gap::new(reason, "Check again after the next compaction.").into();
+    };
+    let later = cluster.revision.last().map_or(0, |now| now - revision).max(0);
+    if found.gaps.is_empty() && found.hashes.first().is_some_and(|it| covers_little(it, later)) {
+        found.gaps.push(Gap::new(
+            format!("the stored hashes cover the data only up to revision {revision}, and {later} later revisions were not hashed"),
+            "Run `quoratectl doctor --force-hashes` at a quiet time. It pauses each member in turn.",
+        ));
+    }
+    Comparison { stored_at: Some(at), later_revisions: later, ..found }
+}
+
+/// Whether the `later` revisions are too many for a pass. A recent compaction can still be to an old revision.
+///
+/// They must be a small part of all revisions. That alone says little about an old cluster, so they must also fit
+/// into three intervals between compactions. Kubernetes compacts to the revision of one interval ago, which leaves two.
+fn covers_little(hash: &MemberHash, later: i64) -> bool {
+    let interval = hash.revision - hash.compact_revision;
+    later > hash.revision / 4 || later > interval.saturating_mul(3).max(LATER_REVISIONS_FEW)
 }
 
 /// The revision and time of the compaction whose hash every responding voter has stored.
-fn last_compaction(cluster: &ClusterSnapshot) -> Result<(i64, Timestamp), String> {
+///
+/// # Errors
+/// A lower-case reason why the stored hashes cannot be used.
+pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<(i64, Timestamp), String> {
     let each = voters(cluster).map(|member| {
         stored_by(member).map_err(|why| format!("{} has no usable one: {why}", member.label()))
     });
@@ -69,6 +93,18 @@ fn stored_by(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> {
 mod tests {
     use super::*;
     use crate::model::{Value, samples};
+
+    #[test]
+    fn a_hash_must_be_close_to_the_current_revision() {
+        let little = |compact_revision, revision, later| {
+            let member = samples::IDS[0];
+            covers_little(&MemberHash { member, revision, compact_revision, hash: 0 }, later)
+        };
+        assert!(!little(1_000_000, 1_010_000, 20_000), "Kubernetes, just before it compacts");
+        assert!(!little(999, 1_000, 5));
+        assert!(little(2, 3, 400));
+        assert!(little(1_000_000_002, 1_000_000_003, 50_000), "after a restore with a bump");
+    }
 
     #[test]
     fn no_request_is_sent_unless_every_voter_has_the_hash() {

@@ -14,10 +14,6 @@ use crate::plan::command::Etcdctl;
 use crate::plan::{Operation, Target};
 use crate::text::ago;
 
-/// What a comparison of stored hashes leaves out.
-const LATER_WRITES: &str =
-    ". Later writes were not hashed: --force-hashes includes them, but pauses each member";
-
 /// Members that disagree, grouped by what they report. The largest group is first.
 struct Split<'a> {
     groups: Vec<Vec<&'a MemberSnapshot>>,
@@ -36,7 +32,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
         return Verdict::Checked(findings(cluster, &splits));
     }
     let Some(data) = data else { return Verdict::Blocked(not_audited(cluster)) };
-    let Comparison { hashes, gaps, stored_at } = &data.result;
+    let Comparison { hashes, gaps, stored_at, later_revisions } = &data.result;
     let more = cluster.audit.revision_gaps.iter().filter(|gap| !gaps.contains(gap));
     let gaps: Vec<Gap> = gaps.iter().chain(more).cloned().collect();
     if !gaps.is_empty() {
@@ -57,7 +53,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
             voters.len(),
             hash.revision,
             when(cluster, data),
-            stored_at.map_or("", |_| LATER_WRITES)
+            stored_at.map_or_else(String::new, |_| not_hashed(*later_revisions))
         )),
         (left_out, None) if left_out.is_empty() => Verdict::NotKnown("no voter responds".into()),
         (left_out, _) => Verdict::Blocked(Gap::new(
@@ -65,6 +61,14 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
         )),
     }
+}
+
+/// What a comparison of stored hashes leaves out.
+fn not_hashed(later_revisions: i64) -> String {
+    format!(
+        ". Later revisions not hashed: {later_revisions}. `quoratectl doctor --force-hashes` hashes the current data, \
+         but pauses each member"
+    )
 }
 
 fn by_hash<'a>(cluster: &'a ClusterSnapshot, data: &Dated<Comparison>) -> Option<Split<'a>> {

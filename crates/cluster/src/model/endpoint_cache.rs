@@ -252,7 +252,8 @@ fn stored_hash_revision(before: Option<&Scrape>, now: &Scrape) -> Result<i64, &'
         return Err("it has not finished two compactions since it started");
     }
     // A compaction is counted only after its first phase, so one scrape cannot show that none is running.
-    if begun != finished || before.and_then(state) != state(now) {
+    let before = before.ok_or(NO_RESPONSE_YET)?;
+    if begun != finished || state(before) != state(now) {
         return Err("it is compacting");
     }
     Ok(revision as i64)

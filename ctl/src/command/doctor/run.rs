@@ -7,13 +7,10 @@ use crate::failure::{Failure, Outcome};
 use crate::print::Format;
 use crate::terminal;
 use quorate_cluster::audit::{
-    AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, QUICK_HASH_BYTES,
-    compare_hashes, compare_stored_hashes,
+    AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method,
 };
-use quorate_cluster::findings::{Report, Severity, Thresholds, evaluate};
+use quorate_cluster::findings::{Report, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
-use quorate_cluster::plan::is_quorate;
-use quorate_cluster::text::bytes;
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -24,21 +21,6 @@ pub const UNKNOWN: u8 = 3;
 
 /// The default of `--command-timeout`. A member that takes longer counts as not responding, as in the dashboard.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The default quota. Quorate is unlikely to hash more within the default time limit.
-const HASH_UP_TO_BYTES: u64 = 2 << 30;
-
-/// A warning from one of these rules means that hashing would be slow, or that the cluster cannot spare a member.
-const STRAIN_RULES: [&str; 8] = [
-    "quorum",
-    "stall",
-    "member-lag",
-    "large-reads",
-    "write-storm",
-    "fsync",
-    "commit",
-    "read-latency",
-];
 
 /// Audits the cluster and prints each problem with its evidence and a fix
 ///
@@ -139,7 +121,7 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         timeout: session.flags.command_timeout.unwrap_or(REQUEST_TIMEOUT),
         metrics_urls: session.flags.metrics_urls.clone(),
         audit: Some(AuditOptions {
-            hashes_only_on_request: true,
+            hashing: Hashing::Never,
             backup: BackupSource::of(args.backup_status.as_deref(), &[]),
         }),
     });
@@ -149,7 +131,6 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
     cluster
 }
 
-/// A large etcd database is hashed only on request, because nothing predicts or limits how long its member pauses.
 async fn compare_data(
     args: &Args,
     session: &Session,
@@ -160,52 +141,11 @@ async fn compare_data(
     if args.skip_hashes {
         return Gap::new("hashes were not compared", "Run again without --skip-hashes.").into();
     }
-    let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
-    let in_use = sizes.max().copied().unwrap_or_default();
-    if !args.force_hashes && in_use > QUICK_HASH_BYTES {
-        if !cluster.members.iter().any(is_quorate) {
-            let stored = compare_stored_hashes(&session.client, cluster).await;
-            return stored.unwrap_or_else(|reason| would_pause(in_use, &reason).into());
-        }
-        if let Some(gap) = reason_not_to_hash(in_use, cluster, thresholds) {
-            return gap.into();
-        }
-    }
+    let method =
+        if args.force_hashes { Ok(Method::Scan) } else { Method::choose(cluster, thresholds) };
     let limit = args.hash_timeout.unwrap_or(HASH_TIMEOUT);
-    compare_hashes(&session.client, &collector.snapshots(), limit).await
-}
-
-fn would_pause(in_use: u64, reason: &str) -> Gap {
-    Gap::new(
-        format!(
-            "hashes were not compared, because hashing {} would pause each member. Compactions store a hash, but {reason}",
-            bytes(in_use)
-        ),
-        "With etcd 3.5.5 or later, check again after a compaction. Or run again with --force-hashes at a quiet time: \
-         each member then pauses for about a second per GiB, and much longer if its database is not in the page cache.",
-    )
-}
-
-/// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
-fn reason_not_to_hash(
-    in_use: u64,
-    cluster: &ClusterSnapshot,
-    thresholds: &Thresholds,
-) -> Option<Gap> {
-    let findings = evaluate(cluster, thresholds).findings;
-    let strain =
-        findings.iter().find(|it| it.severity < Severity::Info && STRAIN_RULES.contains(&it.rule));
-    let size = bytes(in_use);
-    match strain {
-        Some(finding) => Some(Gap::new(
-            format!("hashing {size} would add to a problem ({})", finding.title),
-            "Fix that first, or run again with --force-hashes.",
-        )),
-        None => (in_use > HASH_UP_TO_BYTES).then(|| {
-            Gap::new(
-                format!("hashing {size} would take a long time"),
-                "At a quiet time, run again with --force-hashes --hash-timeout=1m.",
-            )
-        }),
+    match method {
+        Ok(method) => method.compare(&session.client, &collector.snapshots(), limit).await,
+        Err(gap) => gap.into(),
     }
 }

@@ -1,0 +1,142 @@
+//! Chooses how to compare the members' data without harming the cluster. `doctor` and the dashboard share this choice.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_client::Client;
+use tokio::sync::watch;
+
+use super::{Comparison, Gap, compare_hashes, stored_hashes};
+use crate::findings::{Severity, Thresholds, evaluate};
+use crate::model::ClusterSnapshot;
+use crate::plan::is_quorate;
+use crate::text::bytes;
+
+/// A database of this size is hashed within a fraction of a second if it is in the page cache.
+const QUICK_HASH_BYTES: u64 = 64 << 20;
+
+/// The default quota. Quorate is unlikely to hash more within the default time limit.
+const HASH_UP_TO_BYTES: u64 = 2 << 30;
+
+/// A warning from one of these rules means that hashing would be slow, or that the cluster cannot spare a member.
+const STRAIN_RULES: [&str; 8] = [
+    "quorum",
+    "stall",
+    "member-lag",
+    "large-reads",
+    "write-storm",
+    "fsync",
+    "commit",
+    "read-latency",
+];
+
+/// A way to compare the voters' data.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum Method {
+    /// Every voter reads its current data.
+    Scan,
+    /// Every voter returns the hash that it stored during this compaction.
+    Stored { revision: i64, at: Timestamp },
+}
+
+impl Method {
+    /// Never scans a large etcd database, because nothing predicts or limits how long its member pauses.
+    ///
+    /// # Errors
+    /// Why no method is safe now.
+    pub fn choose(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Result<Self, Gap> {
+        if is_small(cluster) {
+            return Ok(Self::Scan);
+        }
+        let size = bytes(in_use(cluster));
+        if cluster.members.iter().all(|member| member.program.last().is_none()) {
+            return Err(Gap::new(
+                format!(
+                    "{size} were not hashed, because only the metrics tell etcd, which pauses while it hashes, from Quorate, which does not"
+                ),
+                "Pass --metrics-urls, or run `quoratectl doctor --force-hashes` at a quiet time.",
+            ));
+        }
+        if cluster.members.iter().any(is_quorate) {
+            return reason_not_to_scan(cluster, thresholds).map_or(Ok(Self::Scan), Err);
+        }
+        let (revision, at) = stored_hashes::last_compaction(cluster).map_err(|reason| {
+            Gap::new(
+                format!("hashes were not compared, because hashing {size} would pause each member. Compactions store a hash, but {reason}"),
+                "With etcd 3.5.5 or later, check again after a compaction. Or run `quoratectl doctor --force-hashes` at a \
+                 quiet time: each member then pauses for about a second per GiB, and much longer if its database is not in \
+                 the page cache.",
+            )
+        })?;
+        Ok(Self::Stored { revision, at })
+    }
+
+    /// Once a member takes longer than `limit` to scan, no further member is hashed.
+    pub async fn compare(
+        self,
+        client: &Client,
+        snapshots: &watch::Receiver<Arc<ClusterSnapshot>>,
+        limit: Duration,
+    ) -> Comparison {
+        match self {
+            Self::Scan => compare_hashes(client, snapshots, limit).await,
+            Self::Stored { revision, at } => {
+                let cluster = snapshots.borrow().clone();
+                stored_hashes::compare(client, &cluster, revision, at).await
+            }
+        }
+    }
+}
+
+pub(super) fn is_small(cluster: &ClusterSnapshot) -> bool {
+    in_use(cluster) <= QUICK_HASH_BYTES
+}
+
+fn in_use(cluster: &ClusterSnapshot) -> u64 {
+    let sizes = cluster.members.iter().filter_map(|member| member.db_in_use.last());
+    sizes.max().copied().unwrap_or_default()
+}
+
+/// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
+fn reason_not_to_scan(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Option<Gap> {
+    let findings = evaluate(cluster, thresholds).findings;
+    let strain =
+        findings.iter().find(|it| it.severity < Severity::Info && STRAIN_RULES.contains(&it.rule));
+    let size = bytes(in_use(cluster));
+    match strain {
+        Some(finding) => Some(Gap::new(
+            format!("hashing {size} would add to a problem ({})", finding.title),
+            "Fix that first, or run `quoratectl doctor --force-hashes`.",
+        )),
+        None => (in_use(cluster) > HASH_UP_TO_BYTES).then(|| {
+            Gap::new(
+                format!("hashing {size} would take a long time"),
+                "At a quiet time, run `quoratectl doctor --force-hashes --hash-timeout=1m`.",
+            )
+        }),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::{Value, samples};
+
+    #[test]
+    fn the_method_for_a_large_database_depends_on_the_server() {
+        let on = |program: Value<String>| {
+            let mut cluster = samples::healthy();
+            for member in &mut cluster.members {
+                (member.program, member.db_in_use) = (program.clone(), Value::Known(65 << 20));
+            }
+            Method::choose(&cluster, &Thresholds::default())
+        };
+        assert_eq!(on(Value::Known("quorate-server".into())), Ok(Method::Scan));
+        assert!(matches!(on(Value::Known("etcd".into())), Ok(Method::Stored { .. })));
+        let unknown = on(Value::unknown("HTTP 404")).unwrap_err();
+        assert!(
+            !unknown.reason.contains("would pause") && unknown.remedy.contains("--metrics-urls")
+        );
+    }
+}
