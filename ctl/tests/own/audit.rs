@@ -1,14 +1,14 @@
 //! The limits of what `doctor` and the dashboard can know about a real cluster, and how they report them.
 
 use super::ctl_ok;
-use super::doctor::{doctor_until, entry, etcd, filled, scans};
+use super::doctor::{doctor_until, entry, etcd, filled, has_finding, scans};
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::audit::{AuditOptions, Comparison};
 use quorate_cluster::model::{Collector, CollectorOptions};
 use serde_json::Value;
 use std::time::Duration;
-use testbed::{Version, reference};
+use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_ports, reference};
 
 /// Whether the report lists `text` for the `consistency` rule in `list`.
 pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) -> bool {
@@ -53,4 +53,59 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
     doctor_until(&[&endpoint], says("not_checked", "had no stored hash"));
     assert_eq!(scans(&cluster).await, 1);
+}
+
+/// Three etcd members with mutual TLS, and the flags of a client without its endpoints.
+fn tls_cluster(dir: &std::path::Path) -> (Cluster, Pki, Vec<String>) {
+    let pki = Pki::new(&dir.join("pki")).unwrap();
+    let program = reference(Version::V3_7_4, "etcd");
+    let cluster =
+        Cluster::start_tls(&Plan { program: &program, members: 3, dir, extra: &[] }, &pki);
+    let flags = pki.client("root").unwrap().client_flags(&pki);
+    (cluster.unwrap(), pki, flags)
+}
+
+#[test]
+fn certificates_are_not_read_through_a_local_gateway() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, _, mut flags) = tls_cluster(dir.path());
+    let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
+    let arguments =
+        ["gateway".into(), "start".into(), endpoints, format!("--listen-addr={address}")];
+    let mut gateway =
+        Process::new("gateway", dir.path(), &reference(Version::V3_7_4, "etcd"), &arguments);
+    gateway.start().unwrap();
+    flags.push(format!("--endpoints=https://{address}"));
+    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let report = doctor_until(&flags, |it| entry(it, "passed", "certificate").is_some());
+    let found = report["audit"]["certificates"]["result"]["found"].as_array().unwrap();
+    for member in report["members"].as_array().unwrap() {
+        let own = found.iter().find(|it| it["role"] == "server" && it["member"] == member["id"]);
+        assert_eq!(own.unwrap()["source"], member["client_urls"][0]);
+    }
+}
+
+#[test]
+fn missing_key_usages_are_reported() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, pki, mut flags) = tls_cluster(dir.path());
+    let issue =
+        |file, serves, calls| pki.issue(&Leaf { file, serves, calls, ..Leaf::default() }).unwrap();
+    let (only_client, only_server) =
+        (issue("only-client", false, true), issue("only-server", true, false));
+    let changes = [only_client.server_flags(&pki, ""), only_server.server_flags(&pki, "peer-")];
+    for (member, change) in cluster.members[1..].iter_mut().zip(changes) {
+        member.process.kill().unwrap();
+        change.iter().for_each(|flag| member.process.add_argument(flag));
+        member.process.start().unwrap();
+    }
+    flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
+    let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
+    let report = doctor_until(&flags, |it| {
+        has_finding(it, "certificate", "server certificate of m2 lacks a key usage")
+            && has_finding(it, "certificate", "peer certificate of m3 lacks a key usage")
+    });
+    let findings = report["findings"].to_string();
+    assert!(findings.contains("not allow serverAuth") && findings.contains("not allow clientAuth"));
 }

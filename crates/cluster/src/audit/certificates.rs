@@ -14,7 +14,10 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::handshake::presented_chain;
 use super::{Certificate, CertificateRole as Role, Certificates, Gap};
-use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, host_and_port, is_loopback};
+use crate::model::{
+    ClusterSnapshot, MemberSnapshot, MemberState, host_and_port, is_loopback, is_same,
+};
+use crate::plan::Target;
 use crate::text::printable;
 
 /// A certificate that expires this soon is likely to be replaced during this session.
@@ -27,7 +30,7 @@ pub(super) async fn inspect(
 ) -> Certificates {
     let started = cluster.members.iter().filter(|m| m.state != MemberState::NeverStarted);
     let listeners = started.flat_map(|member| {
-        let server = client_url(config, member).map(|url| (member, Role::Server, url));
+        let server = client_url(config, cluster, member).map(|url| (member, Role::Server, url));
         let peers = member.peer_urls.iter().map(move |url| (member, Role::Peer, url.clone()));
         server.into_iter().chain(peers)
     });
@@ -84,18 +87,28 @@ pub(super) fn is_urgent(certificates: &Certificates, now: Timestamp) -> bool {
     verified.any(|it| it.not_after.duration_since(now) < URGENT || it.not_before > now)
 }
 
-/// The URL at which to read a member's server certificate. Its own URL is preferred to a load balancer's.
-fn client_url(config: &Config, member: &MemberSnapshot) -> Option<String> {
-    let endpoint = member.endpoint.as_deref()?;
-    let url = match endpoint.contains("://") || config.tls.is_none() {
+/// The URL at which to read a member's server certificate. A handshake does not identify the member, so the polled
+/// endpoint is avoided if it may be a load balancer.
+fn client_url(
+    config: &Config,
+    cluster: &ClusterSnapshot,
+    member: &MemberSnapshot,
+) -> Option<String> {
+    let with_scheme = |endpoint: &str| match endpoint.contains("://") || config.tls.is_none() {
         true => endpoint.to_owned(),
         false => format!("https://{endpoint}"),
     };
-    // A loopback endpoint is the member itself, or a tunnel without which the member is unreachable.
-    if is_loopback(&url) || member.client_urls.contains(&url) {
-        return Some(url);
+    let polled = with_scheme(member.endpoint.as_deref()?);
+    let is_shared = |url: &String| {
+        cluster.members.iter().any(|it| it.id != member.id && it.client_urls.contains(url))
+    };
+    let mut own = member.client_urls.iter().filter(|url| is_loopback(url) || !is_shared(url));
+    if own.clone().any(|url| is_same(url, &polled)) {
+        return Some(polled);
     }
-    Some(member.client_urls.iter().find(|own| !is_loopback(own)).cloned().unwrap_or(url))
+    // A loopback endpoint may be a tunnel without which the member is unreachable. `Target` recognises those.
+    let advertised = own.find(|url| !is_loopback(url)).filter(|_| !is_loopback(&polled));
+    Some(advertised.cloned().unwrap_or_else(|| with_scheme(Target::of(cluster, member).url())))
 }
 
 async fn presented(

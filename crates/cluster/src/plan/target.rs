@@ -58,7 +58,7 @@ impl Target {
     }
 
     /// The URL for printed commands.
-    pub(super) fn url(&self) -> &str {
+    pub(crate) fn url(&self) -> &str {
         &self.endpoint
     }
 
