@@ -175,6 +175,8 @@ fn elections_before_the_session_count() {
     assert_eq!(with(6, 2), ["warning leader-changes"]);
     assert_eq!(with(6, 600), ["info leader-changes"]);
     assert!(with(4, 2).is_empty(), "the first leader is not a change");
+    let long_running = report(|s| s.members[0].leader_changes_seen = Value::Known(6));
+    assert!(is_unchecked(&long_running, "leader-changes"));
 }
 
 #[test]

@@ -2,6 +2,7 @@
 
 use super::stall::is_stalled;
 use super::{Finding, Severity, Thresholds, Verdict};
+use crate::audit::Gap;
 use crate::model::{
     ClusterSnapshot, Fault, LEADER_CHANGE_WINDOW, Measure, MemberSnapshot, MemberState,
 };
@@ -116,13 +117,20 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         Severity::Info => "repeated leader changes at an unknown time",
         Severity::Warning | Severity::Critical => "frequent leader changes",
     };
+    let when = (severity == Severity::Info).then(|| {
+        let window = short_duration(LEADER_CHANGE_WINDOW);
+        Gap::new(
+            format!("cannot tell how many of the leader changes happened in the last {window}"),
+            format!("Search the members' logs for \"became leader\", or keep the dashboard open for {window}."),
+        )
+    });
     let finding = Finding::new("leader-changes", severity, title)
         .evidence(evidence)
         .advice("Restarts and leadership transfers count too. Otherwise, a slow disk or network makes followers time out. \
          Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
-    Verdict::Checked(vec![finding])
+    Verdict::Partly(vec![finding], when.into_iter().collect())
 }
 
 /// Judges the changes that a member has counted since it started, which covers the time before this session.
