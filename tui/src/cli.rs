@@ -6,6 +6,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser, ValueEnum};
 use clap_complete::Shell;
 use quorate_client::{Config, Credentials, Tls};
+use quorate_cluster::findings::Thresholds;
 
 use crate::etcdctl_flags::EtcdctlFlags;
 use crate::file_config::Profile;
@@ -74,6 +75,14 @@ pub struct Flags {
     /// Comma-separated URLs that serve the members' /metrics, if their client ports do not (k3s, RKE2).
     #[arg(long, value_name = "URLS", value_delimiter = ',')]
     pub metrics_urls: Vec<String>,
+
+    /// The members' --heartbeat-interval in milliseconds, used as a latency threshold [default: 100].
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    pub heartbeat_interval: Option<u64>,
+
+    /// The members' --election-timeout in milliseconds, used as a latency threshold [default: 1000].
+    #[arg(long, value_name = "MS", value_parser = clap::value_parser!(u64).range(1..=50_000))]
+    pub election_timeout: Option<u64>,
 
     /// Connect to the cluster with this name in the config file.
     #[arg(long, value_name = "NAME")]
@@ -223,6 +232,16 @@ impl Flags {
         take(&mut self.key, &profile.key, is_typed("key"));
         take(&mut self.user, &profile.user, is_typed("user"));
         take(&mut self.password_file, &profile.password_file, is_typed("password_file"));
+        self.heartbeat_interval =
+            self.heartbeat_interval.or(profile.heartbeat_interval.map(Into::into));
+        self.election_timeout = self.election_timeout.or(profile.election_timeout.map(Into::into));
+    }
+
+    /// The rules' thresholds for the members' Raft timeouts.
+    pub fn thresholds(&self) -> Thresholds {
+        let [heartbeat, election] = [self.heartbeat_interval, self.election_timeout]
+            .map(|ms| ms.map(Duration::from_millis));
+        Thresholds::for_timeouts(heartbeat, election)
     }
 
     /// Builds the connection config. `password` comes from the environment, and `is_user_from_arguments` says whether

@@ -1,6 +1,7 @@
 //! The config file: appearance, key bindings and one profile per cluster. Flags override it.
 
 use std::collections::BTreeMap;
+use std::num::NonZeroU64;
 use std::path::{Path, PathBuf};
 
 use serde::Deserialize;
@@ -34,6 +35,10 @@ pub struct Profile {
     /// URLs that serve the members' `/metrics`, in the same form as `endpoints`.
     #[serde(deserialize_with = "endpoints")]
     pub metrics_urls: Vec<String>,
+    /// The members' heartbeat interval in milliseconds.
+    pub heartbeat_interval: Option<NonZeroU64>,
+    /// The members' election timeout in milliseconds.
+    pub election_timeout: Option<NonZeroU64>,
     pub cacert: Option<PathBuf>,
     pub cert: Option<PathBuf>,
     pub key: Option<PathBuf>,

@@ -143,6 +143,7 @@ impl Start {
     fn offline_world(&self, file: &FileConfig) -> anyhow::Result<World> {
         let settings = Settings {
             file: self.flags.open.clone(),
+            thresholds: self.flags.thresholds(),
             hide: file.hide.clone(),
             encryption: EncryptionConfig::load(self.flags.encryption_config.as_deref())?,
             zone: TimeZone::system(),
@@ -287,6 +288,7 @@ impl Start {
         let settings = Settings {
             name: name.map(str::to_owned),
             interval: flags.refresh,
+            thresholds: flags.thresholds(),
             hide: file.hide.clone(),
             encryption: EncryptionConfig::load(flags.encryption_config.as_deref())?,
             backup: profile.map_or_else(Vec::new, |profile| profile.backup.clone()),

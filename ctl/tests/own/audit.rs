@@ -7,6 +7,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::audit::{AuditOptions, Comparison};
 use quorate_cluster::model::{Collector, CollectorOptions};
 use serde_json::Value;
+use std::process::Command;
 use std::time::Duration;
 use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_ports, reference};
 
@@ -108,4 +109,26 @@ fn missing_key_usages_are_reported() {
     });
     let findings = report["findings"].to_string();
     assert!(findings.contains("not allow serverAuth") && findings.contains("not allow clientAuth"));
+}
+
+#[test]
+fn both_tools_take_the_raft_timeouts() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = etcd(Version::V3_7_4, dir.path(), 3);
+    let url = &cluster.client_urls()[0];
+    let endpoint = format!("--endpoints={url}");
+    let flags = [&*endpoint, "--heartbeat-interval=250", "--election-timeout=2500"];
+    let is_tuned =
+        |report: &Value| report.to_string().contains("is 250 ms and the election timeout 2500 ms");
+    doctor_until(&flags, is_tuned);
+    let config = dir.path().join("dashboard.yaml");
+    let profile =
+        format!("{{endpoints: '{url}', heartbeat-interval: 250, election-timeout: 2500}}");
+    std::fs::write(&config, format!("profiles: {{tuned: {profile}}}")).unwrap();
+    for flags in [&flags[..], &["--profile=tuned"]] {
+        let mut dashboard = Command::new(super::quorate_server().with_file_name("quorate-tui"));
+        dashboard.args(flags).arg("--output=json").arg("--config").arg(&config);
+        let mut report = || serde_json::from_slice(&dashboard.output().unwrap().stdout).unwrap();
+        assert!((0..5).any(|_| is_tuned(&report())), "{flags:?}");
+    }
 }

@@ -73,7 +73,8 @@ fn slow_network(suspects: &[&MemberSnapshot], took: Duration, thresholds: &Thres
         .subject("")
         .advice(format!(
             "Late heartbeats cause elections. Fix the network, unless the members are short of CPU, which looks the \
-             same. If the distance is intended, restart the members one at a time with --heartbeat-interval={heartbeat} --election-timeout={}.",
+             same. If the distance is intended, restart the members one at a time with --heartbeat-interval={heartbeat} --election-timeout={}. \
+             Members do not report these flags, so pass them to this tool too.",
             heartbeat * 10
         ))
         .chart(Measure::Read)
