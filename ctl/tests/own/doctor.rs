@@ -204,7 +204,7 @@ async fn compact(client: &Client, revision: i64) {
     }
 }
 
-async fn metric(url: &str, name: &str) -> u64 {
+pub(super) async fn metric(url: &str, name: &str) -> u64 {
     let http = HttpEndpoint::new(&Config::new([url]), url).unwrap();
     let page = http.get("/metrics", Duration::from_secs(30)).await.unwrap();
     page.text().lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()

@@ -1,5 +1,6 @@
 //! `du` on skewed data, compared with what was written, for etcd and Quorate.
 
+use super::doctor::metric;
 use super::{ctl, ctl_ok, json, quorate_server};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config};
@@ -8,6 +9,7 @@ use quorate_keyspace::usage::{Options, of_cluster};
 use serde_json::Value;
 use std::collections::BTreeMap;
 use std::path::Path;
+use std::time::{Duration, Instant};
 use testbed::{Cluster, Plan, Version, reference};
 
 /// The size of each live key, and of each old version or deletion.
@@ -192,4 +194,29 @@ async fn a_scan_survives_a_compaction_and_explains_missing_permissions() {
     assert!(error.contains("permission denied. Choose a prefix"), "{error}");
     let own = json(&["--endpoints", &url, "--user=app:secret", "du", "/registry/events/"]);
     written.check(&own["root"], false);
+}
+
+#[tokio::test]
+async fn a_scan_keeps_to_its_rate_and_stops_when_it_is_dropped() {
+    let directory = tempfile::tempdir().unwrap();
+    let (_cluster, url, client) =
+        start(&reference(Version::V3_7_4, "etcd"), directory.path()).await;
+    let live: u64 = Written::skewed(&client, &url).await.live.values().sum();
+    let started = Instant::now();
+    ctl_ok(&["--endpoints", &url, "du", "--rate=2"]);
+    assert!(started.elapsed().as_secs_f64() > live as f64 / f64::from(2 << 20));
+
+    let ranges = || metric(&url, "etcd_mvcc_range_total");
+    let (first_page, mut has_begun) = tokio::sync::watch::channel(());
+    let progress = Progress::new(move |_, _, _| first_page.send_replace(()));
+    let options = Options { prefix: "/".into(), depth: 1, top_keys: 1, prefixes_max: 10 };
+    tokio::select! {
+        _ = of_cluster(&client, &options, 4 << 20, &progress) => panic!("the scan has several pages"),
+        _ = has_begun.changed() => {}
+    }
+    // A request that was already sent may still arrive.
+    tokio::time::sleep(Duration::from_millis(300)).await;
+    let before = ranges().await;
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    assert_eq!(ranges().await, before);
 }
