@@ -2,10 +2,11 @@
 
 use super::ctl_ok;
 use super::doctor::{doctor_until, entry, etcd, filled, has_finding, scans};
-use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
+use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Comparison};
 use quorate_cluster::model::{Collector, CollectorOptions};
+use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
@@ -54,6 +55,38 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
     doctor_until(&[&endpoint], says("not_checked", "had no stored hash"));
     assert_eq!(scans(&cluster).await, 1);
+}
+
+/// Until its next write, the member reports the applied index from before the snapshot.
+#[tokio::test]
+async fn a_member_that_installed_a_snapshot_is_not_stalled() {
+    let dir = tempfile::tempdir().unwrap();
+    let program = reference(Version::V3_6_18, "etcd");
+    let extra = &["--snapshot-count=20".into(), "--snapshot-catchup-entries=5".into()];
+    let mut cluster =
+        Cluster::start(&Plan { program: &program, members: 3, dir: dir.path(), extra }).unwrap();
+    let urls = cluster.client_urls();
+    let connect = |at: usize| Client::connect(Config::new([urls[at].clone()]));
+    let (first, third) = (connect(0).await.unwrap(), connect(2).await.unwrap());
+    let status = first.maintenance().status().await.unwrap();
+    let id = format!("{:x}", status.header.unwrap().member_id);
+    ctl_ok(&["--endpoints", &urls.join(","), "move-leader", &id]);
+    let process = &mut cluster.members[2].process;
+    process.signal(Signal::STOP).unwrap();
+    // More than the messages that can be in flight, so that the member cannot catch up from the log.
+    for _ in 0..70 {
+        let put = pb::PutRequest { key: "key".into(), ..Default::default() };
+        let kv = first.kv();
+        futures::future::try_join_all((0..100).map(|_| kv.put(put.clone()))).await.unwrap();
+    }
+    tokio::time::sleep(Duration::from_secs(6)).await;
+    process.signal(Signal::CONT).unwrap();
+    let endpoint = format!("--endpoints={}", urls[0]);
+    doctor_until(&[&endpoint], |it| {
+        ["stall", "member-lag"].iter().all(|rule| entry(it, "passed", rule).is_some())
+    });
+    let status = third.maintenance().status().await.unwrap();
+    assert!(status.raft_applied_index + 1000 < status.raft_index, "not staged: {status:?}");
 }
 
 /// Three etcd members with mutual TLS, and the flags of a client without its endpoints.

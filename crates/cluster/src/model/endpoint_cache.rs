@@ -12,7 +12,7 @@ use super::observation::{
     MemberListReply, Observation, ProbeError, ProbeKind, ProbeResponse, StatusReply,
 };
 use super::peer_report::PeerTraffic;
-use super::progress::ProgressTracker;
+use super::progress::{AppliedProof, ProgressTracker};
 use super::value::NO_RESPONSE_YET;
 use super::{Histogram, HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
 
@@ -121,6 +121,7 @@ pub(super) struct EndpointCache {
     pub puts: RateWindow,
     pub revisions: RateWindow,
     pub progress: ProgressTracker,
+    applied: AppliedProof,
     pub consensus: ConsensusTimer,
     pub load: LoadWindow,
     /// What this member's metrics show about its traffic with each peer.
@@ -147,6 +148,7 @@ impl EndpointCache {
             puts: RateWindow::default(),
             revisions: RateWindow::default(),
             progress: ProgressTracker::default(),
+            applied: AppliedProof::default(),
             consensus: ConsensusTimer::default(),
             load: LoadWindow::default(),
             traffic: BTreeMap::new(),
@@ -164,6 +166,7 @@ impl EndpointCache {
             (_, Ok(ProbeResponse::Members(answer))) => self.members.note(at, Ok(answer)),
             (_, Ok(ProbeResponse::Metrics(scrape))) => self.note_scrape(at, *scrape),
             (_, Ok(ProbeResponse::Read(took))) => {
+                self.applied.note_read();
                 self.consensus.note_read(took);
                 self.read.note(at, Ok(took));
             }
@@ -174,13 +177,14 @@ impl EndpointCache {
         }
     }
 
-    fn note_status(&mut self, at: Duration, answer: StatusReply, took: Duration) {
+    fn note_status(&mut self, at: Duration, mut answer: StatusReply, took: Duration) {
         if let Some((_, (before, _))) = &self.status.good
             && before.member_id != answer.member_id
         {
             // A different member now responds at this URL, so its predecessor's counters are meaningless.
             *self = Self::new(&self.endpoint, self.origin);
         }
+        self.applied.correct(&mut answer);
         self.progress.note_status(at, &answer);
         self.consensus.note_status(took);
         self.revisions.push(at, answer.revision as f64, RATE_WINDOW);

@@ -49,6 +49,35 @@ struct Position {
     revision: i64,
 }
 
+/// Corrects an outdated applied index. After it has installed a Raft snapshot, etcd reports its previous index until it
+/// applies another entry. A successful linearizable read proves that it has applied everything that was committed
+/// before the read began.
+#[derive(Debug, Default)]
+pub(super) struct AppliedProof {
+    /// The applied and commit indexes of the last Status response.
+    reported: Option<(u64, u64)>,
+    /// `reported` as of the end of the last read, and therefore before the start of the next one.
+    before_read: Option<(u64, u64)>,
+    proven: Option<(u64, u64)>,
+}
+
+impl AppliedProof {
+    pub(super) fn note_read(&mut self) {
+        self.proven = std::mem::replace(&mut self.before_read, self.reported);
+    }
+
+    /// The proof holds only for as long as the member reports the same applied index.
+    pub(super) fn correct(&mut self, status: &mut StatusReply) {
+        self.reported = status.applied_index.map(|applied| (applied, status.commit_index));
+        if let Some((applied, committed)) = self.proven
+            && status.applied_index == Some(applied)
+            && committed <= status.commit_index
+        {
+            status.applied_index = Some(applied.max(committed));
+        }
+    }
+}
+
 /// Consecutive scrapes with pending proposals and the same number of fsyncs.
 #[derive(Debug, Clone, Copy)]
 struct Pending {
@@ -127,6 +156,23 @@ mod tests {
         assert_eq!(stalled(&[(0, 5, 5), (60, 5, 5)]), 0, "idle time does not count");
         assert_eq!(stalled(&[(0, 5, 5), (64, 5, 5)]), 4);
         assert_eq!(stalled(&[(0, 5, 5), (64, 9, 6)]), 0, "slow, but moving");
+    }
+
+    #[test]
+    fn a_read_proves_only_what_was_committed_before_it() {
+        let applied = |proof: &mut AppliedProof, commit_index, applied| {
+            let mut reply = StatusReply { commit_index, applied_index: Some(applied), ..status(1) };
+            proof.correct(&mut reply);
+            reply.applied_index.unwrap()
+        };
+        let proof = &mut AppliedProof::default();
+        assert_eq!(applied(proof, 70, 3), 3);
+        proof.note_read();
+        assert_eq!(applied(proof, 70, 3), 3, "that read may have begun earlier");
+        proof.note_read();
+        assert_eq!(applied(proof, 70, 3), 70);
+        assert_eq!(applied(proof, 75, 3), 70, "a stall after the read");
+        assert_eq!(applied(proof, 75, 2), 2, "a restart");
     }
 
     #[test]
