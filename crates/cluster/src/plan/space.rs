@@ -125,11 +125,8 @@ pub(super) fn compare_step(
         None => "compare hashes: verify that all voters agree".to_owned(),
     };
     let agreeing: Vec<_> = voters(cluster).filter(|voter| Some(voter.id) != except).collect();
-    let trusted = agreeing.iter().filter(|voter| Some(voter.id) != gone);
-    let revision =
-        trusted.filter_map(|voter| voter.revision.last()).max().copied().unwrap_or_default();
-    let words = ["endpoint", "hashkv", "--rev", &revision.to_string(), "-w", "json"];
-    let etcdctl = Etcdctl::without(cluster, gone);
+    let words = ["endpoint", "hashkv", "-w", "json"];
+    let etcdctl = Etcdctl::without(cluster, gone.or(except));
     let suspect = except.and_then(|id| cluster.member(id)).map(|it| Target::of(cluster, it));
     let hashes = match gone {
         // The replacement's URL is only known once it has started.
@@ -142,7 +139,18 @@ pub(super) fn compare_step(
     // A learner that a repair is about to promote is a voter by the time of this step.
     let is_promoted = gone.and_then(|id| cluster.member(id)).is_some_and(|it| it.is_learner);
     let n_agreeing = agreeing.len() + usize::from(is_promoted);
-    let command = format!("{hashes} 2>&1 | {}", verify_hashes(n_agreeing, suspect.as_ref()));
+    let verify = verify_hashes(n_agreeing, suspect.as_ref());
+    // The revision is looked up when the command runs, because a compaction may have discarded the plan's by then.
+    let status = etcdctl.line(&["endpoint", "status", "-w", "fields"]);
+    let now = format!(r#""$({status} | sed -n 's/^"Revision" : //p')""#);
+    let command = match suspect {
+        Some(_) => format!("{hashes} --rev {now} 2>&1 | {verify}"),
+        // If the current revision is that of a compaction, only 0 works: each member then hashes its latest revision.
+        // That can make equal data look different, so it cannot convict a suspect.
+        None => format!(
+            r#"(for rev in {now} 0; do {hashes} --rev "$rev" 2>&1 | {verify} && exit; done; false)"#
+        ),
+    };
     Step { what, command, action: Action::CompareContents { except } }
 }
 

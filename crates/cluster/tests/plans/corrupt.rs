@@ -179,7 +179,18 @@ async fn interrupted_repair_is_resumed() {
         run_with_start(&mut cluster, &client, &server, &resume).await;
         assert!(!settled(&client).await.member(learner).expect("the same member").is_learner);
         let steps = plan(&snapshot, &resume).steps;
-        shell(&steps[steps.len() - 2].command);
+        let comparison = &steps[steps.len() - 2].command;
+        shell(comparison);
+        // It still works after a compaction, with and without a write since.
+        let revision = put(&client, "later", vec![1]).await.expect("a write");
+        shell(&format!(
+            "etcdctl --endpoints={} compact {revision} --physical",
+            cluster.endpoint(0)
+        ));
+        settled(&client).await;
+        shell(comparison);
+        put(&client, "later", vec![2]).await.expect("a write");
+        assert_eq!(shell(comparison).matches("\"hash\":").count(), 3, "one round of hashes");
     }
 }
 
@@ -240,6 +251,7 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
     assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
+    shell(&format!("! {}", plan(&snapshot, &repair(learner)).steps[0].command));
 }
 
 /// Overwrites the marked value in place, as a failing disk would. etcd sees the change through its memory map.
