@@ -265,6 +265,13 @@ async fn scanned_only_on_request(version: Version) {
     compact_twice(&client).await;
     let is_named = |it: &Value| has_finding(it, "consistency", "m3 holds different data");
     doctor_until(&[&endpoint], is_named);
+
+    // A restart discards the stored hash of a good member. The other two still disagree.
+    cluster.members[1].process.kill().unwrap();
+    cluster.members[1].process.start().unwrap();
+    cluster.wait_ready().unwrap();
+    let report = doctor_until(&[&endpoint], says("findings", "m2 was not hashed"));
+    assert!(says("not_checked", "m2 has no usable one")(&report) && !is_named(&report));
     assert_eq!(scans(&cluster).await, 0);
     doctor_until(&[&endpoint, "--force-hashes"], is_named);
     assert!(scans(&cluster).await >= 3);

@@ -55,7 +55,8 @@ pub async fn compare_hashes(
         let cluster = snapshots.borrow().clone();
         let applied_by_all = voters(&cluster).filter_map(|member| member.revision.known()).min();
         let revision = applied_by_all.copied().unwrap_or_default();
-        match attempt(client, &cluster, Source::Data(revision), limit).await {
+        let asked = voters(&cluster).collect();
+        match attempt(client, &cluster, asked, Source::Data(revision), limit).await {
             // If a hash is missing, that member may still be hashing, so the comparison is not repeated.
             Some(found) if differs(&found) && found.gaps.is_empty() && unconfirmed.is_none() => {
                 unconfirmed = Some(found);
@@ -90,10 +91,10 @@ pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberS
 pub(super) async fn attempt(
     client: &Client,
     cluster: &ClusterSnapshot,
+    mut voters: Vec<&MemberSnapshot>,
     source: Source,
     limit: Duration,
 ) -> Option<Comparison> {
-    let mut voters: Vec<&MemberSnapshot> = voters(cluster).collect();
     let mut comparison = Comparison::default();
     if voters.len() < 2 {
         return Some(comparison);

@@ -3,11 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::Timestamp;
 use quorate_client::Client;
 use tokio::sync::watch;
 
-use super::{Comparison, Gap, compare_hashes, stored_hashes};
+use super::stored_hashes::{self, Compaction};
+use super::{Comparison, Gap, compare_hashes};
 use crate::findings::{Severity, Thresholds, evaluate};
 use crate::model::ClusterSnapshot;
 use crate::plan::is_quorate;
@@ -32,12 +32,12 @@ const STRAIN_RULES: [&str; 8] = [
 ];
 
 /// A way to compare the voters' data.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+#[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Method {
     /// Every voter reads its current data.
     Scan,
-    /// Every voter returns the hash that it stored during this compaction.
-    Stored { revision: i64, at: Timestamp },
+    /// The voters that stored a hash during this compaction return it.
+    Stored(Compaction),
 }
 
 impl Method {
@@ -61,7 +61,7 @@ impl Method {
         if cluster.members.iter().any(is_quorate) {
             return reason_not_to_scan(cluster, thresholds).map_or(Ok(Self::Scan), Err);
         }
-        let (revision, at) = stored_hashes::last_compaction(cluster).map_err(|reason| {
+        let compaction = stored_hashes::last_compaction(cluster).map_err(|reason| {
             Gap::new(
                 format!("hashes were not compared, because hashing {size} would pause each member. Compactions store a hash, but {reason}"),
                 "With etcd 3.5.5 or later, check again after a compaction. Or run `quoratectl doctor --force-hashes` at a \
@@ -69,23 +69,28 @@ impl Method {
                  the page cache.",
             )
         })?;
-        Ok(Self::Stored { revision, at })
+        Ok(Self::Stored(compaction))
     }
 
     /// Once a member takes longer than `limit` to scan, no further member is hashed.
     pub async fn compare(
-        self,
+        &self,
         client: &Client,
         snapshots: &watch::Receiver<Arc<ClusterSnapshot>>,
         limit: Duration,
     ) -> Comparison {
         match self {
             Self::Scan => compare_hashes(client, snapshots, limit).await,
-            Self::Stored { revision, at } => {
+            Self::Stored(compaction) => {
                 let cluster = snapshots.borrow().clone();
-                stored_hashes::compare(client, &cluster, revision, at).await
+                stored_hashes::compare(client, &cluster, compaction).await
             }
         }
+    }
+
+    /// Whether `found` lacks voters only because they have no stored hash yet. Repeating it then pauses no member.
+    pub(super) fn awaits_stored_hashes(&self, found: &Comparison) -> bool {
+        matches!(self, Self::Stored(it) if !it.left_out.is_empty() && found.hashes.len() == it.holders.len())
     }
 }
 
@@ -133,7 +138,7 @@ mod tests {
             Method::choose(&cluster, &Thresholds::default())
         };
         assert_eq!(on(Value::Known("quorate-server".into())), Ok(Method::Scan));
-        assert!(matches!(on(Value::Known("etcd".into())), Ok(Method::Stored { .. })));
+        assert!(matches!(on(Value::Known("etcd".into())), Ok(Method::Stored(_))));
         let unknown = on(Value::unknown("HTTP 404")).unwrap_err();
         assert!(
             !unknown.reason.contains("would pause") && unknown.remedy.contains("--metrics-urls")

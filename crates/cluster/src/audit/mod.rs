@@ -27,3 +27,4 @@ pub use results::{
 pub(crate) use revisions::simultaneous_revisions;
 pub(crate) use schedule::Auditor;
 pub use schedule::{AuditOptions, Hashing};
+pub use stored_hashes::Compaction;

@@ -204,7 +204,9 @@ impl Task {
         let method = if is_requested { Ok(Method::Scan) } else { self.choose_method().await };
         let (found, pause) = match method {
             Ok(method) => {
-                (method.compare(&self.client, &self.snapshots, HASH_TIMEOUT).await, PAUSE)
+                let found = method.compare(&self.client, &self.snapshots, HASH_TIMEOUT).await;
+                let is_partial = method.awaits_stored_hashes(&found);
+                (found, if is_partial { PAUSE_WHILE_URGENT } else { PAUSE })
             }
             // Choosing again sends no requests.
             Err(gap) => (gap.into(), PAUSE_WHILE_URGENT),

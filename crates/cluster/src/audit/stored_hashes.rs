@@ -2,7 +2,7 @@
 //!
 //! A compaction hashes every key that is live at its revision, and the history since the previous compaction. HashKV
 //! returns that hash for exactly that revision (`HashByRev` in `server/storage/mvcc/hash.go`). A member that lacks the
-//! hash scans its database instead, so the request is sent only if the metrics show that every voter has it.
+//! hash scans its database instead, so the request goes only to the voters whose metrics show that they have it.
 //! The metrics can mislead, so the comparison also stops at the first member that has scanned.
 
 use std::time::Duration;
@@ -12,7 +12,7 @@ use quorate_client::Client;
 
 use super::hashes::{Source, attempt, voters};
 use super::{Comparison, Gap, HASH_TIMEOUT, MemberHash};
-use crate::model::{ClusterSnapshot, MemberSnapshot};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::text::ago;
 
 /// The first release that stores hashes.
@@ -28,14 +28,25 @@ const AGE_MAX: Duration = Duration::from_hours(25);
 /// This many revisions after the hash are always few, compared with the interval between two compactions.
 const LATER_REVISIONS_FEW: i64 = 1_000;
 
-/// Compares the voters' data as of the compaction that [`last_compaction`] returned.
+/// A compaction whose hash at least two voters have stored.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct Compaction {
+    revision: i64,
+    at: Timestamp,
+    pub(super) holders: Vec<MemberId>,
+    /// Why each other responding voter is not asked.
+    pub(super) left_out: Vec<String>,
+}
+
+/// Compares the holders' data as of the compaction.
 pub(super) async fn compare(
     client: &Client,
     cluster: &ClusterSnapshot,
-    revision: i64,
-    at: Timestamp,
+    compaction: &Compaction,
 ) -> Comparison {
-    let found = attempt(client, cluster, Source::Compaction(revision), HASH_TIMEOUT).await;
+    let Compaction { revision, at, ref holders, ref left_out } = *compaction;
+    let asked = voters(cluster).filter(|voter| holders.contains(&voter.id)).collect();
+    let found = attempt(client, cluster, asked, Source::Compaction(revision), HASH_TIMEOUT).await;
     let Some(mut found) = found else {
         let reason = "the stored hashes are not comparable, because the members' last compactions cover different revisions";
         return Gap::new(reason, "Check again after the next compaction.").into();
@@ -47,6 +58,12 @@ pub(super) async fn compare(
             "Run `quoratectl doctor --force-hashes` at a quiet time. It pauses each member in turn.",
         ));
     }
+    found.gaps.extend(left_out.iter().map(|reason| {
+        Gap::new(
+            format!("not every voter's stored hash was compared, because {reason}"),
+            "Check again after two more compactions, or run `quoratectl doctor --force-hashes` at a quiet time.",
+        )
+    }));
     Comparison { stored_at: Some(at), later_revisions: later, ..found }
 }
 
@@ -59,23 +76,46 @@ fn covers_little(hash: &MemberHash, later: i64) -> bool {
     later > hash.revision / 4 || later > interval.saturating_mul(3).max(LATER_REVISIONS_FEW)
 }
 
-/// The revision and time of the compaction whose hash every responding voter has stored.
+/// The compaction whose hash the most responding voters have stored. Of two such compactions, the later one.
 ///
 /// # Errors
 /// A lower-case reason why the stored hashes cannot be used.
-pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<(i64, Timestamp), String> {
-    let each = voters(cluster).map(|member| {
-        stored_by(member).map_err(|why| format!("{} has no usable one: {why}", member.label()))
-    });
-    let each = each.collect::<Result<Vec<_>, _>>()?;
-    let &(revision, at) = each.iter().min_by_key(|(_, at)| *at).ok_or("no voter responds")?;
-    if each.iter().any(|other| other.0 != revision || other.1.duration_since(at) > SPREAD_MAX) {
-        return Err("the members did not finish their last compaction together".into());
+pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, String> {
+    let candidates = voters(cluster).filter_map(|member| stored_by(member).ok());
+    let candidates = candidates.map(|(revision, at)| holders_of(cluster, revision, at));
+    let Some(best) = candidates.max_by_key(|it| (it.holders.len(), it.at)) else {
+        let reason = voters(cluster).find_map(|it| Some(unusable(it, stored_by(it).err()?)));
+        return Err(reason.unwrap_or_else(|| "no voter responds".into()));
+    };
+    if let ([_], [reason, ..]) = (&best.holders[..], &best.left_out[..]) {
+        return Err(reason.clone());
     }
-    if cluster.at.duration_since(at).unsigned_abs() > AGE_MAX {
-        return Err(format!("the last compaction was {}", ago(at, cluster.at)));
+    if cluster.at.duration_since(best.at).unsigned_abs() > AGE_MAX {
+        return Err(format!("the last compaction was {}", ago(best.at, cluster.at)));
     }
-    Ok((revision, at))
+    Ok(best)
+}
+
+/// Sorts the voters by whether they finished the compaction to `revision` at the time `at`, or shortly before.
+fn holders_of(cluster: &ClusterSnapshot, revision: i64, at: Timestamp) -> Compaction {
+    let mut found = Compaction { revision, at, holders: Vec::new(), left_out: Vec::new() };
+    let is_together = |own| own <= at && at.duration_since(own) <= SPREAD_MAX;
+    for member in voters(cluster) {
+        let why = match stored_by(member) {
+            Ok(own) if own.0 == revision && is_together(own.1) => {
+                found.holders.push(member.id);
+                continue;
+            }
+            Ok(_) => "it did not finish its last compaction together with the others",
+            Err(why) => why,
+        };
+        found.left_out.push(unusable(member, why));
+    }
+    found
+}
+
+fn unusable(member: &MemberSnapshot, why: &str) -> String {
+    format!("{} has no usable one: {why}", member.label())
 }
 
 fn stored_by(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> {
@@ -107,18 +147,23 @@ mod tests {
     }
 
     #[test]
-    fn no_request_is_sent_unless_every_voter_has_the_hash() {
-        let after = |change: fn(&mut ClusterSnapshot)| {
+    fn only_voters_that_have_the_hash_are_asked() {
+        let asked = |change: fn(&mut ClusterSnapshot)| {
             let mut cluster = samples::healthy();
             change(&mut cluster);
-            last_compaction(&cluster).map(|(revision, _)| revision)
+            last_compaction(&cluster).map(|it| it.holders).unwrap_or_default()
         };
-        assert_eq!(after(|_| {}), Ok(1_200_000));
-        assert!(after(|it| it.members[1].version = Value::Known("3.5.10".into())).is_ok());
-        assert!(after(|it| it.members[1].version = Value::Known("3.5.4".into())).is_err());
-        assert!(after(|it| it.members[1].stored_hash_revision = Value::unknown("")).is_err());
-        assert!(after(|it| it.members[1].stored_hash_revision = Value::Known(7)).is_err());
-        assert!(after(|it| it.members[1].last_compaction = Value::Known(it.at)).is_err());
-        assert!(after(|it| it.at += SignedDuration::from_hours(2)).is_err());
+        assert_eq!(asked(|_| {}), samples::IDS);
+        assert_eq!(asked(|it| it.members[1].version = Value::Known("3.5.10".into())), samples::IDS);
+        let others = [samples::IDS[0], samples::IDS[2]];
+        assert_eq!(asked(|it| it.members[1].version = Value::Known("3.5.4".into())), others);
+        assert_eq!(asked(|it| it.members[1].stored_hash_revision = Value::unknown("")), others);
+        assert_eq!(asked(|it| it.members[1].stored_hash_revision = Value::Known(7)), others);
+        assert_eq!(asked(|it| it.members[1].last_compaction = Value::Known(it.at)), others);
+        assert!(asked(|it| it.at += SignedDuration::from_hours(2)).is_empty());
+        let only_one = |it: &mut ClusterSnapshot| {
+            it.members[1..].iter_mut().for_each(|m| m.stored_hash_revision = Value::unknown(""));
+        };
+        assert!(asked(only_one).is_empty());
     }
 }
