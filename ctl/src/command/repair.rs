@@ -13,6 +13,11 @@ use tokio::sync::{mpsc, watch};
 /// Capacity of the queue of progress reports.
 const PROGRESS_MAX: usize = 64;
 
+/// The next step if a repair was interrupted between the removal and the addition.
+const ADD_AGAIN: &str = ". If an interrupted repair has already removed the member, add it again with `quoratectl member \
+                         add NAME --learner --peer-urls URL --guarded`. Then resume with the ID that this prints: \
+                         `quoratectl repair ID --name NAME --guarded`";
+
 /// Replaces a member whose data differs from the majority's, and clears the CORRUPT alarm
 ///
 /// Compares the voters' hashes, and stops unless the member differs from a majority that agrees.
@@ -76,14 +81,14 @@ fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
             let resume = cluster.members.iter().find(|member| member.is_learner).map(|learner| {
                 let name = if learner.name.is_empty() { " --name NAME" } else { "" };
                 format!(
-                    ". To resume an interrupted repair, pass its learner: repair {}{name}",
+                    ". To resume an interrupted repair, pass its learner: repair {}{name} --guarded",
                     learner.id
                 )
             });
             let text = format!(
                 "{wanted:?} does not identify a member. The members are {}{}",
                 members.join(", "),
-                resume.unwrap_or_default()
+                resume.as_deref().unwrap_or(ADD_AGAIN)
             );
             Err(Failure::bad_args(text))
         }

@@ -157,10 +157,14 @@ impl<'a> Comparison<'a> {
             // raises the alarm for a follower.
             self.all_agree()
                 .map_err(|why| format!("this member agrees with the majority: {why}"))?;
-            return Err(
-                "all voters have the same data, so none needs replacing. Disarm any CORRUPT alarm"
-                    .into(),
-            );
+            let revision = self.revision;
+            return Err(format!(
+                "all voters have the same data at revision {revision}, so none needs replacing. If `doctor` reports \
+                 different hashes from the last compaction, the keys that differed have since been overwritten or \
+                 deleted, and only reads of older revisions can still differ. A compaction to revision {revision} or \
+                 later ends that: wait for it, or run `etcdctl compact {revision}`. Then check the member's disk, and \
+                 disarm any CORRUPT alarm"
+            ));
         };
         // The replacement gets its data from the leader, so the leader must hold the majority's data. The plan moves
         // leadership away from the suspect, but if several members have diverged, the new leader could be another one
@@ -185,7 +189,7 @@ impl<'a> Comparison<'a> {
                 let groups: Vec<String> = self.groups.iter().map(|group| names(group)).collect();
                 Err(format!(
                     "no majority of the voters has the same data at revision {} ({}), so the correct data cannot be \
-                     identified. Keep every data directory, and restore the cluster from a backup",
+                     identified. Keep every data directory, and follow the advice of `quoratectl doctor --force-hashes`",
                     self.revision,
                     groups.join(" | ")
                 ))
