@@ -5,8 +5,10 @@
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
+use crate::terminal::print_error;
+use quorate_cluster::audit::compare_voters;
 use quorate_cluster::model::{ClusterSnapshot, Collector, UnmatchedState};
-use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError};
+use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, Verdict};
 use std::sync::Arc;
 
 #[derive(clap::Args, Clone, Copy, Debug, Default)]
@@ -30,6 +32,24 @@ impl Guard {
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let plan = plan(&*inspect(session).await?);
+        self.confirm_plan(session, plan)
+    }
+
+    /// Like [`Guard::confirm`], for a plan that adds or promotes a member. Compares the voters' data first, and prints
+    /// the plan's warnings.
+    pub async fn confirm_addition(
+        self,
+        session: &Session,
+        plan: impl FnOnce(&ClusterSnapshot) -> Plan,
+    ) -> Outcome<Option<ConfirmedPlan>> {
+        let mut cluster = Arc::unwrap_or_clone(inspect(session).await?);
+        let (metrics_urls, limit) = (&session.flags.metrics_urls, session.flags.command_timeout());
+        cluster.audit = Box::pin(compare_voters(&session.client, metrics_urls, limit)).await.audit;
+        let plan = plan(&cluster);
+        if !self.dry_run && !plan.is_blocked() {
+            let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
+            warnings.for_each(|check| print_error(format!("Warning: {}", check.found)));
+        }
         self.confirm_plan(session, plan)
     }
 

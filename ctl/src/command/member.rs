@@ -8,8 +8,8 @@ use crate::go::quote;
 use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_cluster::model::{ClusterSnapshot, MemberId};
-use quorate_cluster::plan::{self, Plan, StepOutput};
+use quorate_cluster::model::MemberId;
+use quorate_cluster::plan::{self, StepOutput};
 use std::ffi::OsString;
 
 /// Adds, changes, removes and lists the members of the cluster
@@ -80,7 +80,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
-                return guarded(guard, session, &[], plan).await;
+                return apply(guard.confirm(session, plan).await?, session, &[]).await;
             }
             let response = cluster.member_remove(id).await?;
             session.printer.print(&Output::MemberRemove { id, response })
@@ -95,7 +95,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
-                return guarded(guard, session, &[], plan).await;
+                return apply(guard.confirm_addition(session, plan).await?, session, &[]).await;
             }
             let response = cluster.member_promote(id).await?;
             session.printer.print(&Output::MemberPromote { id, response })
@@ -165,7 +165,8 @@ async fn add(
     let urls = split_urls(peer_urls)?;
     if guard.is_enabled() {
         let plan = |cluster: &_| plan::member_add(cluster, &name, urls, learner);
-        return guarded(guard, session, &[&name, peer_urls], plan).await;
+        let confirmed = guard.confirm_addition(session, plan).await?;
+        return apply(confirmed, session, &[&name, peer_urls]).await;
     }
     let cluster = session.client.cluster();
     let response = if learner {
@@ -191,15 +192,14 @@ fn print_added(
     Ok(())
 }
 
-/// Prints a plan, or applies it and prints the usual output. `added` holds the name and peer URLs
-/// of a new member.
-async fn guarded(
-    guard: Guard,
+/// Applies a plan, unless this is a dry run, and prints the usual output. `added` holds the name and
+/// peer URLs of a new member.
+async fn apply(
+    confirmed: Option<plan::ConfirmedPlan>,
     session: &Session,
     added: &[&str],
-    plan: impl FnOnce(&ClusterSnapshot) -> Plan,
 ) -> Outcome {
-    let Some(confirmed) = guard.confirm(session, plan).await? else { return Ok(()) };
+    let Some(confirmed) = confirmed else { return Ok(()) };
     let mut made = Vec::new();
     let run = confirmed.run(&session.client, |step, reply| made.push((step.action.clone(), reply)));
     run.await.map_err(guard::failure)?;

@@ -1,6 +1,7 @@
 //! `doctor` against real etcd and Quorate clusters.
 
 use super::audit::{dashboard_comparison, says};
+use super::divergence::damage_m3;
 use super::{ctl, ctl_ok, quorate_server};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
@@ -145,7 +146,7 @@ fn no_member_is_hashed_after_a_slow_follower() {
 }
 
 /// A value that can be found in a database file.
-const MARK: &[u8] = b"a-value-that-is-nowhere-else";
+pub(super) const MARK: &[u8] = b"a-value-that-is-nowhere-else";
 
 /// Writes values of 1.2 KB until the database has this size.
 async fn fill(client: &Client, bytes: i64) {
@@ -250,17 +251,7 @@ async fn scanned_only_on_request(version: Version) {
     doctor_until(&[&endpoint], says("passed", "Later revisions not hashed: 1."));
     assert!(dashboard_comparison(&client).await.stored_at.is_some());
 
-    cluster.members[2].process.kill().unwrap();
-    let file = dir.path().join("m3/member/snap/db");
-    let mut data = std::fs::read(&file).unwrap();
-    for at in 0..data.len() {
-        if data[at] == MARK[0] && data[at..].starts_with(MARK) {
-            data[at] += 1;
-        }
-    }
-    std::fs::write(file, data).unwrap();
-    cluster.members[2].process.start().unwrap();
-    cluster.wait_ready().unwrap();
+    damage_m3(&mut cluster, dir.path());
     doctor_until(&[&endpoint], says("not_checked", "m3 has no usable one"));
     compact_twice(&client).await;
     let is_named = |it: &Value| has_finding(it, "consistency", "m3 holds different data");
@@ -275,6 +266,15 @@ async fn scanned_only_on_request(version: Version) {
     assert_eq!(scans(&cluster).await, 0);
     doctor_until(&[&endpoint, "--force-hashes"], is_named);
     assert!(scans(&cluster).await >= 3);
+
+    // Once the key is overwritten, only the stored hashes differ. The repair explains that, and its advice ends it.
+    compact_twice(&client).await;
+    ctl_ok(&[&endpoint, "put", "/marked", "new"]);
+    doctor_until(&[&endpoint], says("findings", "have been overwritten since"));
+    let refusal = String::from_utf8(ctl(&[&endpoint, "repair", "m3", "--guarded"]).stderr).unwrap();
+    let (_, rest) = refusal.split_once("`etcdctl compact ").expect(&refusal);
+    compact(&client, rest.split('`').next().unwrap().parse().unwrap()).await;
+    doctor_until(&[&endpoint], says("passed", "by the last compaction"));
 }
 
 /// Runs `doctor` while a client writes through each member. Returns the report, its duration, and the longest pause of

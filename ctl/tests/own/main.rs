@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 mod audit;
+mod divergence;
 mod doctor;
 mod du;
 mod guarded;

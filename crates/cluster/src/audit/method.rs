@@ -6,6 +6,7 @@ use std::time::Duration;
 use quorate_client::Client;
 use tokio::sync::watch;
 
+use super::hashes::voters;
 use super::stored_hashes::{self, Compaction};
 use super::{Comparison, Gap, compare_hashes};
 use crate::findings::{Severity, Thresholds, evaluate};
@@ -19,17 +20,10 @@ const QUICK_HASH_BYTES: u64 = 64 << 20;
 /// The default quota. Quorate is unlikely to hash more within the default time limit.
 const HASH_UP_TO_BYTES: u64 = 2 << 30;
 
-/// A warning from one of these rules means that hashing would be slow, or that the cluster cannot spare a member.
-const STRAIN_RULES: [&str; 8] = [
-    "quorum",
-    "stall",
-    "member-lag",
-    "large-reads",
-    "write-storm",
-    "fsync",
-    "commit",
-    "read-latency",
-];
+/// A warning from one of these rules means that hashing would be slow. A member that is down is no reason to skip it:
+/// the others must be compared before that member is replaced.
+const STRAIN_RULES: [&str; 7] =
+    ["stall", "member-lag", "large-reads", "write-storm", "fsync", "commit", "read-latency"];
 
 /// A way to compare the voters' data.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -94,6 +88,11 @@ impl Method {
     }
 }
 
+/// Whether the metrics that [`Method::choose`] needs have been read, if they can be read at all.
+pub(super) fn can_choose(cluster: &ClusterSnapshot) -> bool {
+    is_small(cluster) || voters(cluster).all(|it| !it.stored_hash_revision.is_pending())
+}
+
 pub(super) fn is_small(cluster: &ClusterSnapshot) -> bool {
     in_use(cluster) <= QUICK_HASH_BYTES
 }
@@ -139,6 +138,12 @@ mod tests {
         };
         assert_eq!(on(Value::Known("quorate-server".into())), Ok(Method::Scan));
         assert!(matches!(on(Value::Known("etcd".into())), Ok(Method::Stored(_))));
+        let mut degraded = samples::one_down();
+        for member in &mut degraded.members[..2] {
+            member.program = Value::Known("quorate-server".into());
+            member.db_in_use = Value::Known(65 << 20);
+        }
+        assert_eq!(Method::choose(&degraded, &Thresholds::default()), Ok(Method::Scan));
         let unknown = on(Value::unknown("HTTP 404")).unwrap_err();
         assert!(
             !unknown.reason.contains("would pause") && unknown.remedy.contains("--metrics-urls")

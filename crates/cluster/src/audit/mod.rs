@@ -14,6 +14,7 @@ mod results;
 mod revisions;
 mod schedule;
 mod stored_hashes;
+mod voters;
 
 pub use backup::{BackupSource, agent_for, background_command};
 pub(crate) use hashes::hash_data;
@@ -28,3 +29,4 @@ pub(crate) use revisions::simultaneous_revisions;
 pub(crate) use schedule::Auditor;
 pub use schedule::{AuditOptions, Hashing};
 pub use stored_hashes::Compaction;
+pub use voters::compare_voters;

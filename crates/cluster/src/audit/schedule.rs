@@ -9,7 +9,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, timeout};
 
-use super::method::is_small;
+use super::method::{can_choose, is_small};
 use super::{
     Audit, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Method, anonymous, backup,
     certificates, hashes, leases, revisions,
@@ -233,11 +233,7 @@ impl Task {
                 "Run `quoratectl doctor`.",
             ));
         }
-        let is_scraped = |cluster: &Arc<ClusterSnapshot>| {
-            is_small(cluster)
-                || hashes::voters(cluster).all(|it| !it.stored_hash_revision.is_pending())
-        };
-        drop(timeout(self.timeout * 2, snapshots.wait_for(is_scraped)).await);
+        drop(timeout(self.timeout * 2, snapshots.wait_for(|it| can_choose(it))).await);
         let cluster = snapshots.borrow().clone();
         Method::choose(&cluster, &Thresholds::default())
     }
@@ -252,7 +248,7 @@ fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> 
     is_complete || hashes::differs(new) || !hashes::differs(&old)
 }
 
-fn dated<T>(result: T) -> Option<Dated<T>> {
+pub(super) fn dated<T>(result: T) -> Option<Dated<T>> {
     Some(Dated { at: Timestamp::now(), result })
 }
 

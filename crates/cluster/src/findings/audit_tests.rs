@@ -88,6 +88,31 @@ fn without_a_majority_no_member_is_blamed() {
 }
 
 #[test]
+fn a_member_is_added_only_to_voters_that_agree() {
+    use crate::plan::Verdict::{Blocks, Holds, Warns};
+    let verdicts = |change: fn(&mut ClusterSnapshot)| {
+        let mut cluster = samples::one_down();
+        change(&mut cluster);
+        let peer_urls = vec!["http://10.0.0.9:2380".into()];
+        let acts = [
+            Operation::Replace { member: IDS[2], name: None, peer_urls: Vec::new() },
+            Operation::AddMember { name: "n9".into(), peer_urls },
+            Operation::Promote { member: IDS[2] },
+        ];
+        acts.map(|act| {
+            let mut checks = crate::plan::plan(&cluster, &act).checks.into_iter();
+            checks.find(|check| check.wanted.contains("same data")).unwrap().verdict
+        })
+    };
+    assert_eq!(verdicts(|_| {}), [Holds; 3]);
+    assert_eq!(verdicts(|s| comparison(s).hashes[0].hash = 5), [Blocks; 3]);
+    assert_eq!(verdicts(|s| at_rest(s, [2, 3, 3])), [Blocks; 3]);
+    assert_eq!(verdicts(|s| s.audit.data = None), [Warns; 3]);
+    assert_eq!(verdicts(|s| comparison(s).hashes.truncate(1)), [Warns; 3]);
+    assert_eq!(verdicts(|s| comparison(s).hashes[2].hash = 5)[0], Holds, "the dead one differed");
+}
+
+#[test]
 fn consistency_passes_only_if_every_voter_was_hashed() {
     let passed = report(|_| {}).passed.into_iter().find(|it| it.rule == "consistency").unwrap();
     assert!(passed.statement.ends_with("(hashed 4m ago)"), "{passed:?}");

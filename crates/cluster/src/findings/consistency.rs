@@ -20,47 +20,142 @@ struct Split<'a> {
     evidence: String,
 }
 
+/// Whether the voters hold the same data. A new member copies the leader's data, so adding one while they disagree
+/// can turn the wrong data into the majority's.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Agreement {
+    /// There is no second voter to compare with.
+    Alone,
+    /// With a lower-case statement of what was compared.
+    Same(String),
+    Different,
+    Unknown,
+}
+
+impl Agreement {
+    /// Ignores the voters in `leaving`, and voters that have never been compared because they are down.
+    pub fn of(cluster: &ClusterSnapshot, leaving: &[MemberId]) -> Self {
+        let stays = |m: &&MemberSnapshot| !m.is_learner && !leaving.contains(&m.id);
+        let divides = |split: &Split<'_>| {
+            split.groups.iter().filter(|group| group.iter().any(stays)).count() > 1
+        };
+        if splits(cluster).iter().any(divides) {
+            return Self::Different;
+        }
+        let running = cluster.members.iter().filter(stays).filter(|it| !it.state.is_removable());
+        let running: Vec<_> = running.collect();
+        if running.len() < 2 {
+            return Self::Alone;
+        }
+        let is_complete = cluster.audit.revisions.is_some()
+            && gaps(cluster).is_empty()
+            && running.iter().all(|member| is_hashed(cluster, member));
+        let statement = same_data(cluster, running.len()).filter(|_| is_complete);
+        statement.map_or(Self::Unknown, Self::Same)
+    }
+
+    /// What an operator must know before adding a member, in lower case.
+    pub fn caution(&self) -> Option<&'static str> {
+        match self {
+            Self::Alone | Self::Same(_) => None,
+            Self::Different => Some(
+                "the voters hold different data, and a new member would copy the leader's, which may be the wrong \
+                 data. Follow the consistency finding of `quoratectl doctor` first",
+            ),
+            Self::Unknown => Some(
+                "the voters' data was not fully compared, and a new member copies the leader's. To compare it first, run \
+                 `quoratectl doctor --force-hashes`, which pauses each etcd member in turn",
+            ),
+        }
+    }
+}
+
+/// Extends advice that tells the operator to add, start or promote a member.
+pub(super) fn before_adding(cluster: &ClusterSnapshot, advice: &str) -> String {
+    let agreement = Agreement::of(cluster, &[]);
+    let lead = match agreement {
+        Agreement::Different => "Do not add or promote a member yet",
+        _ => "Before you add or promote a member",
+    };
+    agreement.caution().map_or_else(|| advice.to_owned(), |why| format!("{advice} {lead}: {why}."))
+}
+
 pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if cluster.members.len() == 1 {
         return Verdict::NotApplicable("there is no other member to compare with".into());
     }
-    let data = cluster.audit.data.as_ref();
-    let revisions = by_revision(cluster).or_else(|| by_simultaneous_reads(cluster));
-    let splits = [data.and_then(|data| by_hash(cluster, data)), revisions];
-    let splits: Vec<Split<'_>> = splits.into_iter().flatten().collect();
+    let (splits, mut gaps) = (splits(cluster), gaps(cluster));
+    let responding = || cluster.members.iter().filter(|member| member.term.known().is_some());
+    gaps.extend(responding().filter(|member| member.is_learner).map(|learner| {
+        Gap::new(
+            format!(
+                "the data of {} was not hashed, because a learner rejects the request",
+                learner.label()
+            ),
+            "Check again once it has been promoted.",
+        )
+    }));
     if !splits.is_empty() {
-        return Verdict::Checked(findings(cluster, &splits));
+        return Verdict::Partly(findings(cluster, &splits), gaps);
     }
-    let Some(data) = data else { return Verdict::Blocked(not_audited(cluster)) };
-    let Comparison { hashes, gaps, stored_at, later_revisions } = &data.result;
-    let more = cluster.audit.revision_gaps.iter().filter(|gap| !gaps.contains(gap));
-    let gaps: Vec<Gap> = gaps.iter().chain(more).cloned().collect();
+    if cluster.audit.data.is_none() {
+        return Verdict::Blocked(not_audited(cluster));
+    }
     if !gaps.is_empty() {
         return Verdict::Partly(Vec::new(), gaps);
     }
     if cluster.audit.revisions.is_none() {
         return Verdict::Blocked(not_audited(cluster));
     }
-    let voters: Vec<_> = cluster.members.iter().filter(|member| !member.is_learner).collect();
-    if voters.len() == 1 {
+    let n_voters = voters(cluster.members.iter());
+    if n_voters == 1 {
         return Verdict::NotApplicable("there is no other voter to compare with".into());
     }
-    let is_hashed = |member: &MemberSnapshot| hashes.iter().any(|hash| hash.member == member.id);
-    let left_out = voters.iter().copied().filter(|m| m.term.known().is_some() && !is_hashed(m));
-    match (names(left_out), hashes.first()) {
-        (left_out, Some(hash)) if left_out.is_empty() => Verdict::Passed(format!(
-            "{} voters had the same data at revision {} (hashed {}){}",
-            voters.len(),
-            hash.revision,
-            when(cluster, data),
-            stored_at.map_or_else(String::new, |_| not_hashed(*later_revisions))
-        )),
-        (left_out, None) if left_out.is_empty() => Verdict::NotKnown("no voter responds".into()),
-        (left_out, _) => Verdict::Blocked(Gap::new(
+    let left_out = names(responding().filter(|member| !is_hashed(cluster, member)));
+    if !left_out.is_empty() {
+        return Verdict::Blocked(Gap::new(
             format!("the hash of {left_out} has not been compared with another member's"),
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
-        )),
+        ));
     }
+    same_data(cluster, n_voters)
+        .map_or_else(|| Verdict::NotKnown("no voter responds".into()), Verdict::Passed)
+}
+
+/// Each kind of evidence that shows a disagreement.
+fn splits(cluster: &ClusterSnapshot) -> Vec<Split<'_>> {
+    let hashes = cluster.audit.data.as_ref().and_then(|data| by_hash(cluster, data));
+    let revisions = by_revision(cluster).or_else(|| by_simultaneous_reads(cluster));
+    [hashes, revisions].into_iter().flatten().collect()
+}
+
+/// What the comparisons of hashes and revisions have left out.
+fn gaps(cluster: &ClusterSnapshot) -> Vec<Gap> {
+    let gaps = cluster.audit.data.as_ref().map_or(&[][..], |data| &data.result.gaps);
+    let more = cluster.audit.revision_gaps.iter().filter(|gap| !gaps.contains(gap));
+    gaps.iter().chain(more).cloned().collect()
+}
+
+fn is_hashed(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
+    let mut hashes = cluster.audit.data.iter().flat_map(|data| &data.result.hashes);
+    hashes.any(|hash| hash.member == member.id)
+}
+
+/// Whether the hashes are those of the last compaction, which say nothing about later writes.
+fn is_stored(cluster: &ClusterSnapshot) -> bool {
+    cluster.audit.data.as_ref().is_some_and(|data| data.result.stored_at.is_some())
+}
+
+/// The statement for equal hashes. `None` if there are no hashes.
+fn same_data(cluster: &ClusterSnapshot, n_voters: usize) -> Option<String> {
+    let data = cluster.audit.data.as_ref()?;
+    let Comparison { hashes, stored_at, later_revisions, .. } = &data.result;
+    Some(format!(
+        "{n_voters} voters had the same data at revision {} (hashed {}){}",
+        hashes.first()?.revision,
+        when(cluster, data),
+        stored_at.map_or_else(String::new, |_| not_hashed(*later_revisions))
+    ))
 }
 
 /// What a comparison of stored hashes leaves out.
@@ -165,33 +260,78 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
     let is_writable =
         !cluster.alarms.last().into_iter().flatten().any(|it| it.kind == AlarmKind::Corrupt);
-    let impact = if is_writable { "Its clients get wrong answers. " } else { "" };
+    let mut advice = String::from(match (is_writable, is_stored(cluster)) {
+        (false, _) => "",
+        (true, false) => "Its clients get wrong answers. ",
+        (true, true) => "Its clients may get wrong answers. ",
+    });
+    let down = cluster.members.iter().filter(|it| !it.is_learner && it.state.is_removable());
+    let down = names(down.filter(|it| it.id != member.id));
+    if !down.is_empty() {
+        advice += &format!(
+            "First restart {down}, or run `etcdctl member remove` for any whose disk is lost. "
+        );
+    }
+    advice += &format!(
+        "Replace {name}, so that it copies the majority's data. This discards any data that only {name} has, so save a \
+         snapshot of it first if that may matter. A member that joined after the data diverged has only copied the \
+         leader's, so if one did, check first that the majority is right."
+    );
+    if is_stored(cluster) {
+        advice += " The repair compares the current data first. If the keys that differ have been overwritten since the \
+                   compaction, it changes nothing, and a compaction past those writes ends this finding.";
+    }
     finding
-        .advice(format!(
-            "{impact}Replace {name}, so that it copies the majority's data. This discards any data that only {name} \
-             has, so save a snapshot of it first if that may matter."
-        ))
+        .advice(advice)
         .remedy(Remedy::by_plan(cluster, &format!("replace {name}"), repair))
-        .remedy(save_snapshots(cluster, "optional, and only possible before the replacement: save its data as a snapshot", &[member]))
+        .remedy(save_snapshots(
+            cluster,
+            "optional, and only possible before the replacement: save its data as a snapshot",
+            &[member],
+        ))
 }
 
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     let responding: Vec<_> =
         cluster.members.iter().filter(|m| !m.is_learner && m.term.known().is_some()).collect();
-    Finding::new("consistency", Severity::Critical, "members hold different data, and no majority agrees")
-        .advice(
-            "The evidence does not show which member is right, so do not replace any. Start the voters that are down, \
-             and check again. If there is still no majority, stop the clients, save every member's data, and restore \
-             all members from the one snapshot or backup that you trust.",
-        )
-        .remedy(save_snapshots(cluster, "save every member's data", &responding))
+    let title = "members hold different data, and no majority agrees";
+    let finding = Finding::new("consistency", Severity::Critical, title);
+    let stop = "The evidence does not show which member is right, so do not add or replace any: a new member copies \
+                the leader's data, right or wrong.";
+    let title = "save every member's data, and list the keys that differ";
+    let mut compare = save_snapshots(cluster, title, &responding);
+    compare.commands.extend(responding.windows(2).map(|pair| {
+        let (from, to) = (snapshot_file(pair[0]), snapshot_file(pair[1]));
+        format!("quorate-backup-agent diff --values --from-file {from} --to-file {to}")
+    }));
+    if is_stored(cluster) {
+        let left_out = names(responding.iter().copied().filter(|it| !is_hashed(cluster, it)));
+        let why = match left_out.is_empty() {
+            true => "These hashes are from the last compaction".into(),
+            false => format!("{left_out} was not hashed"),
+        };
+        return finding.remedy(compare).advice(format!(
+            "{stop} {why}, so run `quoratectl doctor --force-hashes`, and follow its advice. It hashes the current \
+             data, and pauses each member in turn."
+        ));
+    }
+    finding.remedy(compare).advice(format!(
+        "{stop} Start any voter that is down and still has its data, and check again. If there is still no majority, \
+         stop the clients and run the commands below. Decide which member is right, from the keys that differ, a backup \
+         or the members' logs. Make it the leader with `etcdctl move-leader ID`. With `etcdctl member remove ID`, \
+         remove the voters that are down, and then those that differ from it. Only then add new members. If no member \
+         is right, restore a backup."
+    ))
+}
+
+fn snapshot_file(member: &MemberSnapshot) -> String {
+    format!("member-{}.db", member.id)
 }
 
 fn save_snapshots(cluster: &ClusterSnapshot, title: &str, members: &[&MemberSnapshot]) -> Remedy {
     let etcdctl = Etcdctl::of(cluster);
     let save = |member: &&MemberSnapshot| {
-        let file = format!("member-{}.db", member.id);
-        etcdctl.at(&[Target::of(cluster, member)], &["snapshot", "save", &file])
+        etcdctl.at(&[Target::of(cluster, member)], &["snapshot", "save", &snapshot_file(member)])
     };
     Remedy { commands: members.iter().map(save).collect(), ..Remedy::manual(title, &[]) }
 }

@@ -1,11 +1,12 @@
 //! Rules about individual members: liveness, access, first start, lag, member list agreement and learners.
 
 use super::certificates::has_lapsed_peer_certificate;
+use super::consistency::before_adding;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
-use crate::plan::Operation;
+use crate::plan::{Etcdctl, Operation};
 use crate::text::short_duration;
 
 const NO_LIST: &str = "member list unknown";
@@ -72,6 +73,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if is_quorum_lost {
             return Some(finding.remedy(restart));
         }
+        let finding = finding.advice(before_adding(snapshot, advice));
         let is_down = |other: &MemberSnapshot| !other.is_learner && !other.state.is_alive();
         if snapshot.members.iter().any(|other| other.id != member.id && is_down(other)) {
             // A cluster accepts no new member while a voter is down, so a replacement has to wait.
@@ -164,10 +166,18 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 "peer URLs {}, no client URL (a member publishes it on first start)",
                 member.peer_urls.join(", ")
             ))
-            .advice(format!("Start the member, or remove it if it is not needed.{voice}"))
-            .remedy(Remedy::manual("start it with --initial-cluster-state=existing", &[]))
-            .remedy(remove);
-        Some(finding)
+            .advice(before_adding(
+                snapshot,
+                &format!("Start the member, or remove it if it is not needed.{voice}"),
+            ))
+            .remedy(Remedy::manual("start it with --initial-cluster-state=existing", &[]));
+        if !member.is_learner {
+            return Some(finding.remedy(remove));
+        }
+        let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
+        let title = "if an interrupted repair added it, resume the repair (replace NAME with the member's name)";
+        let resume = Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]);
+        Some(finding.remedy(resume).remedy(remove))
     })
 }
 
@@ -249,7 +259,12 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         Some(match progress {
             Some(share) if share >= 90 => finding
                 .evidence(format!("it has {share} % of the leader's log{running}"))
-                .advice("It has caught up, but adds no fault tolerance until it is promoted.")
+                .advice(before_adding(snapshot, &format!(
+                    "It has caught up, but adds no fault tolerance until it is promoted. Its data was not hashed, because \
+                     a learner rejects the request, so run `quoratectl doctor` again after the promotion. If you doubt \
+                     its data, run `quoratectl repair {} --guarded` instead, which replaces it with a new voter.",
+                    member.id
+                )))
                 .remedy(promote()),
             Some(share) => finding
                 .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))

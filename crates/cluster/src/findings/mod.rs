@@ -26,6 +26,7 @@ mod stall;
 mod thresholds;
 mod versions;
 
+pub use consistency::Agreement;
 pub use load::{LoadLimits, needs_longer_observation};
 pub use remedy::{Location, Remedy};
 pub use report::{

@@ -1,5 +1,6 @@
 //! Rules about cluster reachability and fault tolerance.
 
+use super::consistency::before_adding;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState, is_loopback, is_same};
 
@@ -98,19 +99,19 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         Some(0) if quorum.up == quorum.voters => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
-            "Add a third member. Two voters are less available than one, because both must be up.",
+            &before_adding(snapshot, "Add a third member. Two voters are less available than one, because both must be up."),
         ),
         Some(0) => finding(
             Severity::Warning,
             "no fault tolerance: one more failure loses quorum",
             "Bring the failed members back first, and postpone maintenance on the others.",
         ),
-        Some(_) => return Verdict::Checked(even(quorum)),
+        Some(_) => return Verdict::Checked(even(snapshot, quorum)),
     };
     Verdict::Checked(vec![found])
 }
 
-fn even(quorum: Quorum) -> Vec<Finding> {
+fn even(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
     if !quorum.voters.is_multiple_of(2) {
         return Vec::new();
     }
@@ -118,7 +119,7 @@ fn even(quorum: Quorum) -> Vec<Finding> {
         format!("{} voters tolerate no more failures than {}", quorum.voters, quorum.voters - 1);
     let finding = Finding::new("quorum", Severity::Info, title)
         .evidence(format!("{} voters need a quorum of {}", quorum.voters, quorum.needed()))
-        .advice("Use an odd number of voters.");
+        .advice(before_adding(snapshot, "Use an odd number of voters."));
     vec![finding]
 }
 

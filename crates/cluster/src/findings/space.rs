@@ -44,7 +44,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) 
                  names a follower",
             );
             // Comparing all voters identifies the member to replace more reliably than the alarm does.
-            if let Verdict::Checked(found) = consistency(snapshot, thresholds)
+            if let Verdict::Partly(found, _) = consistency(snapshot, thresholds)
                 && let Some(diverged) = found.into_iter().next()
             {
                 let remedies = diverged.remedies.into_iter().take(1).collect();

@@ -1,6 +1,7 @@
 //! Safety checks. Plans display them, and the runner repeats them before each step.
 
 use super::{Check, Verdict};
+use crate::findings::Agreement;
 use crate::model::{
     AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Quorum, Role,
 };
@@ -150,6 +151,19 @@ pub(super) fn no_voter_down(cluster: &ClusterSnapshot) -> Check {
         }
     };
     Check::new("no voter is down", found, down.is_empty(), Verdict::Blocks)
+}
+
+/// The voters agree on the data that a new member copies. `None` if there is only one to copy from.
+pub(super) fn same_data(cluster: &ClusterSnapshot, leaving: &[MemberId]) -> Option<Check> {
+    let agreement = Agreement::of(cluster, leaving);
+    let caution = agreement.caution().unwrap_or_default().to_owned();
+    let (found, verdict) = match agreement {
+        Agreement::Alone => return None,
+        Agreement::Same(statement) => (statement, Verdict::Holds),
+        Agreement::Different => (caution, Verdict::Blocks),
+        Agreement::Unknown => (caution, Verdict::Warns),
+    };
+    Some(Check { wanted: "voters hold the same data".into(), found, verdict })
 }
 
 pub(super) fn new_peer_urls(cluster: &ClusterSnapshot, peer_urls: &[String]) -> Check {

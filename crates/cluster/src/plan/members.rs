@@ -2,7 +2,7 @@
 
 use super::checks::{
     all_healthy, can_lead, confirmed_down, known, leads, majority_without, new_peer_urls,
-    no_voter_down, one_change_at_a_time, quorum, serving, voters, without,
+    no_voter_down, one_change_at_a_time, quorum, same_data, serving, voters, without,
 };
 use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
@@ -27,6 +27,7 @@ pub fn add(
         new_peer_urls(cluster, &peer_urls),
         one_change_at_a_time(cluster),
     ];
+    checks.extend(same_data(cluster, &[]));
     if !is_learner {
         let found = "the member votes immediately: it is safer to add a learner and promote it once it has caught up";
         checks.push(Check::new("member joins as a learner", found, false, Verdict::Warns));
@@ -192,13 +193,15 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
         let found = "the learner's data differs from a voter's";
         checks.push(Check::new("learner has the voters' revision", found, false, Verdict::Blocks));
     }
+    checks.extend(same_data(cluster, &[]));
     let step = Step {
         what: format!("promote learner {label} ({id})"),
         command: Etcdctl::of(cluster).line(&["member", "promote", &id.to_string()]),
         action: Action::PromoteMember { id },
     };
     let undo = "A voter cannot be demoted. Remove the member, then add it again as a learner.";
-    single_step_plan(cluster, step, checks, &[&majorities(before, after)], undo)
+    let unhashed = "A learner cannot be hashed. Run `quoratectl doctor` after the promotion to compare its data.";
+    single_step_plan(cluster, step, checks, &[&majorities(before, after), unhashed], undo)
 }
 
 pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {

@@ -1,7 +1,9 @@
 //! Plans that add or replace a member. The new member always joins as a learner, so it does not count toward quorum
 //! until it has caught up.
 
-use super::checks::{new_peer_urls, no_voter_down, one_change_at_a_time, quorum, serving, without};
+use super::checks::{
+    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data, serving, without,
+};
 use super::command::Etcdctl;
 use super::members::{add_step, majorities, majorities_at, remove_checks, remove_step};
 use super::start_command::NewMember;
@@ -12,13 +14,14 @@ use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) -> Plan {
     let before = quorum(cluster);
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
-    let checks = vec![
+    let mut checks = vec![
         serving(cluster),
         no_voter_down(cluster),
         new_peer_urls(cluster, peer_urls),
         one_change_at_a_time(cluster),
         is_named(name, peer_urls),
     ];
+    checks.extend(same_data(cluster, &[]));
     let new = NewMember { cluster, replaces: None, name, peer_urls };
     Plan {
         title: format!("add {name} at {}", peer_urls.join(",")),
@@ -62,6 +65,8 @@ pub(super) fn replace(
 ) -> Plan {
     let mut plan = replace_even_if_running(cluster, id, name, peer_urls);
     let lives = cluster.member(id).is_some_and(|member| member.state.is_alive());
+    // A running member that differs is replaced by a repair, which first proves that it is the wrong one.
+    plan.checks.extend(same_data(cluster, Some(id).filter(|_| !lives).as_slice()));
     let found = match lives {
         false => "the old member is not running",
         true => {

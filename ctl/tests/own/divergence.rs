@@ -1,0 +1,146 @@
+//! Adding members while the data differs or cannot be compared, on real etcd.
+
+use super::audit::says;
+use super::doctor::{MARK, doctor_until, entry, etcd, filled, has_finding, scans};
+use super::{ctl, ctl_ok, json, quorate_server};
+use serde_json::Value;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+use testbed::{Cluster, Process, Version, free_ports, reference};
+
+/// Restarts `m3` with another value for the marked key.
+pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
+    cluster.members[2].process.stop(Duration::from_secs(30)).unwrap();
+    let file = dir.join("m3/member/snap/db");
+    let mut data = std::fs::read(&file).unwrap();
+    for at in 0..data.len() {
+        if data[at] == MARK[0] && data[at..].starts_with(MARK) {
+            data[at] += 1;
+        }
+    }
+    std::fs::write(file, data).unwrap();
+    cluster.members[2].process.start().unwrap();
+    cluster.wait_ready().unwrap();
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap()
+}
+
+fn errors(arguments: &[&str]) -> String {
+    let output = ctl(arguments);
+    assert!(!output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stderr).unwrap()
+}
+
+/// A cluster rejects membership changes until its members have been connected for five seconds.
+fn when_connected(arguments: &[&str]) -> String {
+    for _ in 0..60 {
+        let output = ctl(arguments);
+        if !String::from_utf8_lossy(&output.stderr).contains("unhealthy cluster") {
+            assert!(output.status.success(), "{arguments:?}: {output:?}");
+            return String::from_utf8(output.stdout).unwrap();
+        }
+        std::thread::sleep(Duration::from_millis(500));
+    }
+    panic!("{arguments:?} is still rejected");
+}
+
+/// Runs a remedy's commands as printed, and returns their output.
+fn follow(remedy: &Value, dir: &Path) -> String {
+    let programs = [reference(Version::V3_7_4, "etcdctl"), quorate_server()];
+    let path = std::env::join_paths(programs.iter().map(|it| it.parent().unwrap())).unwrap();
+    let commands: Vec<_> = remedy["commands"].as_array().unwrap().iter().map(text).collect();
+    let mut shell = Command::new("/bin/sh");
+    shell.env_clear().env("PATH", path).current_dir(dir).args(["-c", &commands.join(" && ")]);
+    let output = shell.output().unwrap();
+    assert!(output.status.success(), "{commands:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
+}
+
+/// The leader `m3` has wrong data, and `m2` is lost. A replacement for `m2` would outvote `m1`, the only good member.
+#[test]
+fn the_only_good_member_is_not_outvoted() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = etcd(Version::V3_6_18, dir.path(), 3);
+    let all = format!("--endpoints={}", cluster.client_urls().join(","));
+    ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
+    ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);
+    damage_m3(&mut cluster, dir.path());
+    let report = doctor_until(&[&all], says("findings", "m3 holds different data"));
+    let [m1, m2, m3] = [0, 1, 2].map(|at| text(&report["members"][at]["id"]));
+    ctl_ok(&[&all, "move-leader", m3]);
+    cluster.members[1].process.kill().unwrap();
+
+    let report = doctor_until(&[&all], |it| {
+        has_finding(it, "consistency", "no majority") && has_finding(it, "member-up", "m2 is dead")
+    });
+    assert!(!report["findings"].to_string().contains("member add"), "{:#}", report["findings"]);
+    assert!(
+        text(&entry(&report, "findings", "member-up").unwrap()["advice"]).contains("Do not add")
+    );
+    let finding = entry(&report, "findings", "consistency").unwrap();
+    assert!(follow(&finding["remedies"][0], dir.path()).contains("/marked"));
+
+    let m1_only = format!("--endpoints={}", cluster.client_urls()[0]);
+    when_connected(&[&m1_only, "member", "remove", m2]);
+    let peer = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let add = [&m1_only, "member", "add", "m4", "--learner", "--peer-urls", &peer, "--guarded"];
+    assert!(errors(&add).contains("the voters hold different data"));
+
+    // The way out that the finding describes.
+    let m3_only = format!("--endpoints={}", cluster.client_urls()[2]);
+    ctl_ok(&[&m3_only, "move-leader", m1]);
+    when_connected(&[&m1_only, "member", "remove", m3]);
+    assert!(errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("member add NAME --learner"));
+    let added = when_connected(&add);
+    let id = added.split_whitespace().nth(1).unwrap();
+    let report = doctor_until(&[&m1_only], |it| has_finding(it, "member-started", "never started"));
+    assert!(report["findings"].to_string().contains(&format!("repair {id} --name NAME --guarded")));
+
+    let (_m4, url) = start_m4(dir.path(), &peer, &added);
+    let report = doctor_until(&[&m1_only], |it| {
+        entry(it, "findings", "learner")
+            .is_some_and(|it| text(&it["advice"]).contains("not hashed"))
+    });
+    assert!(says("not_checked", "the data of m4 was not hashed")(&report));
+    ctl_ok(&[&m1_only, "member", "promote", id, "--guarded"]);
+    doctor_until(&[&m1_only], says("passed", "2 voters had the same data"));
+    let value = ctl_ok(&["--endpoints", &url, "get", "/marked", "--print-value-only"]);
+    assert_eq!(value.trim().as_bytes(), MARK);
+}
+
+/// Starts the member with the settings that `member add` has printed. Returns it and its client URL.
+fn start_m4(dir: &Path, peer: &str, added: &str) -> (Process, String) {
+    let initial = added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
+    let url = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let flags = [
+        "--name=m4".into(),
+        "--initial-cluster-state=existing".into(),
+        format!("--initial-cluster={}", initial.unwrap().trim_matches('"')),
+        format!("--data-dir={}", dir.join("m4").display()),
+        format!("--listen-client-urls={url}"),
+        format!("--advertise-client-urls={url}"),
+        format!("--listen-peer-urls={peer}"),
+        format!("--initial-advertise-peer-urls={peer}"),
+    ];
+    let mut process = Process::new("m4", dir, &reference(Version::V3_6_18, "etcd"), &flags);
+    process.start().unwrap();
+    (process, url)
+}
+
+/// No safe comparison exists for a large etcd database that was never compacted.
+#[tokio::test]
+async fn an_addition_says_that_the_voters_were_not_compared() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, _) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    let add = [&endpoint, "member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:1"];
+    let plan = json(&[&add[..], &["--dry-run"]].concat());
+    let is_warned = |it: &Value| it.to_string().contains("was not fully compared");
+    assert!(is_warned(&plan["checks"]) && plan["blocked"] == false, "{plan:#}");
+    assert_eq!(scans(&cluster).await, 0);
+    cluster.members[2].process.kill().unwrap();
+    doctor_until(&[&endpoint], |it| entry(it, "findings", "member-up").is_some_and(is_warned));
+}
