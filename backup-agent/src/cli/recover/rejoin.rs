@@ -5,6 +5,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
+use quorate_cluster::audit::compare_voters;
+use quorate_cluster::findings::Agreement;
+use quorate_cluster::model::MemberId;
 use quorate_installation::Control;
 use serde::Serialize;
 
@@ -22,6 +25,9 @@ use crate::system::durable::{create_private_dir, write_atomic};
 
 /// The confirmed plan, until the rejoin is finished or undone.
 const PLAN: &str = "rejoin.json";
+
+/// How long a member may take to respond while the voters are compared.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Args, Debug)]
 pub struct RejoinCommand {
@@ -194,11 +200,13 @@ impl RejoinCommand {
             self.without_later_writes,
         )
         .await?;
-        if rejoin.is_none() {
+        let Some(rejoin) = rejoin else {
             eprintln!("Nothing to do. To replace the data of a running member, stop it first.");
             printed.n_voters = Some(n_voters);
-        }
-        Ok(rejoin)
+            return Ok(None);
+        };
+        printed.found.extend(compare_remaining(&access, &rejoin).await?);
+        Ok(Some(rejoin))
     }
 
     async fn cluster(&self, access: &Access, member: &MemberSurvey) -> Result<LiveCluster> {
@@ -214,6 +222,28 @@ impl RejoinCommand {
             let answer = ask("Client URL of a healthy member of the cluster to join", None)?;
             urls = quorate_input::split_list(&answer).map(str::to_owned).collect();
         }
+    }
+}
+
+/// Compares the data of the voters that stay, and describes the result. Fails if they disagree.
+async fn compare_remaining(access: &Access, rejoin: &Rejoin) -> Result<Option<String>> {
+    if rejoin.remaining.len() < 2 {
+        return Ok(None);
+    }
+    let client = access.connect([&rejoin.endpoint]).await?;
+    let cluster = Box::pin(compare_voters(&client, &[], COMPARE_TIMEOUT)).await;
+    let ids = rejoin.removed.iter().filter_map(|it| u64::from_str_radix(&it.id, 16).ok());
+    let agreement = match cluster.members.is_empty() {
+        true => Agreement::Unknown,
+        false => Agreement::of(&cluster, &ids.map(MemberId).collect::<Vec<_>>()),
+    };
+    match agreement {
+        Agreement::Different => Err(AgentError::refused(
+            "the other voters hold different data, and this member would copy the leader's, which may be the wrong data",
+            "Keep this host's data directory. Run `quoratectl doctor`, and follow its consistency finding first.",
+        )),
+        Agreement::Same(statement) => Ok(Some(statement)),
+        other => Ok(other.caution().map(|caution| format!("warning: {caution}"))),
     }
 }
 

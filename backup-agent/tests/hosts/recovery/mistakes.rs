@@ -183,3 +183,25 @@ fn a_manifest_that_the_operator_has_moved_is_used() -> Result<()> {
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
     host.run(&format!("{AGENT} recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml")).map(drop)
 }
+
+/// The new member would copy the leader's data, and give it a majority whether it is right or wrong.
+#[test]
+fn a_member_does_not_join_voters_that_disagree() -> Result<()> {
+    let lab = start(Layout::Systemd)?;
+    lab.etcdctl(0, &["put", "marked", "a-sound-value"])?;
+    replicated_keys(&lab, 3)?;
+    let damage =
+        "LC_ALL=C sed -i s/a-sound-value/a-wrong-value/g /var/lib/etcd/default/member/snap/db";
+    lab.hosts[2].run(&format!("systemctl stop etcd && {damage} && systemctl start etcd"))?;
+    lab.wait_for_voters(&[0, 1, 2])?;
+    lab.hosts[1].run("systemctl stop etcd")?;
+    fails(&lab.hosts[1], "rejoin --yes", 7, "the other voters hold different data")?;
+
+    // The member that differs may rejoin, because the others agree.
+    lab.start_member(1)?;
+    lab.wait_for_voters(&[0, 1, 2])?;
+    lab.hosts[2].run("systemctl stop etcd")?;
+    run(&lab.hosts[2], &format!("rejoin --yes {WAIT}"))?;
+    assert!(lab.etcdctl(2, &["get", "marked"])?.contains("a-sound-value"));
+    Ok(())
+}
