@@ -29,7 +29,9 @@ pub async fn add(client: &Client, member: &MemberTarget, mut waiting: Waiting) -
         if let Some(there) = find(client, member).await? {
             return Ok(there.id);
         }
-        if !is_transient(&error) {
+        // An ID derives from the peer URLs and the current second, so it can be that of a member that was just removed.
+        let is_id_removed = error.etcd() == Some(EtcdError::MemberNotFound);
+        if !is_transient(&error) && !is_id_removed {
             return Err(cluster_error(member, "not added", &error));
         }
         waiting.pause(&error.to_string()).await?;
