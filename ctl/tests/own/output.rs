@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 
 /// Enough 1 kB rows that a debug build takes a few seconds to restore them.
-const LARGE_ROWS: i64 = 60_000;
+const LARGE_ROWS: i64 = 300_000;
 
 /// Commands that are always plain text in etcdctl support JSON when invoked as quoratectl.
 #[test]
