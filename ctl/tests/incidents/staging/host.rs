@@ -10,16 +10,18 @@ use super::load::ordinary_traffic;
 use crate::lab::{Lab, address, built, eventually};
 use crate::network::Condition;
 
-/// Delays every sync of `m3` with strace, which unlike a preloaded library also works on Go programs.
+/// Delays the WAL syncs of `m3` with strace, which unlike a preloaded library also works on Go programs. The backend is
+/// spared: if one of its commits stalls, etcd stops responding, which is another incident.
 fn delay_syncs(lab: &mut Lab, leader: usize, delay: &str) {
     lab.cluster(3, &[]);
     lab.elect(leader);
-    // Let etcd commit the election to its backend. If that commit stalls, etcd stops responding, which is another incident.
-    std::thread::sleep(Duration::from_secs(1));
+    let wal = lab.dir().join("m3/member/wal/0000000000000000-0000000000000000.wal");
+    assert!(wal.exists(), "{}", wal.display());
     let pid = lab.member("m3").process.pid().unwrap().to_string();
     let inject = format!("inject=fsync,fdatasync:delay_enter={delay}");
     let arguments =
         ["-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", &inject, "-p", &pid];
+    let arguments = [&arguments[..], &["-P", wal.to_str().unwrap()]].concat();
     let strace = lab.spawn("strace", Path::new("strace"), &arguments);
     eventually(
         || if strace.log_text().contains("attached") { Ok(()) } else { Err(strace.log_end()) },
