@@ -9,7 +9,7 @@ use super::journal::{FINISH, Journal, Progress, ROLLBACK};
 use super::preflight::responds;
 use super::request::MemberTarget;
 use super::steps::{Step, build, is_running};
-use super::survivor::read_live;
+use super::survivor::{Values, read_live};
 use super::workspace::Workspace;
 use crate::error::{AgentError, Result};
 
@@ -131,7 +131,7 @@ async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal
 /// beside the old one. The member list is read from the first member's files, because that member may be down.
 async fn reject_later_members(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let (request, data_dir) = (&workspace.request, in_place.member(0).1.data_dir());
-    let read = tokio::task::spawn_blocking(move || read_live(&data_dir)).await;
+    let read = tokio::task::spawn_blocking(move || read_live(&data_dir, Values::Ignore)).await;
     let Ok(Ok((facts, _))) = read else { return Ok(()) };
     if facts.cluster_id != format!("{:x}", request.cluster_id()?) {
         return Ok(());

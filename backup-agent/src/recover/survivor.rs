@@ -32,6 +32,15 @@ const KEY_SHOWN_MAX: usize = 60;
 const QUORATE_STATE: &str = "state";
 const QUORATE_LOCK: &str = "LOCK";
 
+/// Whether a read checks every value's checksum.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Values {
+    /// For a possible source. The export would find damage only after the members have been stopped.
+    Verify,
+    /// For the member list, which a damaged value does not affect.
+    Ignore,
+}
+
 /// Reads a survivor's directory on a blocking thread, without modifying it.
 ///
 /// # Errors
@@ -48,7 +57,7 @@ fn stopped(data_dir: &DataDir) -> StoppedMember {
 
 /// [`read_survivor`] on the current thread.
 pub fn read_stopped(data_dir: &DataDir) -> Result<SurvivorFacts> {
-    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open));
+    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open, Values::Verify));
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
@@ -76,7 +85,7 @@ pub fn is_in_use(data_dir: &DataDir) -> bool {
 /// Reads the files of a member that may be running, for the plan. A member without a quorum applies no entries, so its
 /// files do not change. The API is not an alternative, because etcd serves no clients after a restart without a quorum.
 /// Once the member is stopped, the data is read again under its lock.
-pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> {
+pub fn read_live(data_dir: &DataDir, values: Values) -> Result<(SurvivorFacts, Administrators)> {
     let read = || -> Result<_, StoppedError> {
         if stopped(data_dir).owner()? == Owner::Etcd {
             let survivor = Survivor::open_locked(data_dir)?;
@@ -90,7 +99,7 @@ pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> 
         let states = [data_dir, &mirror].map(|it| it.snap().join(QUORATE_STATE));
         link_without_lock(&states[0], &states[1]).map_err(StoppedError::Room)?;
         let open = stopped(&mirror).with_scratch(spool.path()).outline()?;
-        Ok((facts_of(&open)?, Administrators::read(open.survivor().database())?))
+        Ok((facts_of(&open, values)?, Administrators::read(open.survivor().database())?))
     };
     // A member that does have a quorum may be caught in the middle of a write.
     let read = read().or_else(|_| read()).or_else(|_| read());
@@ -146,9 +155,10 @@ fn damaged_member(what: String) -> AgentError {
     }
 }
 
-fn facts_of(open: &OpenMember) -> Result<SurvivorFacts, StoppedError> {
-    // Damage must be known when the source is chosen. The export would find it only after the members have been stopped.
-    open.verify_values()?;
+fn facts_of(open: &OpenMember, values: Values) -> Result<SurvivorFacts, StoppedError> {
+    if values == Values::Verify {
+        open.verify_values()?;
+    }
     let server = match open.owner() {
         Owner::Etcd => ServerKind::Etcd,
         Owner::Quorate(_) => ServerKind::Quorate,

@@ -89,7 +89,7 @@ fn the_only_good_member_is_not_outvoted() {
     let add = [&m1_only, "member", "add", "m4", "--learner", "--peer-urls", &peer, "--guarded"];
     assert!(errors(&add).contains("the voters hold different data"));
 
-    // The way out that the finding describes.
+    // Follow the finding's remedy.
     let m3_only = format!("--endpoints={}", cluster.client_urls()[2]);
     ctl_ok(&[&m3_only, "move-leader", m1]);
     when_connected(&[&m1_only, "member", "remove", m3]);

@@ -15,7 +15,7 @@ use super::{data, driver, files, state, static_pod, systemd};
 use crate::error::{AgentError, Result};
 use crate::recover::inventory::SurvivorFacts;
 use crate::recover::preflight::{Administrators, Certificates};
-use crate::recover::survivor::{is_in_use, read_live};
+use crate::recover::survivor::{Values, is_in_use, read_live};
 use crate::system::durable::free_bytes;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -171,7 +171,7 @@ fn survey_member(installation: Installation) -> Result<MemberSurvey> {
     reject_obstacles(&installation)?;
     let setup = MemberSetup::read(installation)?;
     let data_dir = setup.data_dir();
-    let data = match data_dir.member().exists().then(|| read_live(&data_dir)) {
+    let data = match data_dir.member().exists().then(|| read_live(&data_dir, Values::Verify)) {
         None => Data::None,
         Some(Ok((facts, administrators))) => Data::Readable(Box::new(facts), administrators),
         Some(Err(error)) => Data::Unreadable(error.to_string()),
