@@ -30,11 +30,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
         reclaimable_space(cluster),
     ];
     checks.extend(full_learner_check(cluster));
-    // A full etcd learner blocks the recovery, because etcd raises the alarm when any member applies a write that
-    // exceeds its quota. A full Quorate learner does not: Quorate checks only the quota of the member that receives the
-    // request, and a learner receives no writes from clients.
-    let blocking: Vec<_> =
-        full_learners(cluster).filter(|learner| has_alarm && !is_quorate(learner)).collect();
+    let blocking: Vec<_> = blocking_learners(cluster).filter(|_| has_alarm).collect();
     let mut steps = Vec::new();
     if history(cluster) != Some(0) {
         steps.push(compact_step(cluster, cluster.revision.last().copied().unwrap_or_default()));
@@ -199,6 +195,27 @@ fn full_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnaps
         .members
         .iter()
         .filter(|member| member.is_learner && is_full(member, member.db_size.known()))
+}
+
+/// The learners that would raise a disarmed alarm again. etcd raises it when any member applies a write that exceeds its
+/// quota. Quorate checks only the quota of the member that receives the request, and a learner receives no writes from
+/// clients.
+fn blocking_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    full_learners(cluster).filter(|learner| !is_quorate(learner))
+}
+
+/// No learner would raise a disarmed alarm again. A learner that lagged when the plan was made can be full by now.
+pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
+    let wanted = "no learner would raise the alarm again";
+    let Some(learner) = blocking_learners(cluster).next() else {
+        return Check::new(wanted, "", true, Verdict::Blocks);
+    };
+    let found = format!(
+        "learner {} is close to its quota, and would raise the alarm again on the next write: start a new NOSPACE \
+         recovery (:disarm in the dashboard), which removes the learner",
+        learner.label()
+    );
+    Check::new(wanted, found, false, Verdict::Blocks)
 }
 
 /// Reports learners that are close to their quota. Learners reject defragmentation requests.

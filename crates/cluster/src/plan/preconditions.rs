@@ -46,9 +46,11 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         Action::UpdatePeerUrls { id, .. } => {
             vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
         }
-        Action::Disarm { alarm: AlarmKind::Nospace, .. } => {
-            vec![checks::serving(cluster), nospace::below_quota(cluster)]
-        }
+        Action::Disarm { alarm: AlarmKind::Nospace, .. } => vec![
+            checks::serving(cluster),
+            nospace::below_quota(cluster),
+            nospace::no_blocking_learner(cluster),
+        ],
         Action::Disarm { .. } | Action::DisarmCorrupt => vec![checks::serving(cluster)],
         Action::Compact { .. } | Action::VerifyWrite => vec![checks::serving(cluster)],
         Action::WaitForStart { .. }

@@ -3,7 +3,7 @@
 use super::checks::{is_quorate, serving, voters};
 use super::command::{Etcdctl, quote};
 use super::members::single_step_plan;
-use super::nospace::{below_quota, full_learner_check};
+use super::nospace::{below_quota, no_blocking_learner};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
@@ -55,8 +55,7 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         Check::new("an alarm is active", found, !alarms.is_empty(), Verdict::Blocks),
     ];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Nospace) {
-        checks.push(below_quota(cluster));
-        checks.extend(full_learner_check(cluster));
+        checks.extend([below_quota(cluster), no_blocking_learner(cluster)]);
     }
     let mut steps = Vec::new();
     let mut effects =

@@ -130,18 +130,37 @@ async fn nospace_alarm_is_recovered() {
     }
 }
 
+/// Starts a voter and a learner, and fills the quota of both with history. The snapshot shows the learner as full.
+async fn full_voter_and_learner(server: &Path) -> (Cluster, Client, Arc<ClusterSnapshot>) {
+    const QUOTA: u64 = 16 << 20;
+    let mut cluster = start(server, 1, &[&format!("--quota-backend-bytes={QUOTA}")]);
+    let client = client(&cluster).await;
+    let voter = settled(&client).await.members[0].peer_urls[0].clone();
+    let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+    client.cluster().member_add_learner(vec![peer.clone()]).await.expect("a learner");
+    cluster.join(server, "n2", &peer, &format!("n1={voter},n2={peer}"));
+    while put(&client, "same", vec![7; 400_000]).await.is_ok() {}
+    // The learner applies the writes later than the voter, and reports its new size only after a commit.
+    let is_full = |member: &quorate_cluster::model::MemberSnapshot| {
+        member.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9)
+    };
+    for _ in 0..100 {
+        let snapshot = poll(&client).await;
+        let has_alarm = snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty());
+        if has_alarm && snapshot.members.iter().all(is_full) {
+            return (cluster, client, snapshot);
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the learner does not fill up: {:#?}", poll(&client).await);
+}
+
 /// A learner cannot be defragmented. Writes resume anyway, the full learner is reported, and the operator is not
 /// advised to delete keys.
 #[tokio::test(flavor = "multi_thread")]
 async fn nospace_with_a_full_learner() {
     for server in thorough(both().to_vec(), all().to_vec()) {
-        let mut cluster = start(&server, 1, &["--quota-backend-bytes=16777216"]);
-        let client = client(&cluster).await;
-        let voter = settled(&client).await.members[0].peer_urls[0].clone();
-        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
-        client.cluster().member_add_learner(vec![peer.clone()]).await.expect("a learner");
-        cluster.join(&server, "n2", &peer, &format!("n1={voter},n2={peer}"));
-        while put(&client, "same", vec![7; 400_000]).await.is_ok() {}
+        let (_cluster, client, _) = full_voter_and_learner(&server).await;
         let record = format!("{:#?}", done(&client, &Operation::RecoverNospace).await);
         assert!(record.contains("learner n2 is close to its quota"), "{record}");
         assert!(!record.to_lowercase().contains("delete keys"), "{record}");
@@ -152,6 +171,22 @@ async fn nospace_with_a_full_learner() {
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
         assert_eq!(snapshot.members.len(), if server == quorate() { 2 } else { 1 });
     }
+}
+
+/// The learner still lagged when the plan was made, so the plan does not remove it. It must stop rather than report a
+/// recovery that the next write would undo.
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_with_a_learner_that_fills_up_after_planning() {
+    let server = reference(Version::V3_7_4, "etcd");
+    let (_cluster, client, snapshot) = full_voter_and_learner(&server).await;
+    let mut lagging = ClusterSnapshot::clone(&snapshot);
+    let learner = lagging.members.iter_mut().find(|member| member.is_learner).expect("a learner");
+    learner.db_size = quorate_cluster::model::Value::Known(1 << 20);
+    let (_, result) = run_on(&client, &lagging, &Operation::RecoverNospace).await;
+    let error = result.expect_err("the learner would raise the alarm again").to_string();
+    assert!(error.contains("learner n2") && error.contains("start a new NOSPACE"), "{error}");
+    done(&client, &Operation::RecoverNospace).await;
+    put(&client, "same", vec![7; 400_000]).await.expect("writes succeed again");
 }
 
 /// After a compaction, etcd 3.5 still reports the freed pages as in use. The plan must not mistake them for live data.
