@@ -56,14 +56,14 @@ async fn run(step: &dyn Step, workspace: &Workspace) -> Result<String> {
 /// Undoes the steps in reverse order.
 ///
 /// # Errors
-/// The new cluster has a member that this recovery cannot stop. Nothing was undone.
+/// The new cluster has, or may have, a member that this recovery cannot stop. Nothing was undone.
 pub async fn undo(workspace: &Workspace, journal: &mut Journal) -> Result<()> {
     let is_in_place = workspace.request.in_place.is_some();
     if let Some(in_place) = &workspace.request.in_place {
         if !journal.is_undoing() {
             check_kept(workspace, in_place, journal).await?;
         }
-        reject_later_members(workspace, in_place).await?;
+        reject_later_members(workspace, in_place, journal).await?;
         journal.note(ROLLBACK, Progress::Begun, "")?;
     } else {
         reject_running(workspace).await?;
@@ -129,13 +129,24 @@ async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal
 
 /// Rejects the rollback if other members have joined since the recovery. They would keep the recovered cluster running
 /// beside the old one. The member list is read from the first member's files, because that member may be down.
-async fn reject_later_members(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
+async fn reject_later_members(
+    workspace: &Workspace,
+    in_place: &InPlace,
+    journal: &Journal,
+) -> Result<()> {
     let (request, data_dir) = (&workspace.request, in_place.member(0).1.data_dir());
     let read = tokio::task::spawn_blocking(move || read_live(&data_dir, Values::Ignore)).await;
-    let Ok(Ok((facts, _))) = read else { return Ok(()) };
-    if facts.cluster_id != format!("{:x}", request.cluster_id()?) {
-        return Ok(());
-    }
+    let facts = match read.map_err(|_| AgentError::Cancelled)? {
+        Ok((facts, _)) if facts.cluster_id == format!("{:x}", request.cluster_id()?) => facts,
+        // The directory may hold the old data, or none. No member can have joined before the start, and a rollback that has
+        // stopped the first member has passed this check.
+        _ if !journal.may_be_serving() => return Ok(()),
+        Ok((facts, _)) => {
+            let reason = format!("it belongs to another cluster, {}", facts.cluster_id);
+            return reject_unknown_members(workspace, in_place, &reason);
+        }
+        Err(error) => return reject_unknown_members(workspace, in_place, &error.to_string()),
+    };
     for voter in facts.members.iter().filter(|member| !member.is_learner) {
         let is_among = |members: &[MemberTarget]| {
             members.iter().any(|it| it.shares_peer_url(&voter.peer_urls))
@@ -152,4 +163,29 @@ async fn reject_later_members(workspace: &Workspace, in_place: &InPlace) -> Resu
         }
     }
     Ok(())
+}
+
+/// Without a member list, only the operator can rule out later members. Broken data must not make a rollback impossible.
+fn reject_unknown_members(workspace: &Workspace, in_place: &InPlace, reason: &str) -> Result<()> {
+    let what = format!(
+        "cannot tell whether members have joined since the recovery, because the member list cannot be read from the data \
+         of {}: {reason}",
+        in_place.member(0).1.name()
+    );
+    if workspace.request.is_fenced {
+        (workspace.print_line)(&format!(
+            "Warning: {what}. Continuing because of --others-are-off."
+        ));
+        return Ok(());
+    }
+    let own: Vec<_> = in_place.members().map(|(_, member)| member.name()).collect();
+    Err(AgentError::refused(
+        what,
+        format!(
+            "The rollback stops only {}. If other members have joined, as with `rejoin`, stop them and make sure that they cannot \
+             start again. `quoratectl member list` on a running member shows them. Then, or if none has joined, run --undo with \
+             --others-are-off.",
+            own.join(", ")
+        ),
+    ))
 }

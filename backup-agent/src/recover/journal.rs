@@ -235,6 +235,11 @@ impl Journal {
         self.progress("start-first") == Some(Progress::Checked)
     }
 
+    /// Whether the recovery has tried to start its cluster, and no rollback has stopped it since.
+    pub fn may_be_serving(&self) -> bool {
+        self.progress("start-first").is_some_and(|progress| progress != Progress::Undone)
+    }
+
     pub fn is_undoing(&self) -> bool {
         self.progress(ROLLBACK) == Some(Progress::Begun)
     }

@@ -112,7 +112,8 @@ pub struct RecoverCommand {
     /// Seconds to wait for each member to start and to catch up
     #[arg(long, default_value_t = 1800)]
     pub(super) wait: u64,
-    /// Skip the check that the old members are stopped. Use only if you have verified it
+    /// Skip the check that the old members are stopped. With --undo, confirm that members that joined later are stopped. Use only if
+    /// you have verified it
     #[arg(long)]
     pub(super) others_are_off: bool,
     /// Continue even if the old cluster has accepted writes since the plan was made. Those writes are lost

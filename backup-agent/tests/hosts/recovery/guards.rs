@@ -11,6 +11,7 @@ use super::operator::{
     AGENT, NONE, WAIT, confirm_once, etcd, fails, kill_at, power_off, replicated_keys, run, start,
     wait_for_no_quorum,
 };
+use crate::quorate_server;
 
 const LABEL: (&str, &[u8]) = ("security.selinux", b"system_u:object_r:var_lib_t:s0\0");
 const DATA: &str = "/var/lib/etcd/default";
@@ -139,6 +140,48 @@ fn undo(mut lab: Lab) -> Result<Lab> {
     lab.wait_for_voters(&[0, 1, 2])?;
     assert_eq!(lab.missing_keys(0, &[keys, later.clone()].concat())?, later);
     Ok(lab)
+}
+
+/// A host joins the recovered cluster, and then the first member's new data breaks, a little more each time.
+#[test]
+fn undo_does_not_overlook_a_later_member_when_the_data_is_damaged() -> Result<()> {
+    let mut lab =
+        Lab::start(Plan { api_servers: 0, ..Plan::new(Layout::Systemd, quorate_server()) })?;
+    lab.etcdctl(0, &["put", "marked", "a-sound-value"])?;
+    let keys = replicated_keys(&lab, 2)?;
+    power_off(&mut lab, &[1, 2])?;
+    let fourth = lab.add_replacement()?;
+    run(&lab.hosts[0], &format!("recover --yes {WAIT}"))?;
+    let rejoin = format!("rejoin --yes {WAIT} --endpoints {}", lab.hosts[0].client_url());
+    run(&lab.hosts[fourth], &rejoin)?;
+    lab.write_keys(0, 2)?;
+
+    let (host, undo) = (&lab.hosts[0], "recover --undo --yes");
+    host.run(&format!(
+        "systemctl stop etcd; cd {DATA}/member/snap/state
+        LC_ALL=C sed -i s/a-sound-value/a-wrong-value/ *.values; grep -q a-wrong-value *.values"
+    ))?;
+    fails(host, undo, 7, "node4 is a voter of the recovered cluster")?;
+
+    let unknown = "cannot tell whether members have joined";
+    host.run(&format!("mv {DATA}/member recovered"))?;
+    fails(host, undo, 7, unknown)?;
+    host.run(&format!("cp -a {DATA}.before-*/member {DATA}/"))?;
+    fails(host, undo, 7, "it belongs to another cluster")?;
+    host.run(&format!(
+        "rm -r {DATA}/member; mv recovered {DATA}/member
+        for file in {DATA}/member/wal/*.wal; do echo garbage > $file; done"
+    ))?;
+    fails(host, undo, 7, unknown)?;
+    fails(host, undo, 7, "--others-are-off")?;
+
+    lab.hosts[fourth].power_off()?;
+    let printed = run(&lab.hosts[0], &format!("{undo} --others-are-off"))?;
+    ensure!(printed.contains(&format!("Warning: {unknown}")));
+    [1, 2].into_iter().try_for_each(|host| lab.hosts[host].power_on())?;
+    lab.wait_for_voters(&[0, 1, 2])?;
+    assert_eq!(lab.missing_keys(0, &keys)?, NONE);
+    Ok(())
 }
 
 /// The backup service keeps running throughout. `recover` gets its store and credentials only from that service's settings.
