@@ -35,9 +35,9 @@ const QUORATE_LOCK: &str = "LOCK";
 /// Whether a read checks every value's checksum.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
-    /// For a possible source. The export would find damage only after the members have been stopped.
+    /// For the choice of the source. The export would find damage too late for that.
     Verify,
-    /// For the member list, which a damaged value does not affect.
+    /// For every later read. The export checks the values that it copies, and nothing else uses them.
     Ignore,
 }
 
@@ -45,9 +45,13 @@ pub enum Values {
 ///
 /// # Errors
 /// A server has it open, the database or WAL is damaged, or there is a gap between them.
-pub async fn read_survivor(path: &Path, wal_dir: Option<&Path>) -> Result<SurvivorFacts> {
+pub async fn read_survivor(
+    path: &Path,
+    wal_dir: Option<&Path>,
+    values: Values,
+) -> Result<SurvivorFacts> {
     let data_dir = DataDir::new(path, wal_dir);
-    let read = tokio::task::spawn_blocking(move || read_stopped(&data_dir));
+    let read = tokio::task::spawn_blocking(move || read_stopped(&data_dir, values));
     read.await.map_err(|_| AgentError::Cancelled)?
 }
 
@@ -56,8 +60,8 @@ fn stopped(data_dir: &DataDir) -> StoppedMember {
 }
 
 /// [`read_survivor`] on the current thread.
-pub fn read_stopped(data_dir: &DataDir) -> Result<SurvivorFacts> {
-    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open, Values::Verify));
+pub fn read_stopped(data_dir: &DataDir, values: Values) -> Result<SurvivorFacts> {
+    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open, values));
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 

@@ -82,20 +82,25 @@ async fn the_more_up_to_date_survivor_is_chosen() {
     assert_eq!(back.cluster().member_list().await.expect("a list").members.len(), 5);
 }
 
-/// A damaged value is found before the choice, although it is not in the newest revision.
+/// Flips a bit in the oldest revision that contains `rotting`.
+fn damage_a_value(data_dir: &Path) {
+    let path = data_dir.join("member/snap/state/000001.values");
+    let mut values = std::fs::read(&path).expect("a value log");
+    let position = values.windows(7).position(|bytes| bytes == b"rotting");
+    values[position.expect("a committed key")] ^= 1;
+    std::fs::write(&path, values).expect("a value log");
+}
+
+/// A damaged value is found before the choice, although it is not in the newest revision. After the choice, only the export
+/// reads the values.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_survivor_with_a_damaged_value_is_not_chosen() {
     let mut cluster = Cluster::start(QUORATE, 3).await;
     put_many(&client(&cluster.endpoints()).await, "rotting", 20, 10).await;
-    let path = cluster.members[0].data_dir.join("member/snap/state/000001.values");
-    let find = |values: &[u8]| values.windows(7).position(|bytes| bytes == b"rotting");
     // Let every member commit its database.
     tokio::time::sleep(Duration::from_secs(3)).await;
     (0..3).for_each(|index| cluster.kill(index));
-    let mut values = std::fs::read(&path).expect("a value log");
-    let position = find(&values).expect("a committed key");
-    values[position] ^= 1;
-    std::fs::write(&path, values).expect("a value log");
+    damage_a_value(&cluster.members[0].data_dir);
 
     let (work, hook) = (tempfile::tempdir().expect("a temporary directory"), Hook::new(QUORATE));
     let agent = recovery(Agent::with_directory(&work.path().join("store")), work.path(), &hook)
@@ -104,6 +109,12 @@ async fn a_survivor_with_a_damaged_value_is_not_chosen() {
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
     assert!(done["sources"]["unreadable"].to_string().contains("wrong checksum"), "{done}");
     assert_eq!(n_keys(&client(&cluster.members[1].client_url).await, "rotting").await, 20);
+
+    damage_a_value(&cluster.members[1].data_dir);
+    let resumed = agent.run(&["recover", "--yes"]).await.ok().stderr;
+    assert!(resumed.contains("already done"), "{resumed}");
+    hook.kill_all();
+    agent.run(&["recover", "--undo", "--yes"]).await.ok();
 }
 
 /// The store has more data than the given directory, so it is chosen. An explicitly chosen older backup is used, with a warning about the

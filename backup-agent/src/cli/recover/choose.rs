@@ -15,7 +15,7 @@ use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::recover::{
     BackupFacts, Comparison, Inventory, Origin, RecordedFacts, RecoverRequest, Source,
-    SourceRequest, Trust, Unreadable, age, read_survivor, recorded_at,
+    SourceRequest, Trust, Unreadable, Values, age, read_survivor, recorded_at,
 };
 use crate::resolve::find_backup;
 use crate::store::SnapshotStore;
@@ -195,7 +195,7 @@ impl RecoverCommand {
         let (mut sources, mut unreadable, mut corrupt) = (Vec::new(), Vec::new(), Vec::new());
         for (index, path) in dirs.iter().enumerate() {
             let wal_dir = wal_dirs.get(index).map(PathBuf::as_path);
-            match read_survivor(path, wal_dir).await {
+            match read_survivor(path, wal_dir, Values::Verify).await {
                 Ok(facts) => {
                     corrupt.extend(facts.corrupt_members.clone());
                     sources.push((Source::survivor(path, wal_dir, &facts), facts.member_id));
@@ -239,7 +239,7 @@ impl RecoverCommand {
     ) -> Result<Inventory> {
         let (id, until_revision) = match &chosen.origin {
             Origin::DataDir { path, wal_dir } => {
-                let survivor = read_survivor(path, wal_dir.as_deref()).await?;
+                let survivor = read_survivor(path, wal_dir.as_deref(), Values::Ignore).await?;
                 return Ok(Inventory::Survivor(Box::new(survivor)));
             }
             Origin::File { manifest, .. } => {

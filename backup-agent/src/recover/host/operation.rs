@@ -11,7 +11,7 @@ use super::{data, driver, state};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::Reconfiguration;
 use crate::recover::request::Tail;
-use crate::recover::survivor::{export_survivor, read_stopped};
+use crate::recover::survivor::{Values, export_survivor, read_stopped};
 
 /// `id` identifies a recovery, and is part of the names of the files that it keeps. Operations return a sentence for the report, unless
 /// stated otherwise.
@@ -109,7 +109,7 @@ impl Operation {
     fn dispatch(self, output: Option<&Path>) -> Result<Value> {
         Ok(match self {
             Self::Survey { name } => json!(survey(name.as_deref())?),
-            Self::Read { member } => json!(read_stopped(&member.data_dir())?),
+            Self::Read { member } => json!(read_stopped(&member.data_dir(), Values::Ignore)?),
             Self::Export { member, tail } => {
                 let missing = || AgentError::host("the export has no target file", "Report this.");
                 json!(export_survivor(&member.data_dir(), tail, output.ok_or_else(missing)?)?)
