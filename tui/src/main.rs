@@ -11,8 +11,8 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_client::{Client, Config, Credentials, EtcdError};
-use quorate_cluster::audit::{AuditOptions, Hashing};
-use quorate_cluster::model::{Collector, CollectorOptions};
+use quorate_cluster::audit::{AuditOptions, examine_for_monitoring};
+use quorate_cluster::model::CollectorOptions;
 use quorate_connection::{EtcdctlVariables, Target, discover};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_tui::app::{App, Mode, Settings, World};
@@ -328,12 +328,12 @@ impl Start {
 }
 
 async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitCode> {
-    // Monitoring runs this every minute, which is too often to list an object store or to hash a large database.
+    // Monitoring runs this every minute, which is too often to list an object store.
     if let Some(audit) = &mut session.options.audit {
-        audit.hashing = Hashing::IfSmall;
         audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
     }
-    let snapshot = Collector::start(session.options).examine().await;
+    let thresholds = &session.world.settings.thresholds;
+    let snapshot = examine_for_monitoring(session.options, &session.client, thresholds).await;
     let mut world = session.world;
     world.now = Timestamp::now();
     print(&once::state(world, snapshot), flags)

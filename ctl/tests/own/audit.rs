@@ -1,6 +1,7 @@
 //! The limits of what `doctor` and the dashboard can know about a real cluster, and how they report them.
 
 use super::ctl_ok;
+use super::divergence::damage_m3;
 use super::doctor::{doctor_until, entry, etcd, filled, has_finding, scans};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
@@ -55,6 +56,44 @@ async fn only_one_member_scans_if_the_stored_hashes_are_missing() {
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
     doctor_until(&[&endpoint], says("not_checked", "had no stored hash"));
     assert_eq!(scans(&cluster).await, 1);
+    // Monitoring would repeat that pause on every run.
+    check_until(&endpoint, |_, line| line.contains("consistency"));
+    assert_eq!(scans(&cluster).await, 1);
+}
+
+/// Repeats `quorate-tui --check` until its exit code and its line satisfy `fits`.
+fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
+    let mut check = Command::new(super::quorate_server().with_file_name("quorate-tui"));
+    check.args(["--check", endpoint, "--timeout=30s"]);
+    let mut lines = Vec::new();
+    for _ in 0..10 {
+        let output = check.output().unwrap();
+        let line = String::from_utf8(output.stdout).unwrap();
+        if fits(output.status.code().unwrap(), &line) {
+            return;
+        }
+        lines.push(line);
+    }
+    panic!("{lines:#?}");
+}
+
+#[tokio::test]
+async fn check_finds_different_data_in_a_large_quorate_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    // Quorate would detect damage to its own files, so the members are migrated with the difference.
+    let (mut cluster, _) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    damage_m3(&mut cluster, dir.path());
+    for member in &mut cluster.members {
+        member.process.kill().unwrap();
+    }
+    for member in &mut cluster.members {
+        member.process.set_program(&super::quorate_server());
+        member.process.add_argument("--feature-gates=InitialCorruptCheck=false");
+        member.process.start().unwrap();
+    }
+    cluster.wait_ready().unwrap();
+    let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    check_until(&endpoint, |code, line| code == 2 && line.contains("m3 holds different data"));
 }
 
 /// Until its next write, the member reports the applied index from before the snapshot.

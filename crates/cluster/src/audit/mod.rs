@@ -10,6 +10,7 @@ mod handshake;
 mod hashes;
 mod leases;
 mod method;
+mod monitoring;
 mod results;
 mod revisions;
 mod schedule;
@@ -21,6 +22,7 @@ pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
 pub use method::Method;
+pub use monitoring::examine_for_monitoring;
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
     Dated, Gap, LeaseCount, MemberHash, MemberRevision,

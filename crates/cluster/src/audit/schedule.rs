@@ -38,7 +38,7 @@ pub enum Hashing {
     /// Whenever [`Method::choose`] finds a safe way.
     #[default]
     IfSafe,
-    /// Only for a small database. This suits a program that is started every minute.
+    /// Only for a small database. The caller decides about a large one.
     IfSmall,
     Never,
 }
@@ -228,10 +228,7 @@ impl Task {
         if hashing == Hashing::Never
             || (hashing == Hashing::IfSmall && !is_small(&snapshots.borrow()))
         {
-            return Err(Gap::new(
-                "hashes were not compared, because a one-shot check hashes at most 64 MiB",
-                "Run `quoratectl doctor`.",
-            ));
+            return Err(Gap::new("hashes were not compared", "Run `quoratectl doctor`."));
         }
         drop(timeout(self.timeout * 2, snapshots.wait_for(|it| can_choose(it))).await);
         let cluster = snapshots.borrow().clone();

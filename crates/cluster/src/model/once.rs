@@ -63,7 +63,12 @@ impl Collector {
                     && (options.audit.is_none() || cluster.audit.is_complete())
             }
         };
-        self.wait_until(options.interval * 2 + options.timeout + DIAGNOSIS_TIME, is_ready).await
+        self.wait_until(self.examine_limit(), is_ready).await
+    }
+
+    /// The longest time that [`Collector::examine`] takes.
+    pub(crate) fn examine_limit(&self) -> Duration {
+        self.options().interval * 2 + self.options().timeout + DIAGNOSIS_TIME
     }
 
     /// Returns the first snapshot that satisfies `is_wanted`, or the latest one after `limit`.
