@@ -13,19 +13,17 @@ use tokio::sync::{mpsc, watch};
 /// Capacity of the queue of progress reports.
 const PROGRESS_MAX: usize = 64;
 
-/// The next step if a repair was interrupted between the removal and the addition.
-const ADD_AGAIN: &str = ". If an interrupted repair has already removed the member, add it again with `quoratectl member \
-                         add NAME --learner --peer-urls URL --guarded`. Then resume with the ID that this prints: \
-                         `quoratectl repair ID --name NAME --guarded`";
-
 /// Replaces a member whose data differs from the majority's, and clears the CORRUPT alarm
 ///
 /// Compares the voters' hashes, and stops unless the member differs from a majority that agrees.
 /// Then removes the member, adds it again as a learner, and waits until you have started it with
 /// an empty data directory. Finally promotes it, compares the hashes again and disarms the alarm.
 ///
-/// To resume an interrupted repair, pass the learner that it added. A learner cannot be hashed, so
-/// one that has already started is replaced again.
+/// To resume an interrupted repair, pass the learner that it added: `quoratectl repair ID --name
+/// NAME --guarded`. A learner cannot be hashed, so one that has already started is replaced again.
+///
+/// If the member was removed but no learner was added, first run `quoratectl member add NAME
+/// --learner --peer-urls URL --guarded`. Then resume with the ID that it prints.
 #[derive(clap::Args, Debug)]
 #[command(override_usage = "quoratectl repair <MEMBER> --dry-run    (show the plan)\n       \
                             quoratectl repair <MEMBER> --guarded    (run it)")]
@@ -78,19 +76,14 @@ fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
         _ => {
             let describe = |member: &MemberSnapshot| format!("{} ({})", member.label(), member.id);
             let members: Vec<String> = cluster.members.iter().map(describe).collect();
-            let resume = cluster.members.iter().find(|member| member.is_learner).map(|learner| {
-                let name = if learner.name.is_empty() { " --name NAME" } else { "" };
-                format!(
-                    ". To resume an interrupted repair, pass its learner: repair {}{name} --guarded",
-                    learner.id
-                )
-            });
-            let text = format!(
-                "{wanted:?} does not identify a member. The members are {}{}",
-                members.join(", "),
-                resume.as_deref().unwrap_or(ADD_AGAIN)
-            );
-            Err(Failure::bad_args(text))
+            let members = members.join(", ");
+            Err(Failure::bad_args(match named.is_empty() {
+                true => format!(
+                    "there is no member {wanted:?}. The members are {members}. To resume an \
+                     interrupted repair, see `quoratectl repair --help`"
+                ),
+                false => format!("several members are named {wanted:?}. Pass an ID: {members}"),
+            }))
         }
     }
 }

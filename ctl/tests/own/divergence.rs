@@ -93,7 +93,11 @@ fn the_only_good_member_is_not_outvoted() {
     let m3_only = format!("--endpoints={}", cluster.client_urls()[2]);
     ctl_ok(&[&m3_only, "move-leader", m1]);
     when_connected(&[&m1_only, "member", "remove", m3]);
-    assert!(errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("member add NAME --learner"));
+    assert!(
+        errors(&[&m1_only, "repair", "m3", "--guarded"]).contains("`quoratectl repair --help`")
+    );
+    let help = ctl_ok(&["repair", "--help"]).split_whitespace().collect::<Vec<_>>().join(" ");
+    assert!(help.contains("member add NAME --learner"), "{help}");
     let added = when_connected(&add);
     let id = added.split_whitespace().nth(1).unwrap();
     let report = doctor_until(&[&m1_only], |it| has_finding(it, "member-started", "never started"));

@@ -70,6 +70,17 @@ fn guarded_membership_changes() {
     assert_eq!(list(&base)["members"].as_array().unwrap().len(), 3);
 }
 
+#[test]
+fn repair_lists_the_members_for_a_mistyped_name() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = start(dir.path(), 1);
+    let refused = ctl(&["--endpoints", &cluster.client_urls()[0], "repair", "n1", "--dry-run"]);
+    let text = String::from_utf8_lossy(&refused.stderr);
+    assert_eq!(refused.status.code(), Some(128));
+    assert!(text.contains("there is no member \"n1\". The members are m1 ("), "{text}");
+    assert!(!text.contains("member add"), "{text}");
+}
+
 /// Without a response from any member, a plan would be guesswork.
 #[test]
 fn no_plan_for_an_unreachable_cluster() {
