@@ -42,10 +42,9 @@ impl Guard {
         session: &Session,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
-        let mut cluster = Arc::unwrap_or_clone(inspect(session).await?);
-        let (metrics_urls, limit) = (&session.flags.metrics_urls, session.flags.command_timeout());
-        cluster.audit = Box::pin(compare_voters(&session.client, metrics_urls, limit)).await.audit;
-        let plan = plan(&cluster);
+        let collector = start_polling(session);
+        settle(&collector).await?;
+        let plan = plan(&Box::pin(compare_voters(&session.client, &collector)).await);
         if !self.dry_run && !plan.is_blocked() {
             let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
             warnings.for_each(|check| print_error(format!("Warning: {}", check.found)));
@@ -75,9 +74,16 @@ impl Guard {
 
 /// Takes a snapshot of the cluster to plan with.
 pub async fn inspect(session: &Session) -> Outcome<Arc<ClusterSnapshot>> {
-    let limit = session.flags.command_timeout();
+    settle(&start_polling(session)).await
+}
+
+fn start_polling(session: &Session) -> Collector {
     let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
-    let cluster = Collector::poll_once_with(config, metrics_urls, limit).await;
+    Collector::start_once(config, metrics_urls, session.flags.command_timeout())
+}
+
+async fn settle(collector: &Collector) -> Outcome<Arc<ClusterSnapshot>> {
+    let cluster = collector.settle().await;
     if cluster.members.is_empty() { Err(no_member_list(&cluster)) } else { Ok(cluster) }
 }
 

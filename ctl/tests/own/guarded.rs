@@ -1,7 +1,9 @@
 //! `--dry-run` and `--guarded` against a real three-member cluster.
 
+use super::doctor::{etcd, metric};
 use super::{ctl, ctl_ok, json, start};
 use std::time::{Duration, Instant};
+use testbed::Version;
 
 /// A dry run prints the plan and changes nothing. A guarded run defragments the leader last, and is
 /// rejected up front if a member is down.
@@ -93,6 +95,25 @@ fn no_plan_for_an_unreachable_cluster() {
         assert!(refused.stdout.is_empty());
         assert!(text.contains("failed to fetch the member list (127.0.0.1:1: "), "{text}");
     }
+}
+
+/// Logins count the pollers, because each logs in when it starts, however many rounds it needs.
+#[tokio::test]
+async fn an_addition_polls_no_more_than_another_plan() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = etcd(Version::V3_7_4, dir.path(), 1);
+    let url = &cluster.client_urls()[0];
+    ctl_ok(&["--endpoints", url, "user", "add", "root:secret"]);
+    ctl_ok(&["--endpoints", url, "auth", "enable"]);
+    let counter = r#"grpc_server_started_total{grpc_method="Authenticate",grpc_service="etcdserverpb.Auth",grpc_type="unary"}"#;
+    let base = ["--endpoints", url, "--user=root:secret", "--command-timeout=60s", "--dry-run"];
+    let logins = async |command: &[&str]| {
+        let before = metric(url, counter).await;
+        ctl_ok(&[command, &base].concat());
+        metric(url, counter).await - before
+    };
+    let add = ["member", "add", "n2", "--learner", "--peer-urls=http://127.0.0.1:1"];
+    assert_eq!(logins(&add).await, logins(&["defrag", "--cluster"]).await);
 }
 
 /// A cluster rejects new members until all have been connected for five seconds (`etcdserver:

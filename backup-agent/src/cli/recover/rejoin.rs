@@ -7,7 +7,7 @@ use std::time::Duration;
 use clap::Args;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
-use quorate_cluster::model::MemberId;
+use quorate_cluster::model::{Collector, MemberId};
 use quorate_installation::Control;
 use serde::Serialize;
 
@@ -231,7 +231,8 @@ async fn compare_remaining(access: &Access, rejoin: &Rejoin) -> Result<Option<St
         return Ok(None);
     }
     let client = access.connect([&rejoin.endpoint]).await?;
-    let cluster = Box::pin(compare_voters(&client, &[], COMPARE_TIMEOUT)).await;
+    let collector = Collector::start_once(client.config().clone(), &[], COMPARE_TIMEOUT);
+    let cluster = Box::pin(compare_voters(&client, &collector)).await;
     let ids = rejoin.removed.iter().filter_map(|it| u64::from_str_radix(&it.id, 16).ok());
     let agreement = match cluster.members.is_empty() {
         true => Agreement::Unknown,

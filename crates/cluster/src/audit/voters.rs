@@ -1,24 +1,16 @@
 //! Compares the voters' data once, for a command that is about to add a member.
 
-use std::time::Duration;
-
 use quorate_client::Client;
 
 use super::method::can_choose;
 use super::schedule::dated;
 use super::{HASH_TIMEOUT, Method, revisions};
 use crate::findings::Thresholds;
-use crate::model::{ClusterSnapshot, Collector, CollectorOptions, MemberState, ONCE_INTERVAL};
+use crate::model::{ClusterSnapshot, Collector, MemberState};
 
-/// A snapshot whose audit has the voters' revisions and hashes, compared as by `doctor`. Members have `limit` to respond.
-pub async fn compare_voters(
-    client: &Client,
-    metrics_urls: &[String],
-    limit: Duration,
-) -> ClusterSnapshot {
-    let options = CollectorOptions::new(client.config().clone(), ONCE_INTERVAL, limit);
-    let collector =
-        Collector::start(CollectorOptions { metrics_urls: metrics_urls.to_vec(), ..options });
+/// The collector's latest snapshot, with the voters' revisions and hashes in its audit, compared as by `doctor`.
+pub async fn compare_voters(client: &Client, collector: &Collector) -> ClusterSnapshot {
+    let limit = collector.options().timeout;
     let is_ready = |cluster: &ClusterSnapshot| {
         !cluster.members.is_empty()
             && cluster.members.iter().all(|member| member.state != MemberState::NotPolled)

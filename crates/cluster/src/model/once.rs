@@ -34,21 +34,29 @@ impl Collector {
         metrics_urls: &[String],
         limit: Duration,
     ) -> Arc<ClusterSnapshot> {
+        Self::start_once(config, metrics_urls, limit).settle().await
+    }
+
+    /// Starts polling for a one-shot snapshot. Members have `limit` to respond.
+    pub fn start_once(config: Config, metrics_urls: &[String], limit: Duration) -> Self {
         let options = CollectorOptions::new(config, ONCE_INTERVAL, limit);
-        let options = CollectorOptions { metrics_urls: metrics_urls.to_vec(), ..options };
+        Self::start(CollectorOptions { metrics_urls: metrics_urls.to_vec(), ..options })
+    }
+
+    /// Waits as [`Collector::poll_once`] does, and keeps polling afterwards.
+    pub async fn settle(&self) -> Arc<ClusterSnapshot> {
         let is_whole = |cluster: &ClusterSnapshot| {
             !cluster.members.is_empty()
                 && cluster.members.iter().all(is_classified)
                 && cluster.is_serving.known().is_some()
         };
-        let collector = Self::start(options);
-        let cluster = collector.wait_until(limit, is_whole).await;
+        let cluster = self.wait_until(self.options().timeout, is_whole).await;
         let is_decided =
             |now: &ClusterSnapshot| now.members.iter().all(|m| !m.state.is_undecided());
         if is_decided(&cluster) {
             return cluster;
         }
-        collector.wait_until(PEER_REPORT_TIME, is_decided).await
+        self.wait_until(PEER_REPORT_TIME, is_decided).await
     }
 
     /// Waits until the snapshot holds the data that every finding rule needs, as far as the cluster provides it.
