@@ -2,7 +2,7 @@
 
 use super::ctl_ok;
 use super::divergence::damage_m3;
-use super::doctor::{doctor_until, entry, etcd, filled, has_finding, scans};
+use super::doctor::{doctor_until, entry, etcd, fill, filled, has_finding, scans};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::audit::{AuditOptions, Comparison};
@@ -81,7 +81,8 @@ fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
 async fn check_finds_different_data_in_a_large_quorate_cluster() {
     let dir = tempfile::tempdir().unwrap();
     // Quorate would detect damage to its own files, so the members are migrated with the difference.
-    let (mut cluster, _) = filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 66 << 20).await;
+    let (mut cluster, client) =
+        filled(&reference(Version::V3_7_4, "etcd"), dir.path(), 8 << 20).await;
     damage_m3(&mut cluster, dir.path());
     for member in &mut cluster.members {
         member.process.kill().unwrap();
@@ -93,7 +94,10 @@ async fn check_finds_different_data_in_a_large_quorate_cluster() {
     }
     cluster.wait_ready().unwrap();
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
+    // The same data is smaller in Quorate than in etcd, so it is written after the migration.
+    fill(&client, 72 << 20).await;
     check_until(&endpoint, |code, line| code == 2 && line.contains("m3 holds different data"));
+    assert!(client.maintenance().status().await.unwrap().db_size_in_use > 64 << 20);
 }
 
 /// Until its next write, the member reports the applied index from before the snapshot.

@@ -149,7 +149,7 @@ fn no_member_is_hashed_after_a_slow_follower() {
 pub(super) const MARK: &[u8] = b"a-value-that-is-nowhere-else";
 
 /// Writes values of 1.2 KB until the database has this size.
-async fn fill(client: &Client, bytes: i64) {
+pub(super) async fn fill(client: &Client, bytes: i64) {
     let value = bytes::Bytes::from(vec![7; 1200]);
     // Each batch writes more than 1 MiB, so the limit is only reached if writes keep failing.
     for batch in 0..bytes >> 19 {
