@@ -27,9 +27,9 @@ pub(super) struct Meter {
 }
 
 impl Meter {
-    /// Accounts for one index entry; false if it must not be visited.
-    pub(super) fn admit_key(&self) -> bool {
-        self.keys.set(self.keys.get() + 1);
+    /// Accounts for index entries; false if the read must stop.
+    pub(super) fn admit_keys(&self, n: usize) -> bool {
+        self.keys.set(self.keys.get() + n);
         self.check(self.keys.get() <= KEYS_MAX)
     }
 

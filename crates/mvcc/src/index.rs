@@ -6,6 +6,7 @@
 //! [`super::ReadView`] checks for that afterwards.
 
 mod key_index;
+mod leaf;
 mod merge;
 mod node;
 mod packed;
@@ -21,6 +22,7 @@ pub(super) use run::{Run, Sorter};
 
 use super::{KeyRange, Revision, RevisionKey};
 use key_index::RowRef;
+use leaf::Tally;
 use node::Node;
 use parking_lot::{RwLock, RwLockWriteGuard};
 use std::borrow::Cow;
@@ -148,12 +150,11 @@ impl Index {
         let (mut n_visited, mut from) = (0, Cow::Borrowed(from));
         while n_visited < WALK_CHUNK {
             let (leaf, next) = root.leaf(&from);
-            let place = |key: &[u8]| leaf.find(key).unwrap_or_else(|place| place);
-            let positions = place(&from)..end.map_or(leaf.len(), place);
-            positions.clone().for_each(|position| leaf.item(position).prefetch());
+            let (slots, positions) = (leaf.slots(), leaf.positions(Some(&from), end));
+            positions.clone().for_each(|position| slots.item(position).prefetch());
             for position in positions {
                 n_visited += 1;
-                if visit(leaf.key(position), &leaf.item(position).history()).is_break() {
+                if visit(slots.key(position), &slots.item(position).history()).is_break() {
                     return None;
                 }
             }
@@ -161,6 +162,23 @@ impl Index {
             from = Cow::Owned(next.filter(|next| end.is_none_or(|end| &**next < end))?);
         }
         Some(from.into_owned())
+    }
+
+    /// The number of keys in `range` at main revision `at`. `admit` gets the number of entries that each chunk has
+    /// visited. If it returns false, counting stops and the result is incomplete.
+    pub(super) fn count(&self, range: &KeyRange, at: i64, admit: impl Fn(usize) -> bool) -> usize {
+        if let Some(key) = range.as_single() {
+            return usize::from(admit(1) && self.row_at(key, at).is_some());
+        }
+        let (mut n_keys, end) = (0, range.end().map(|end| &**end));
+        let mut next = (!range.is_empty()).then(|| range.start().to_vec());
+        while let Some(from) = next {
+            let mut tally = Tally::default();
+            let rest = self.root.read().count(Some(&from), end, at, &mut tally);
+            n_keys += tally.n_keys;
+            next = if admit(tally.n_visited) { rest.break_value() } else { None };
+        }
+        n_keys
     }
 
     /// Compacts the next keys at revision `at`, until `removed` has grown by about `n_rows_max` or the lock has been

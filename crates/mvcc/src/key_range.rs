@@ -42,6 +42,11 @@ impl KeyRange {
         KeyRange { start: Bytes::new(), end: RangeEnd::Open }
     }
 
+    /// The rest of this range from `start` on, which must be inside it.
+    pub(crate) fn starting_at(&self, start: Bytes) -> KeyRange {
+        KeyRange { start, end: self.end.clone() }
+    }
+
     /// The key, if the range is a single key.
     pub fn as_single(&self) -> Option<&Bytes> {
         matches!(self.end, RangeEnd::Single).then_some(&self.start)

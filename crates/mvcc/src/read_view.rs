@@ -228,16 +228,14 @@ impl<'a> ReadView<'a> {
     /// Lists the wanted pairs in the range, and counts its keys.
     fn candidates(&self, range: &KeyRange, at: i64, fetch_plan: FetchPlan) -> Listing {
         let Listing { mut candidates, mut keys, mut count } = Listing::default();
+        let mut unlisted = None;
         self.store.index.walk_while(range, |key, history| {
-            if !self.meter.is_none_or(Meter::admit_key) {
+            if !self.admit_keys(1) {
                 return ControlFlow::Break(());
             }
             if candidates.len() >= fetch_plan.fetch {
-                if fetch_plan.counting == Counting::Listed {
-                    return ControlFlow::Break(());
-                }
-                count += i64::from(history.row_at(at).is_some());
-                return ControlFlow::Continue(());
+                unlisted = Some(range.starting_at(key.to_vec().into()));
+                return ControlFlow::Break(());
             }
             let found = if fetch_plan.with_metadata {
                 history.get(at)
@@ -257,20 +255,19 @@ impl<'a> ReadView<'a> {
             }
             ControlFlow::Continue(())
         });
+        if let Some(unlisted) = unlisted.filter(|_| fetch_plan.counting == Counting::Interval) {
+            count += self.count(&unlisted, at);
+        }
         Listing { candidates, keys, count }
     }
 
     /// Number of keys in the range at revision `at`.
     pub(super) fn count(&self, range: &KeyRange, at: i64) -> i64 {
-        let mut count = 0;
-        self.store.index.walk_while(range, |_, history| {
-            if !self.meter.is_none_or(Meter::admit_key) {
-                return ControlFlow::Break(());
-            }
-            count += i64::from(history.row_at(at).is_some());
-            ControlFlow::Continue(())
-        });
-        count
+        self.store.index.count(range, at, |n| self.admit_keys(n)) as i64
+    }
+
+    fn admit_keys(&self, n: usize) -> bool {
+        self.meter.is_none_or(|meter| meter.admit_keys(n))
     }
 
     /// Fails if a compaction that started after the view was taken may have corrupted the result. For the view's own

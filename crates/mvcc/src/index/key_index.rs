@@ -161,7 +161,7 @@ impl KeyIndex {
         u32::try_from(self.rows.as_slice().len()).expect("a key has fewer than 2^32 rows in memory")
     }
 
-    fn newest_row(&self) -> RowRef {
+    pub(super) fn newest_row(&self) -> RowRef {
         *self.rows.as_slice().last().expect("a key without rows is dropped from the index")
     }
 

@@ -1,15 +1,14 @@
 //! Merges sorted runs into the leaves of the index, writing each leaf once. Each thread merges a different key range.
 
 use super::key_index::KeyIndex;
-use super::node::Leaf;
-use super::packed::Packer;
+use super::packed::{Packed, Packer};
 use super::run::{Reader, Row, Run};
 use super::slot::Slot;
 use super::tournament::Tournament;
 use crate::parallel;
 
 /// The leaves for all rows of `runs`, in order.
-pub(super) fn leaves(runs: Vec<Run>, n_threads: usize) -> Vec<Leaf> {
+pub(super) fn leaves(runs: Vec<Run>, n_threads: usize) -> Vec<Packed<Slot>> {
     let floors = floors(&runs, n_threads);
     let ends = floors.iter().skip(1).map(|floor| Some(&floor[..])).chain([None]);
     let parts: Vec<_> =
@@ -46,7 +45,7 @@ impl<'a> Part<'a> {
         Part { from, to, readers: runs.iter().map(reader).collect() }
     }
 
-    fn merge(self) -> Vec<Leaf> {
+    fn merge(self) -> Vec<Packed<Slot>> {
         let Part { from, to, readers } = self;
         let begun = readers.into_iter().filter_map(|mut reader| {
             reader.advance()?;

@@ -2,11 +2,10 @@
 //! keys of the preceding children.
 
 use super::key_index::KeyIndex;
+use super::leaf::{Leaf, Tally};
 use super::packed::{Key, Packed, Packer};
 use super::slot::Slot;
-
-/// The histories of adjacent keys.
-pub(super) type Leaf = Packed<Slot>;
+use std::ops::ControlFlow;
 
 #[derive(Debug)]
 pub(super) enum Node {
@@ -22,8 +21,8 @@ impl Default for Node {
 
 impl Node {
     /// Builds a tree over sorted, non-empty leaves.
-    pub(super) fn above(leaves: Vec<Leaf>) -> Node {
-        let mut level: Vec<_> = leaves.into_iter().map(Node::Leaf).collect();
+    pub(super) fn above(leaves: Vec<Packed<Slot>>) -> Node {
+        let mut level: Vec<_> = leaves.into_iter().map(Leaf::from).map(Node::Leaf).collect();
         while level.len() > 1 {
             let mut branches = Packer::default();
             for (position, child) in level.into_iter().enumerate() {
@@ -54,9 +53,38 @@ impl Node {
     }
 
     pub(super) fn read<R>(&self, key: &[u8], read: impl FnOnce(&KeyIndex) -> R) -> Option<R> {
-        let (leaf, _) = self.leaf(key);
-        let position = leaf.find(key).ok()?;
-        Some(read(&leaf.item(position).history()))
+        let slots = self.leaf(key).0.slots();
+        let position = slots.find(key).ok()?;
+        Some(read(&slots.item(position).history()))
+    }
+
+    /// Counts the keys from `from` (included) to `end` (excluded) that existed at main revision `at`. After a chunk of
+    /// work, returns `Break` with the key from which to resume.
+    pub(super) fn count(
+        &self,
+        from: Option<&[u8]>,
+        end: Option<&[u8]>,
+        at: i64,
+        tally: &mut Tally,
+    ) -> ControlFlow<Vec<u8>> {
+        let children = match self {
+            Node::Leaf(leaf) => {
+                leaf.count(leaf.positions(from, end), at, tally);
+                return ControlFlow::Continue(());
+            }
+            Node::Branch(children) => children,
+        };
+        let first = from.map_or(0, |key| child_of(children, key));
+        let last = end.map_or(children.len() - 1, |key| child_of(children, key));
+        for position in first..=last {
+            if position > first && tally.n_visited >= super::WALK_CHUNK {
+                return ControlFlow::Break(children.key(position).to_vec());
+            }
+            let (from, end) =
+                (from.filter(|_| position == first), end.filter(|_| position == last));
+            children.item(position).count(from, end, at, tally)?;
+        }
+        ControlFlow::Continue(())
     }
 
     /// Calls `grow` on the history of `key`, or inserts the key with the history from `create`.
@@ -85,8 +113,10 @@ impl Node {
     ) -> (R, Option<Node>) {
         match self {
             Node::Leaf(leaf) => {
-                let (result, grew_at) = write_leaf(leaf, key, grow, create);
-                (result, grew_at.and_then(|position| leaf.split(position)).map(Node::Leaf))
+                let slots = leaf.slots_mut();
+                let (result, grew_at) = write_leaf(slots, key, grow, create);
+                let upper = grew_at.and_then(|position| slots.split(position));
+                (result, upper.map(Leaf::from).map(Node::Leaf))
             }
             Node::Branch(children) => {
                 let position = child_of(children, key);
@@ -101,7 +131,7 @@ impl Node {
     }
 
     /// Lets `change` remove keys from the leaf that `key` belongs in, then merges underfull nodes.
-    pub(super) fn trim(&mut self, key: &[u8], change: impl FnOnce(&mut Leaf)) {
+    pub(super) fn trim(&mut self, key: &[u8], change: impl FnOnce(&mut Packed<Slot>)) {
         self.trim_below(key, change);
         while let Node::Branch(children) = self
             && children.len() == 1
@@ -110,9 +140,9 @@ impl Node {
         }
     }
 
-    fn trim_below(&mut self, key: &[u8], change: impl FnOnce(&mut Leaf)) {
+    fn trim_below(&mut self, key: &[u8], change: impl FnOnce(&mut Packed<Slot>)) {
         match self {
-            Node::Leaf(leaf) => change(leaf),
+            Node::Leaf(leaf) => change(leaf.slots_mut()),
             Node::Branch(children) => {
                 let position = child_of(children, key);
                 children.item_mut(position).trim_below(key, change);
@@ -130,7 +160,7 @@ impl Node {
     /// Merges `next` into this node if both are small. Returns whether `next` is now empty.
     fn absorb(&mut self, next: &mut Node, floor: &[u8]) -> bool {
         match (self, next) {
-            (Node::Leaf(leaf), Node::Leaf(next)) => leaf.absorb(next, None),
+            (Node::Leaf(leaf), Node::Leaf(next)) => leaf.slots_mut().absorb(next.slots_mut(), None),
             // The first child of `next` may have a separator that is too low for this node, so use `floor` instead.
             (Node::Branch(children), Node::Branch(next)) => children.absorb(next, Some(floor)),
             _ => unreachable!("all leaves are at the same depth"),
@@ -140,7 +170,7 @@ impl Node {
     /// A lower bound for all keys of a node that was just built or split off.
     fn floor(&self) -> Vec<u8> {
         match self {
-            Node::Leaf(leaf) => leaf.key(0).to_vec(),
+            Node::Leaf(leaf) => leaf.slots().key(0).to_vec(),
             Node::Branch(children) => children.key(0).to_vec(),
         }
     }
@@ -148,7 +178,7 @@ impl Node {
 
 /// Writes to the leaf that `key` belongs in. Returns the position if a key was inserted.
 fn write_leaf<R>(
-    leaf: &mut Leaf,
+    leaf: &mut Packed<Slot>,
     key: &[u8],
     grow: impl FnOnce(&mut KeyIndex) -> R,
     create: impl FnOnce() -> (KeyIndex, R),

@@ -5,6 +5,7 @@ use crate::{KeyRange, Revision, RevisionKey};
 use bytes::Bytes;
 use proptest::prelude::*;
 use quorate_etcd_files::rows::PairMetadata;
+use std::cell::Cell;
 use std::collections::BTreeMap;
 
 #[derive(Clone, Debug)]
@@ -105,6 +106,42 @@ fn expected(plain: &BTreeMap<Vec<u8>, KeyIndex>, range: &KeyRange) -> Vec<(Vec<u
     inside.map(|(key, history)| (key.clone(), format!("{history:?}"))).collect()
 }
 
+/// Counts at the newest revision, which can use every leaf's summary, and at older ones, which cannot.
+fn check_counts(index: &Index, plain: &BTreeMap<Vec<u8>, KeyIndex>, range: &KeyRange, newest: i64) {
+    for at in [newest, newest - 1, newest - 30, 400] {
+        let inside = plain.iter().filter(|(key, _)| range.contains(key));
+        let expected = inside.filter(|(_, history)| history.row_at(at).is_some()).count();
+        assert_eq!(index.count(range, at, |_| true), expected, "{range:?} at {at}");
+    }
+}
+
+/// Without this, a paged list takes quadratic time. The tree has three levels, and a count needs many chunks.
+#[test]
+fn counting_again_visits_only_the_keys_of_changed_leaves() {
+    const N: usize = 50_000;
+    let index = Index::default();
+    for n in 0..N {
+        let key = format!("{:05}", n * 7919 % N);
+        index.put(key.as_bytes(), Revision { main: 2, sub: n as i64 }, 0);
+    }
+    let count = |at| {
+        let n_visited = Cell::new(0);
+        let admit = |n| {
+            assert!(n <= 2 * super::WALK_CHUNK, "the lock is held for {n} entries");
+            n_visited.set(n_visited.get() + n);
+            true
+        };
+        (index.count(&KeyRange::all(), at, admit), n_visited.get())
+    };
+    assert_eq!(count(2).0, N);
+    index.tombstone(b"25000", Revision { main: 3, sub: 0 });
+    for (at, expected) in [(2, N), (3, N - 1)] {
+        let (n_keys, n_visited) = count(at);
+        assert_eq!(n_keys, expected);
+        assert!(n_visited < N / 20, "{n_visited} entries");
+    }
+}
+
 fn n_nodes(node: &Node) -> usize {
     let Node::Branch(children) = node else { return 1 };
     1 + (0..children.len()).map(|position| n_nodes(children.item(position))).sum::<usize>()
@@ -147,6 +184,9 @@ proptest! {
         prop_assert_eq!(listed(&index, &all), expected(&plain, &all));
         for (step, revision) in steps.iter().zip(2_000..) {
             take(step, revision, &index, &mut plain);
+            if revision % 100 == 0 {
+                check_counts(&index, &plain, &all, revision);
+            }
         }
         prop_assert_eq!(listed(&index, &all), expected(&plain, &all));
         for (key, history) in &plain {
@@ -155,6 +195,7 @@ proptest! {
         for (from, to) in bounds {
             let range = KeyRange::new(Bytes::from(from), Bytes::from(to));
             prop_assert_eq!(listed(&index, &range), expected(&plain, &range));
+            check_counts(&index, &plain, &range, 2_000 + steps.len() as i64);
         }
     }
 }
