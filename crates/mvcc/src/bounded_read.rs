@@ -1,6 +1,6 @@
 //! Reads that stop as soon as they turn out to be large.
 //!
-//! A request does not reveal its cost: `limit = 1` still counts, filters and sorts the whole range. The work is
+//! A request does not reveal its cost: `limit = 1` can still count, filter and sort the whole range. The work is
 //! therefore metered as it runs.
 
 use super::{MvccError, ReadView, Store};

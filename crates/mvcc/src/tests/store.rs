@@ -388,8 +388,12 @@ fn bounded_reads_are_exact_or_abandoned() {
         assert!(!is_small(all(prefix)) && !is_small(by_value(prefix)));
     }
     assert!(!is_small(first("keys")));
-    assert!(!is_small(RangeRequest { count_only: true, ..all("keys") }));
-    assert!(!is_small(RangeRequest { keys_only: true, ..first("keys") }));
+    // Once the keys have been counted, only a count at an earlier revision visits them again.
+    let count = RangeRequest { count_only: true, ..all("keys") };
+    assert_eq!(harness.store.range(&count).unwrap().count, 3000);
+    assert!(is_small(first("keys")) && is_small(count.clone()));
+    assert!(!is_small(RangeRequest { revision: 2, ..count }));
+    assert!(!is_small(RangeRequest { revision: 2, keys_only: true, ..first("keys") }));
     assert!(!is_small(RangeRequest { max_mod_revision: 1, ..first("keys") }));
 }
 
