@@ -12,6 +12,7 @@ use std::time::Duration;
 use tempfile::TempDir;
 use testbed::{Process, free_ports};
 
+use super::disk::Tmpfs;
 use super::fixture::{READY_MAX, SERVER};
 
 const EXIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -383,19 +384,8 @@ fn full_disk() {
     let mut node = SingleNode::new();
     let mount = node.dir.path().join("small");
     fs::create_dir(&mount).unwrap();
-    let mounted =
-        Command::new("mount").args(["-t", "tmpfs", "-o", "size=16k", "none"]).arg(&mount).status();
-    assert!(mounted.unwrap().success(), "this test needs root to mount a tmpfs");
-    let _unmount = Unmount(mount.clone());
+    let _disk = Tmpfs::mount(&mount, "16k");
     node.flags.push(format!("--data-dir={}", mount.join("data").display()));
     let text = node.run_until_failure(&[], &["small", "disk space"]);
     assert!(!text.contains("panicked"), "{text}");
-}
-
-struct Unmount(PathBuf);
-
-impl Drop for Unmount {
-    fn drop(&mut self) {
-        Command::new("umount").arg("-l").arg(&self.0).status().ok();
-    }
 }

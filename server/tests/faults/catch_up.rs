@@ -1,4 +1,4 @@
-//! Stops a member while it installs a snapshot from the leader. SIGKILL at random times is covered by `crash`.
+//! A member cannot finish installing a snapshot from the leader. SIGKILL at random times is covered by `crash`.
 
 use std::os::unix::process::ExitStatusExt;
 use std::time::Duration;
@@ -7,6 +7,7 @@ use quorate_proto::etcdserverpb::request_op::Request;
 use quorate_proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest};
 use rustix::process::Signal;
 
+use super::disk::Tmpfs;
 use super::fixture::Fixture;
 use super::query;
 
@@ -49,4 +50,30 @@ async fn shutdown_interrupts_a_snapshot_install() {
     assert_eq!(names.find(|name| name.starts_with("tmp")), None, "snapshot file left behind");
     fixture.start_again(&[behind]);
     assert!(query::members_agree(&fixture.urls).await > TXNS as i64);
+}
+
+/// The member exits, so that nobody counts it as a voter that is up. It catches up once there is room.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_member_without_room_for_the_snapshot_exits() {
+    let mut fixture = Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2"]);
+    let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
+    let behind = (leader + 1) % 3;
+    fixture.kill(&[behind]);
+    let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
+    for n in 0..40 {
+        let (key, value) = (format!("{n}").into(), vec![b'v'; 1 << 20].into());
+        let put = PutRequest { key, value, ..PutRequest::default() };
+        query::until("a put", TIMEOUT, async || kv.put(put.clone()).await.ok()).await;
+    }
+    let process = &mut fixture.cluster.members[behind].process;
+    let disk =
+        Tmpfs::mount_with_contents(&process.log.with_extension("").join("member/snap"), "16m");
+    process.start().unwrap();
+    query::until("the exit", TIMEOUT, async || (!process.is_running()).then_some(())).await;
+    assert_eq!(process.wait().unwrap().code(), Some(1));
+    let log = process.log_text();
+    assert!(log.contains("cannot save the leader's snapshot") && log.contains("No space"), "{log}");
+    disk.resize("500m");
+    fixture.start_again(&[behind]);
+    assert!(query::members_agree(&fixture.urls).await > 40);
 }

@@ -1,4 +1,4 @@
-//! Slow and hung disks, without privileges: controls `disk_shim.c`, which is preloaded into the members.
+//! Slow, hung and small disks. The first two need no privileges: `disk_shim.c` is preloaded into the members.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -62,4 +62,43 @@ impl Disk {
         let journal = fs::read_to_string(format!("{}.delayed", self.control.display()));
         journal.unwrap_or_default().lines().map(str::to_owned).collect()
     }
+}
+
+/// A small file system. It needs root, and is unmounted on drop.
+pub struct Tmpfs(PathBuf);
+
+impl Tmpfs {
+    /// `size` has the syntax of the mount option, such as `16k`.
+    pub fn mount(directory: &Path, size: &str) -> Tmpfs {
+        run(Command::new("mount")
+            .args(["-t", "tmpfs", "-o", &format!("size={size}"), "none"])
+            .arg(directory));
+        Tmpfs(directory.to_owned())
+    }
+
+    /// Like [`Tmpfs::mount`], but keeps the directory's files.
+    pub fn mount_with_contents(directory: &Path, size: &str) -> Tmpfs {
+        let original = directory.with_extension("original");
+        fs::rename(directory, &original).unwrap();
+        fs::create_dir(directory).unwrap();
+        let mounted = Tmpfs::mount(directory, size);
+        run(Command::new("cp").arg("-aT").arg(&original).arg(directory));
+        fs::remove_dir_all(original).unwrap();
+        mounted
+    }
+
+    pub fn resize(&self, size: &str) {
+        run(Command::new("mount").args(["-o", &format!("remount,size={size}")]).arg(&self.0));
+    }
+}
+
+impl Drop for Tmpfs {
+    fn drop(&mut self) {
+        Command::new("umount").arg("-l").arg(&self.0).status().ok();
+    }
+}
+
+fn run(command: &mut Command) {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{command:?}: {}", String::from_utf8_lossy(&output.stderr));
 }

@@ -23,7 +23,7 @@ use crate::leadership::tracker::LastContact;
 use crate::log::LogStore;
 use crate::membership::StoredMembership;
 use crate::peer::lost_log::AckClaim;
-use crate::peer::snapshot_file::SnapshotFile;
+use crate::peer::snapshot_file::{ReceiveError, SnapshotFile};
 use crate::peer::transport::{Call, ForwardHandler, PeerError, PeerHandler, ResponseStream};
 use crate::peer::wire;
 use crate::proposal::dispatch::{Origin, Submission};
@@ -129,12 +129,19 @@ impl PeerHandler for Inbound {
     ) -> Call<pb::SnapshotResponse> {
         let (core, disk, dir) = (self.core.clone(), self.disk.clone(), self.snap_dir.clone());
         let (observer, contact) = (self.observer.clone(), self.contact.clone());
+        let progress = self.progress.clone();
         Box::pin(async move {
             let result = receive(&core, disk, &dir, &contact, &*observer, chunks).await;
-            if let Err(error) = &result {
-                tracing::warn!(%error, "could not receive a snapshot");
-            }
-            result
+            result.map_err(|error| match error {
+                ReceiveError::Transfer(error) => {
+                    tracing::warn!(%error, "could not receive a snapshot");
+                    error
+                }
+                ReceiveError::Disk(fatal) => {
+                    progress.fail(&fatal);
+                    PeerError::Refused(fatal.to_string())
+                }
+            })
         })
     }
 
@@ -313,7 +320,7 @@ async fn receive(
     contact: &LastContact,
     observer: &dyn Observer,
     mut chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
-) -> Result<pb::SnapshotResponse, PeerError> {
+) -> Result<pb::SnapshotResponse, ReceiveError> {
     let refused = |reason: &str| PeerError::Refused(reason.to_owned());
     let first = chunks.next().await.ok_or_else(|| refused("the snapshot stream is empty"))??;
     let header = first.header.ok_or_else(|| refused("the snapshot has no header"))?;

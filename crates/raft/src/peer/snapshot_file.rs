@@ -8,7 +8,19 @@ use std::time::{Duration, Instant};
 use quorate_etcd_files::disk::{Disk, File};
 use quorate_proto::quoratepb as pb;
 
+use crate::error::Fatal;
 use crate::peer::transport::PeerError;
+
+/// Why a snapshot was not received.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum ReceiveError {
+    /// The leader sends the snapshot again.
+    #[error(transparent)]
+    Transfer(#[from] PeerError),
+    /// The member must stop. It cannot catch up, but its peers would keep counting it as an active voter.
+    #[error(transparent)]
+    Disk(Fatal),
+}
 
 /// The file is deleted on drop, by its last owner: the RPC that delivered it may end before the installation does.
 pub(crate) struct SnapshotFile {
@@ -23,7 +35,7 @@ pub(crate) struct SnapshotFile {
 }
 
 impl SnapshotFile {
-    pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<SnapshotFile, PeerError> {
+    pub(crate) fn create(disk: Arc<dyn Disk>, path: PathBuf) -> Result<SnapshotFile, ReceiveError> {
         let file = disk.create(&path).map_err(|error| failed(&path, &error))?;
         Ok(SnapshotFile {
             disk,
@@ -36,12 +48,11 @@ impl SnapshotFile {
         })
     }
 
-    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<SnapshotFile, PeerError> {
+    pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<SnapshotFile, ReceiveError> {
         if let Some(crc) = chunk.crc {
             if crc != self.crc {
-                return Err(PeerError::Refused(
-                    "the snapshot was corrupted in transit (checksum mismatch)".to_owned(),
-                ));
+                let reason = "the snapshot was corrupted in transit (checksum mismatch)";
+                return Err(PeerError::Refused(reason.to_owned()).into());
             }
             let start = Instant::now();
             self.file.sync_data().map_err(|error| failed(&self.path, &error))?;
@@ -81,8 +92,11 @@ impl Drop for SnapshotFile {
     }
 }
 
-fn failed(path: &Path, error: &std::io::Error) -> PeerError {
-    PeerError::Refused(format!("{}: {error}", path.display()))
+fn failed(path: &Path, error: &std::io::Error) -> ReceiveError {
+    let path = path.display();
+    ReceiveError::Disk(Fatal::new(format_args!(
+        "cannot save the leader's snapshot to {path}: {error}"
+    )))
 }
 
 /// Removes the temporary files of interrupted transfers.
