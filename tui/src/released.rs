@@ -114,7 +114,7 @@ pub fn listing(mut listing: Listing, world: &World) -> Listing {
 fn member_state(member: &MemberSnapshot) -> String {
     let word = match &member.state {
         MemberState::Healthy => member.role.last().map_or("answers", |role| role.word()),
-        MemberState::Unreachable { .. } => "unreachable",
+        MemberState::Unreachable { .. } | MemberState::NotReady { .. } => "unreachable",
         state => translated(state.word(), STATE),
     };
     let with_duration = member.state.silence().map(|since| format!("{word} {}", ago(since)));

@@ -61,6 +61,7 @@ fn member_states() {
         (MemberState::Hung { since }, "hung 3s"),
         (MemberState::Lost { since }, "lost 3s"),
         (MemberState::Unreachable { since, is_heard: true }, "unreachable"),
+        (MemberState::NotReady { since }, "unreachable"),
     ];
     for (state, word) in states {
         let mut cluster = samples::healthy();

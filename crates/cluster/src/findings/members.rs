@@ -50,10 +50,18 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
                 format!("{name} is lost: unreachable from here and from the other members"),
                 "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
             ),
+            MemberState::NotReady { .. } => (
+                Severity::Warning,
+                format!(
+                    "{name} is not ready: its peers can reach it, but it does not respond to clients"
+                ),
+                "Read its log: it may still be catching up, or be unable to. Do not stop or remove another member meanwhile. If it \
+                 responds on its own host, check the proxies and tunnels between here and there.",
+            ),
             MemberState::Unreachable { is_heard: true, .. } => (
                 Severity::Info,
                 format!("{name} is unreachable from here, but its peers can reach it"),
-                "Check the network path from this host (VPN, firewall, tunnel). The member itself needs no action.",
+                "Check the network path from this host (VPN, firewall, tunnel). The member is running, but was not checked.",
             ),
             MemberState::Unreachable { .. } => (
                 Severity::Warning,

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! an address responds ────────────────────────────────► healthy, impaired, or no access
-//! all fail ─┬─ a peer is in contact with it ──────────► unreachable from here
+//! all fail ─┬─ a peer is in contact with it ──────────► not ready (accepts connections) or unreachable from here
 //!           ├─ no peer has been polled since ─────────► no response (undecided)
 //!           ├─ its own host refuses the connection ───► dead
 //!           ├─ a peer has lost contact ───────────────► hung (accepts connections) or lost
@@ -58,20 +58,23 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
             .iter()
             .any(|w| matches!(w, PeerVerdict::Reported(hearing) if predicate(hearing)))
     };
+    let is_own = |address: &Address| {
+        address.origin != Origin::Given && (!is_loopback(&address.url) || silence.members_are_local)
+    };
+    let fails_at_own_address =
+        |how| failures().any(|(address, failure, _)| failure == how && is_own(address));
     if says(|hearing| *hearing == PeerContact::Hears) {
-        return MemberState::Unreachable { since, is_heard: true };
+        return match fails_at_own_address(Failure::NoAnswer) {
+            true => MemberState::NotReady { since },
+            false => MemberState::Unreachable { since, is_heard: true },
+        };
     }
     let is_lost = says(|hearing| matches!(hearing, PeerContact::HasLost { .. }));
     let is_waiting = silence.peers.contains(&PeerVerdict::NotYet);
     if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
     }
-    let is_own = |address: &Address| {
-        address.origin != Origin::Given && (!is_loopback(&address.url) || silence.members_are_local)
-    };
-    if failures()
-        .any(|(address, failure, _)| failure == Failure::ConnectionRefused && is_own(address))
-    {
+    if fails_at_own_address(Failure::ConnectionRefused) {
         return MemberState::Dead { since };
     }
     if !is_lost {
@@ -181,6 +184,20 @@ mod tests {
         assert_eq!(state(&own, &[PEER_VERDICTS[2]], 1).word(), "dead");
         assert_eq!(state(&own, &[PeerVerdict::NotYet, PEER_VERDICTS[2]], 1).word(), "dead");
         assert_eq!(state(&own, &[PeerVerdict::NotYet], 9).word(), "dead");
+    }
+
+    /// Only silence at the member's own address says something about the member. Any other may be due to the path.
+    #[test]
+    fn a_member_that_peers_reach_can_still_be_not_ready() {
+        for (origin, failure, expected) in [
+            (Origin::Advertised, Failure::NoAnswer, "not ready"),
+            (Origin::Given, Failure::NoAnswer, "unreachable from here"),
+            (Origin::Advertised, Failure::NoConnection, "unreachable from here"),
+        ] {
+            let state =
+                state(&[address(origin, "http://10.0.0.3:2379", failure)], &[PEER_VERDICTS[1]], 9);
+            assert_eq!((state.word(), state.is_alive()), (expected, expected != "not ready"));
+        }
     }
 
     /// "Hung" needs a peer's report. Without one, the network path from here may be at fault.

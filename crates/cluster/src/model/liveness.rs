@@ -127,6 +127,7 @@ pub(super) fn health(state: &MemberState, addresses: &[Address]) -> Health {
         MemberState::Silent { since }
         | MemberState::Dead { since }
         | MemberState::Hung { since }
+        | MemberState::NotReady { since }
         | MemberState::Lost { since }
         | MemberState::Unreachable { since, .. } => {
             Health::Down { reason: reason(), since: *since }

@@ -49,6 +49,13 @@ pub enum MemberState {
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
+    /// Its own address accepts connections but does not respond, although a peer is in contact with it. A member that is
+    /// still catching up looks like this, and may be unable to acknowledge writes.
+    NotReady {
+        /// The time since the first failure.
+        #[serde(rename = "seconds", with = "span")]
+        since: Duration,
+    },
     /// Unreachable from here, and a peer has lost contact too. Its host is down or partitioned.
     Lost {
         /// The time since the first failure.
@@ -77,6 +84,7 @@ impl MemberState {
             Self::Silent { .. } => "no response",
             Self::Dead { .. } => "dead",
             Self::Hung { .. } => "hung",
+            Self::NotReady { .. } => "not ready",
             Self::Lost { .. } => "lost",
             Self::Unreachable { .. } => "unreachable from here",
         }
@@ -87,10 +95,15 @@ impl MemberState {
         matches!(self, Self::Healthy | Self::Impaired { .. } | Self::AccessDenied { .. })
     }
 
-    /// Whether it counts toward quorum: it is reachable from here or from a peer, or only just stopped responding.
+    /// Whether it counts toward quorum: it responds, only the path from here fails, or it only just stopped responding.
     pub fn is_alive(&self) -> bool {
         self.is_reached()
             || matches!(self, Self::Silent { .. } | Self::Unreachable { is_heard: true, .. })
+    }
+
+    /// Whether its process is taken to be running, even if it does not count toward quorum.
+    pub fn is_running(&self) -> bool {
+        self.is_alive() || matches!(self, Self::NotReady { .. })
     }
 
     /// Whether polling has not yet shown if it is running.
@@ -114,6 +127,7 @@ impl MemberState {
             Self::Silent { since }
             | Self::Dead { since }
             | Self::Hung { since }
+            | Self::NotReady { since }
             | Self::Lost { since }
             | Self::Unreachable { since, .. } => Some(*since),
             _ => None,

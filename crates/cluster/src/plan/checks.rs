@@ -90,6 +90,26 @@ pub(super) fn majority_without(
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
+/// Warns if removing a working voter leaves a quorum only with voters that do not respond here. Their peers' contact
+/// does not show that they can acknowledge writes.
+pub(super) fn unverified_majority(
+    cluster: &ClusterSnapshot,
+    member: Option<&MemberSnapshot>,
+) -> Option<Check> {
+    let member = member.filter(|member| !member.is_learner && member.state.is_alive())?;
+    let is_unverified = |voter: &&MemberSnapshot| {
+        voter.id != member.id && voter.state.is_alive() && !voter.state.is_reached()
+    };
+    let names: Vec<_> = voters(cluster).filter(is_unverified).map(MemberSnapshot::label).collect();
+    let spare = without(cluster, Some(member)).margin()?;
+    let found = format!(
+        "the remaining quorum depends on {}, which cannot be checked from here: first run `quoratectl endpoint health` there",
+        names.join(", ")
+    );
+    (names.len() > spare)
+        .then(|| Check::new("remaining voters respond", found, false, Verdict::Warns))
+}
+
 /// The voter counts after removing the member.
 pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Quorum {
     let before = quorum(cluster);
@@ -118,6 +138,10 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
                 Verdict::Blocks,
             )
         }
+        MemberState::NotReady { .. } => check(
+            "the member is still running, and may be catching up: stop it first".into(),
+            Verdict::Blocks,
+        ),
         MemberState::Unreachable { .. } | MemberState::Silent { .. } | MemberState::NotPolled => {
             check("cannot determine whether the member is still running".into(), Verdict::Blocks)
         }

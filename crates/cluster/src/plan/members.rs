@@ -2,7 +2,8 @@
 
 use super::checks::{
     all_healthy, can_lead, confirmed_down, known, leads, majority_without, new_peer_urls,
-    no_voter_down, one_change_at_a_time, quorum, same_data, serving, voters, without,
+    no_voter_down, one_change_at_a_time, quorum, same_data, serving, unverified_majority, voters,
+    without,
 };
 use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
@@ -99,6 +100,7 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
 pub(super) fn remove_checks(cluster: &ClusterSnapshot, id: MemberId) -> Vec<Check> {
     let member = cluster.member(id);
     let mut checks = vec![serving(cluster), known(member, id), majority_without(cluster, member)];
+    checks.extend(unverified_majority(cluster, member));
     checks.extend(member.and_then(|member| confirmed_down(cluster, member)));
     checks
 }

@@ -64,7 +64,7 @@ pub(super) fn replace(
     peer_urls: &[String],
 ) -> Plan {
     let mut plan = replace_even_if_running(cluster, id, name, peer_urls);
-    let lives = cluster.member(id).is_some_and(|member| member.state.is_alive());
+    let lives = cluster.member(id).is_some_and(|member| member.state.is_running());
     // A running member that differs is replaced by a repair, which first proves that it is the wrong one.
     plan.checks.extend(same_data(cluster, Some(id).filter(|_| !lives).as_slice()));
     let found = match lives {
@@ -157,7 +157,7 @@ fn join_steps(new: &NewMember<'_>) -> Vec<Step> {
     let first = peer_urls.first().map_or("", String::as_str);
     let id = etcdctl.id_of_added(first);
     // A removed member exits automatically, but may need a moment to release its port.
-    let old = replaces.and_then(|id| cluster.member(id)).filter(|old| old.state.is_alive());
+    let old = replaces.and_then(|id| cluster.member(id)).filter(|old| old.state.is_running());
     let first_stop = old.map_or_else(String::new, |old| {
         format!(
             "make sure {} has stopped and cannot restart by itself, move its data directory aside and keep it, then ",

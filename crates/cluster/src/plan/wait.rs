@@ -90,7 +90,7 @@ fn check_state(
                 }
                 // The member is running, but its progress cannot be read from here. It is safe to continue, because the
                 // leader rejects the promotion until the member has caught up.
-                None if member.is_some_and(|member: &MemberSnapshot| member.state.is_alive()) => {
+                None if member.is_some_and(|member: &MemberSnapshot| member.state.is_running()) => {
                     done("running; the leader checks its progress on promotion")
                 }
                 None => Ok(State::Doing("not responding yet".into())),

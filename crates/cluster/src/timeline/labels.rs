@@ -25,6 +25,7 @@ pub(super) fn change(
             EventSeverity::Info,
             format!("{label} is unreachable from here, but its peers can reach it"),
         ),
+        MemberState::NotReady { .. } => (EventSeverity::Warning, format!("{label} is {word}")),
         MemberState::Impaired { .. } => (EventSeverity::Warning, format!("{label}: {word}")),
         MemberState::AccessDenied { refusal, .. } => {
             (EventSeverity::Warning, format!("cannot access {label}: {}", refusal.word()))

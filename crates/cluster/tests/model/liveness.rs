@@ -9,6 +9,7 @@ use quorate_cluster::findings::{ClusterState, Report, evaluate};
 use quorate_cluster::model::{
     ClusterSnapshot, MemberState, PeerContact, Refusal, Thresholds, UnmatchedState,
 };
+use quorate_cluster::plan::{Check, Operation, Verdict, plan};
 use testbed::{Leaf, Pki, Plan, Version, reference};
 
 use crate::cluster::{Cluster, Setup, free_port};
@@ -71,8 +72,9 @@ async fn killed_and_stopped() {
     }
 }
 
-/// Members cut off only from us still count toward quorum, because the leader can reach them, and nothing destructive
-/// is proposed. With all members cut off, the state is unknown.
+/// Members cut off only from us still count toward quorum, because the leader can reach them. Members that accept
+/// connections without responding do not, because they may be catching up. Nothing destructive is proposed for either.
+/// With all members cut off, the state is unknown.
 #[tokio::test]
 async fn partition_from_client_does_not_mean_dead() {
     for server in servers() {
@@ -91,7 +93,10 @@ async fn partition_from_client_does_not_mean_dead() {
         let leader = snapshot.leader_member().expect("a leader").name.clone();
         let is_led = |at: &usize| format!("n{}", at + 1) != leader;
         let cut: Vec<usize> = (0..3).filter(is_led).collect();
-        cut.iter().for_each(|at| ways[*at].set(ForwardMode::Silent));
+        let leader_at = (0..3).find(|at| !is_led(at)).expect("a leader");
+        let ways_to_followers =
+            ways.extract_if(.., |way| way.endpoint() != advertised(leader_at, ""));
+        ways_to_followers.for_each(drop);
         let snapshot = wait_for(&collector, "two unreachable members", |snapshot| {
             let out = snapshot.members.iter().filter(|member| {
                 matches!(member.state, MemberState::Unreachable { is_heard: true, .. })
@@ -102,6 +107,28 @@ async fn partition_from_client_does_not_mean_dead() {
         let found = report(&snapshot);
         assert_eq!(snapshot.quorum.known().map(|quorum| quorum.up), Some(3), "{snapshot:#?}");
         assert!(!destroys(&found), "{found:#?}");
+        let removal = |snapshot: &ClusterSnapshot| {
+            plan(snapshot, &Operation::Remove { member: named(snapshot, &leader).id })
+        };
+        let checks = removal(&snapshot).checks;
+        let is_warning =
+            |it: &Check| it.verdict == Verdict::Warns && it.found.contains("depends on");
+        assert!(checks.iter().any(is_warning), "{checks:#?}");
+        for at in &cut {
+            ways.push(Forwarder::open(ports[*at], &cluster.endpoint(*at)).await);
+        }
+        wait_for(&collector, "all reachable", |snapshot| is_healthy(snapshot)).await;
+        ways[1].set(ForwardMode::Silent);
+        let snapshot = wait_for(&collector, "a member that is not ready", |snapshot| {
+            matches!(
+                named(snapshot, &format!("n{}", cut[0] + 1)).state,
+                MemberState::NotReady { .. }
+            )
+        })
+        .await;
+        let found = report(&snapshot);
+        assert!(found.state == ClusterState::Degraded && !destroys(&found), "{found:#?}");
+        assert!(removal(&snapshot).is_blocked(), "{:#?}", removal(&snapshot));
         ways.iter().for_each(|way| way.set(ForwardMode::Silent));
         let snapshot = wait_for(&collector, "no member reachable", |snapshot| {
             report(snapshot).state == ClusterState::OutOfSight

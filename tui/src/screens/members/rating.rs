@@ -69,9 +69,9 @@ pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
         {
             (symbols.critical, theme.critical)
         }
-        MemberState::Impaired { .. } | MemberState::AccessDenied { .. } => {
-            (symbols.warning, theme.warning)
-        }
+        MemberState::Impaired { .. }
+        | MemberState::AccessDenied { .. }
+        | MemberState::NotReady { .. } => (symbols.warning, theme.warning),
         MemberState::Dead { .. } | MemberState::Hung { .. } | MemberState::Lost { .. } => {
             (symbols.critical, theme.critical)
         }
