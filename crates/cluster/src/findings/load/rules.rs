@@ -284,7 +284,7 @@ fn find_lease_leak(
         return Ok(None);
     }
     let mut finding = leak_finding(format!(
-        "{added} more leases than when the leader started; {granted:.0}/s are granted with a mean TTL of {ttl:.0} s, {ended:.0}/s end, and few are renewed"
+        "{added} more leases than when the leader's process started; {granted:.0}/s are granted with a mean TTL of {ttl:.0} s, {ended:.0}/s end, and few are renewed"
     ));
     if has_unused {
         finding.evidence += &format!("; at least {without_keys} have no keys");

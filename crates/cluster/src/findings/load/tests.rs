@@ -117,7 +117,7 @@ fn the_disk_is_blamed_only_where_load_is_no_explanation() {
 #[test]
 fn leases_leak_if_they_pile_up_unused() {
     let leases = |granted, ended, renewed, keys| {
-        found(&cluster(|load| {
+        let cluster = cluster(|load| {
             load.keys = Some(keys);
             load.leases = Some(LeaseLoad {
                 granted_per_second: granted,
@@ -126,7 +126,10 @@ fn leases_leak_if_they_pile_up_unused() {
                 added_since_start: 5000,
                 mean_ttl_seconds: Some(600.0),
             });
-        }))
+        });
+        let baseline = "5000 more leases than when the leader's process started";
+        assert!(findings(&cluster).iter().all(|it| it.evidence.starts_with(baseline)));
+        found(&cluster)
     };
     assert_eq!(leases(50.0, 0.0, 0.0, 90_000), ["warning lease-leak"], "growing");
     assert_eq!(leases(0.0, 0.0, 0.0, 10), ["warning lease-leak"], "left behind");
