@@ -83,15 +83,22 @@ fn write_step(etcdctl: &Etcdctl<'_>) -> Step {
     }
 }
 
-/// A command that fails if any voter's database is too close to its quota, so that the commands pasted after it do not
-/// run. The limit is hard-coded in the command, because only etcd 3.6 and newer report the quota with the size.
+/// A command that fails and prints why if any voter's database is too close to its quota, so that the commands pasted
+/// after it do not run. The limit is hard-coded, because only etcd 3.6 and newer report the quota with the size.
 fn size_check_command(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
     let quotas = voters(cluster).filter_map(|member| member.db_quota.last().copied());
     let limit = quotas.min().unwrap_or(DEFAULT_QUOTA) as f64 * QUOTA_HEADROOM_LIMIT;
     let targets: Vec<Target> = voters(cluster).map(|voter| Target::of(cluster, voter)).collect();
     let status = etcdctl.at(&targets, &["endpoint", "status", "-w", "json"]);
+    let n_voters = targets.len();
+    let unread = "Error: cannot read the database size of every voter, so no alarm was disarmed. \
+                  Run quoratectl doctor again.";
+    let full = "Error: a database is still at 90% of its quota or more, so no alarm was disarmed. Live data probably \
+                fills it: delete keys, or restart each member with a larger --quota-backend-bytes. Then run \
+                quoratectl doctor again.";
     let awk_script = format!(
-        "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} END {{ exit !n || full }}"
+        "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} \
+         END {{ if (full) print \"{full}\"; else if (n < {n_voters}) print \"{unread}\"; exit full || n < {n_voters} }}"
     );
     format!("{status} | awk -v RS=, -F: '{awk_script}'")
 }
@@ -107,7 +114,7 @@ fn history(cluster: &ClusterSnapshot) -> Option<i64> {
 pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
     let wanted = "space can be reclaimed";
     let share = |member: &MemberSnapshot| {
-        Some((member.label(), quota_share(member, member.db_in_use.last())?))
+        Some((member.label(), quota_share(member, defragmented_size(member))?))
     };
     let fullest = voters(cluster).filter_map(share).max_by(|a, b| a.1.total_cmp(&b.1));
     let Some((who, share)) = fullest else {
@@ -139,16 +146,21 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
 /// NOSPACE prevents that write. The size is only reliable after a defragmentation, which can be recognised by the file
 /// having almost no free pages.
 fn may_overstate_use(cluster: &ClusterSnapshot) -> bool {
-    let is_defragmented =
-        |voter: &MemberSnapshot| match (voter.db_size.last(), voter.db_in_use.last()) {
-            (Some(size), Some(in_use)) => {
-                size.saturating_sub(*in_use) <= FREE_AFTER_DEFRAGMENTATION
-            }
-            _ => true,
-        };
     let has_alarm = !set(cluster, |alarm| alarm.kind == AlarmKind::Nospace).is_empty();
-    let mut full = voters(cluster).filter(|voter| is_full(voter, voter.db_in_use.last()));
+    let mut full = voters(cluster).filter(|voter| is_full(voter, defragmented_size(voter)));
     has_alarm && !full.any(|voter| is_quorate(voter) || is_defragmented(voter))
+}
+
+fn is_defragmented(member: &MemberSnapshot) -> bool {
+    let sizes = member.db_size.last().zip(member.db_in_use.last());
+    sizes.is_none_or(|(size, in_use)| size.saturating_sub(*in_use) <= FREE_AFTER_DEFRAGMENTATION)
+}
+
+/// The file size to expect after a defragmentation. The quota applies to the file, which always keeps a few free pages,
+/// so a file that has no more than those does not shrink to its size in use.
+fn defragmented_size(member: &MemberSnapshot) -> Option<&u64> {
+    let in_use = member.db_in_use.last()?;
+    member.db_size.last().filter(|_| is_defragmented(member)).or(Some(in_use))
 }
 
 /// The fraction of the member's quota that `bytes` amount to.
@@ -179,7 +191,7 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
         format!("{} {:.0}%", voter.label(), share(voter).unwrap_or_default() * 100.0)
     };
     let sizes: Vec<String> = full.iter().map(describe).collect();
-    let advice = if !full.iter().any(|voter| is_full(voter, voter.db_in_use.known())) {
+    let advice = if !full.iter().any(|voter| is_full(voter, defragmented_size(voter))) {
         "defragment to release the free space"
     } else if history(cluster).is_some_and(|revisions| revisions > 0) {
         "compact and defragment first"
