@@ -5,6 +5,7 @@ use clap::Command;
 /// Command lines without the program name. Each is shown for the command that it starts with, and for its group.
 const CTL: &[&str] = &[
     "alarm disarm",
+    "alarm disarm --guarded",
     "alarm list",
     "auth disable --user root",
     "auth enable",

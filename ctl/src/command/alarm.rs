@@ -1,9 +1,11 @@
 //! `alarm`: list and disarm.
 
+use super::guard::{self, Guard};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
 use quorate_client::proto::etcdserverpb::AlarmResponse;
+use quorate_cluster::plan::{self, Operation};
 use std::ffi::OsString;
 
 /// Lists and clears alarms (NOSPACE, CORRUPT)
@@ -16,7 +18,12 @@ pub struct Args {
 #[derive(clap::Subcommand, Debug)]
 enum Action {
     /// Clears all alarms. Fix the cause first, or they are raised again
+    ///
+    /// With --guarded, NOSPACE is cleared only if every voter's database is below 90% of its quota,
+    /// and CORRUPT only if all voters have the same data. Each etcd voter pauses while it hashes.
     Disarm {
+        #[command(flatten)]
+        guard: Guard,
         #[arg(hide = true)]
         rest: Vec<OsString>,
     },
@@ -35,8 +42,11 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let response = maintenance.alarm_list().await?;
             session.printer.print(&Output::Alarm(response))
         }
-        Action::Disarm { rest } => {
+        Action::Disarm { guard, rest } => {
             no_arguments(&rest, "disarm")?;
+            if guard.is_enabled() {
+                return disarm_guarded(guard, session).await;
+            }
             // As in Go's client, the response lists the cleared alarms and has no header.
             let mut cleared = AlarmResponse::default();
             for alarm in maintenance.alarm_list().await?.alarms {
@@ -45,6 +55,17 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::Alarm(cleared))
         }
     }
+}
+
+async fn disarm_guarded(guard: Guard, session: &Session) -> Outcome {
+    let disarm = Operation::Disarm { member: None };
+    let confirmed = guard.confirm(session, |cluster| plan::plan(cluster, &disarm)).await?;
+    let Some(confirmed) = confirmed else { return Ok(()) };
+    let mut done = Vec::new();
+    let run = confirmed.run(&session.client, |step, _| done.push(step.what.clone()));
+    run.await.map_err(guard::failure)?;
+    let lines = done.iter().map(|what| format!("Done: {what}")).collect();
+    session.printer.print(&Output::Plain { lines, fields: vec![("done", done.into())] })
 }
 
 fn no_arguments(rest: &[OsString], verb: &str) -> Outcome {

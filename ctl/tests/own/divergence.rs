@@ -148,3 +148,89 @@ async fn an_addition_says_that_the_voters_were_not_compared() {
     cluster.members[2].process.kill().unwrap();
     doctor_until(&[&endpoint], |it| entry(it, "findings", "member-up").is_some_and(is_warned));
 }
+
+/// Three etcd members, of which `m3` has wrong data and leads. Returns them, their `--endpoints` and their IDs.
+fn wrong_leader(dir: &Path) -> (Cluster, String, [String; 3]) {
+    let mut cluster = etcd(Version::V3_6_18, dir, 3);
+    let all = format!("--endpoints={}", cluster.client_urls().join(","));
+    ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
+    ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);
+    damage_m3(&mut cluster, dir);
+    let report = doctor_until(&[&all], says("findings", "m3 holds different data"));
+    let ids = [0, 1, 2].map(|at| text(&report["members"][at]["id"]).to_owned());
+    ctl_ok(&[&all, "move-leader", &ids[2]]);
+    (cluster, all, ids)
+}
+
+/// The first remedy of the finding for `rule`, once its commands contain `words`.
+fn first_remedy(endpoints: &str, rule: &str, words: &str) -> Value {
+    let remedy = |report: &Value| Some(entry(report, "findings", rule)?["remedies"][0].clone());
+    let fits = |it: &Value| remedy(it).is_some_and(|it| it["commands"].to_string().contains(words));
+    remedy(&doctor_until(&[endpoints], fits)).unwrap()
+}
+
+/// The learner may have copied the wrong leader, and nothing shows that once the leader is gone.
+#[test]
+fn a_learner_is_removed_before_the_wrong_leader() {
+    let dir = tempfile::tempdir().unwrap();
+    let (mut cluster, all, _) = wrong_leader(dir.path());
+    let peer = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let added = when_connected(&[&all, "member", "add", "m4", "--learner", "--peer-urls", &peer]);
+    let _m4 = start_m4(dir.path(), &peer, &added);
+    let report = doctor_until(&[&all], says("findings", "fix this first: m4 is a learner"));
+    assert!(!report["findings"].to_string().contains("--guarded"), "{:#}", report["findings"]);
+    let removal = format!("member remove {}", added.split_whitespace().nth(1).unwrap());
+    first_remedy(&all, "consistency", &removal);
+
+    cluster.members[1].process.kill().unwrap();
+    doctor_until(&[&all], |it| has_finding(it, "consistency", "no majority"));
+    follow(&first_remedy(&all, "consistency", &removal), dir.path());
+    doctor_until(&[&all], |it| it["members"].as_array().unwrap().len() == 3);
+}
+
+/// Raises the alarm as a server's periodic check does.
+fn raise_corrupt(url: &str, member: &str) {
+    let id = u64::from_str_radix(member, 16).unwrap();
+    let request = format!(r#"{{"action":"ACTIVATE","memberID":"{id}","alarm":"CORRUPT"}}"#);
+    let mut curl = Command::new("curl");
+    curl.env_clear().args(["-sSf", "-d", &request, &format!("{url}/v3/maintenance/alarm")]);
+    let output = curl.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+}
+
+/// A wrong leader raises CORRUPT on a good member. The alarm outlasts the leader's removal.
+#[test]
+fn an_alarm_on_a_good_member_is_disarmed_once_no_voter_differs() {
+    let dir = tempfile::tempdir().unwrap();
+    let (cluster, all, [m1, m2, m3]) = wrong_leader(dir.path());
+    let url = &cluster.client_urls()[0];
+    let m1_only = format!("--endpoints={url}");
+    raise_corrupt(url, &m1);
+    assert!(errors(&[&all, "alarm", "disarm", "--guarded"]).contains("Repair m3"));
+    ctl_ok(&[&all, "move-leader", &m1]);
+    for (leaving, evidence) in [(m3, "although 2 voters had the same data"), (m2, "only one voter")]
+    {
+        raise_corrupt(url, &m1);
+        when_connected(&[&m1_only, "member", "remove", &leaving]);
+        doctor_until(&[&m1_only], |it| {
+            entry(it, "findings", "alarm")
+                .is_some_and(|it| text(&it["evidence"]).contains(evidence))
+        });
+        ctl_ok(&[&m1_only, "alarm", "disarm", "--dry-run"]);
+        assert!(errors(&[&m1_only, "put", "key", "value"]).contains("corrupt"));
+        follow(&first_remedy(&m1_only, "alarm", "alarm disarm --guarded"), dir.path());
+        ctl_ok(&[&m1_only, "put", "key", "value"]);
+    }
+}
+
+/// Quorate names no member if no majority agrees.
+#[test]
+fn an_alarm_that_names_no_member_is_disarmed() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = super::start(dir.path(), 3);
+    let url = &cluster.client_urls()[0];
+    let endpoint = format!("--endpoints={url}");
+    raise_corrupt(url, "0");
+    follow(&first_remedy(&endpoint, "alarm", "alarm disarm --guarded"), dir.path());
+    ctl_ok(&[&endpoint, "put", "key", "value"]);
+}

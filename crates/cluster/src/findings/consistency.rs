@@ -142,7 +142,7 @@ fn is_hashed(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
 }
 
 /// Whether the hashes are those of the last compaction, which say nothing about later writes.
-fn is_stored(cluster: &ClusterSnapshot) -> bool {
+pub(super) fn is_stored(cluster: &ClusterSnapshot) -> bool {
     cluster.audit.data.as_ref().is_some_and(|data| data.result.stored_at.is_some())
 }
 
@@ -237,7 +237,7 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
         |group: &[&MemberSnapshot], m: &MemberSnapshot| group.iter().any(|it| it.id == m.id);
     let agreeing = cluster.members.iter().filter(|m| splits.iter().all(|s| among(&s.groups[0], m)));
     if voters(agreeing) * 2 <= voters(cluster.members.iter()) {
-        return vec![no_majority(cluster).evidence(evidence)];
+        return vec![learners_first(cluster, no_majority(cluster)).evidence(evidence)];
     }
     let others = || splits.iter().flat_map(|split| &split.groups[1..]);
     let odd = cluster.members.iter().filter(|member| others().any(|group| among(group, member)));
@@ -250,26 +250,25 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let finding = Finding::new("consistency", Severity::Critical, title).about([member.id]);
     // A repair would add a voter, which the operator may not want.
     if member.is_learner {
-        let remove = Operation::Remove { member: member.id };
         return finding
             .advice(format!(
                 "Do not promote {name}. Remove it, keep its data directory, and add it again with an empty one."
             ))
-            .remedy(Remedy::by_plan(cluster, &format!("remove learner {name}"), remove));
+            .remedy(remove_learner(cluster, member));
     }
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
     let is_writable =
         !cluster.alarms.last().into_iter().flatten().any(|it| it.kind == AlarmKind::Corrupt);
     let mut advice = String::from(match (is_writable, is_stored(cluster)) {
         (false, _) => "",
-        (true, false) => "Its clients get wrong answers. ",
-        (true, true) => "Its clients may get wrong answers. ",
+        (true, false) => "The member's clients get wrong answers. ",
+        (true, true) => "The member's clients may get wrong answers. ",
     });
     let down = cluster.members.iter().filter(|it| !it.is_learner && it.state.is_removable());
     let down = names(down.filter(|it| it.id != member.id));
     if !down.is_empty() {
         advice += &format!(
-            "First restart {down}, or run `etcdctl member remove` for any whose disk is lost. "
+            "Before the repair, restart {down}, or run `etcdctl member remove` for any whose disk is lost. "
         );
     }
     advice += &format!(
@@ -281,14 +280,37 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
         advice += " The repair compares the current data first. If the keys that differ have been overwritten since the \
                    compaction, it changes nothing, and a compaction past those writes ends this finding.";
     }
-    finding
+    let finding = finding
         .advice(advice)
         .remedy(Remedy::by_plan(cluster, &format!("replace {name}"), repair))
         .remedy(save_snapshots(
             cluster,
             "optional, and only possible before the replacement: save its data as a snapshot",
             &[member],
-        ))
+        ));
+    learners_first(cluster, finding)
+}
+
+/// Puts the removal of every learner before the fix for voters that differ. Once the wrong voter is gone, nothing shows
+/// that a learner has copied its data.
+fn learners_first(cluster: &ClusterSnapshot, mut finding: Finding) -> Finding {
+    let learners = || cluster.members.iter().filter(|member| member.is_learner);
+    if learners().next().is_none() {
+        return finding;
+    }
+    finding.remedies.splice(..0, learners().map(|learner| remove_learner(cluster, learner)));
+    let advice = format!(
+        "First remove every learner ({}), keep its data directory, and run `quoratectl doctor` again. A learner cannot \
+         be hashed, and may have copied wrong data from a leader. {}",
+        names(learners()),
+        finding.advice
+    );
+    finding.advice(advice)
+}
+
+pub(super) fn remove_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Remedy {
+    let title = format!("remove learner {}", learner.label());
+    Remedy::by_plan(cluster, &title, Operation::Remove { member: learner.id })
 }
 
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {
@@ -317,10 +339,10 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     }
     finding.remedy(compare).advice(format!(
         "{stop} Start any voter that is down and still has its data, and check again. If there is still no majority, \
-         stop the clients and run the commands below. Decide which member is right, from the keys that differ, a backup \
-         or the members' logs. Make it the leader with `etcdctl move-leader ID`. With `etcdctl member remove ID`, \
-         remove the voters that are down, and then those that differ from it. Only then add new members. If no member \
-         is right, restore a backup."
+         stop the clients and save every member's data with the commands below. Decide which member is right, from the \
+         keys that differ, a backup or the members' logs. Make it the leader with `etcdctl move-leader ID`. With \
+         `etcdctl member remove ID`, remove the voters that are down, and then those that differ from it. Run \
+         `quoratectl doctor` again, and only then add new members. If no member is right, restore a backup."
     ))
 }
 

@@ -1,12 +1,12 @@
 //! Rules about individual members: liveness, access, first start, lag, member list agreement and learners.
 
 use super::certificates::has_lapsed_peer_certificate;
-use super::consistency::before_adding;
-use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
+use super::consistency::{before_adding, remove_learner};
+use super::{Agreement, Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
-use crate::plan::{Etcdctl, Operation};
+use crate::plan::{Etcdctl, Operation, commands};
 use crate::text::short_duration;
 
 const NO_LIST: &str = "member list unknown";
@@ -184,7 +184,12 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         }
         let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
         let title = "if an interrupted repair added it, resume the repair (replace NAME with the member's name)";
-        let resume = Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]);
+        let repair =
+            |name| Operation::RepairMember { member: member.id, name, peer_urls: Vec::new() };
+        let resume = match commands(snapshot, &repair(Some("NAME".into()))) {
+            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]),
+            Err(_) => Remedy::by_plan(snapshot, "resume an interrupted repair", repair(None)),
+        };
         Some(finding.remedy(resume).remedy(remove))
     })
 }
@@ -265,12 +270,17 @@ pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             )
         };
         Some(match progress {
+            _ if Agreement::of(snapshot, &[]) == Agreement::Different => finding
+                .evidence("the voters hold different data, and it may have copied the wrong data from a leader")
+                .advice("Do not promote it, now or later. Remove it, and then follow the finding about different data.")
+                .remedy(remove_learner(snapshot, member)),
             Some(share) if share >= 90 => finding
                 .evidence(format!("it has {share} % of the leader's log{running}"))
                 .advice(before_adding(snapshot, &format!(
                     "It has caught up, but adds no fault tolerance until it is promoted. Its data was not hashed, because \
                      a learner rejects the request, so run `quoratectl doctor` again after the promotion. If you doubt \
-                     its data, run `quoratectl repair {} --guarded` instead, which replaces it with a new voter.",
+                     its data, or it joined before a member with different data was removed, run `quoratectl repair {} \
+                     --guarded` instead, which replaces it with a new voter.",
                     member.id
                 )))
                 .remedy(promote()),

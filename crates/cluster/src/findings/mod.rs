@@ -6,6 +6,7 @@
 mod backup;
 mod certificates;
 mod consistency;
+mod corruption;
 mod counters;
 mod coverage;
 mod exposure;
@@ -38,6 +39,8 @@ pub(crate) use consistency::differs_from_a_voter;
 use report::{Verdict, all_unknown};
 pub(crate) use stall::STALL_AFTER;
 
+#[cfg(test)]
+mod alarm_tests;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]

@@ -1,8 +1,7 @@
 //! Rules about space: alarms, the quota, fragmentation.
 
-use super::consistency::consistency;
-use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
+use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown, corruption};
+use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 use crate::plan::{Operation, QUOTA_HEADROOM_LIMIT, is_quorate, reclaimable_space};
 use crate::text::bytes;
 
@@ -29,52 +28,17 @@ fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) 
         .location(Location::Alarms);
     match &alarm.kind {
         AlarmKind::Nospace => {
-            let finding = finding
-                .evidence(format!(
-                    "the database exceeded its quota, so all members reject writes{}",
-                    member.map_or_else(String::new, sizes)
-                ))
-                .chart(Measure::DbSize)
-                .location(Location::Keys { prefix: String::new() });
-            no_space(snapshot, finding)
+            let finding =
+                finding.chart(Measure::DbSize).location(Location::Keys { prefix: String::new() });
+            let sizes = member.map_or_else(String::new, sizes);
+            if has_room_again(snapshot, thresholds) {
+                return only_disarm(snapshot, finding, &sizes);
+            }
+            let evidence =
+                format!("the database exceeded its quota, so all members reject writes{sizes}");
+            no_space(snapshot, finding.evidence(evidence))
         }
-        AlarmKind::Corrupt => {
-            let finding = finding.evidence(
-                "the members' data differs, so all writes are rejected; if the leader is the one that differs, etcd \
-                 names a follower",
-            );
-            // Comparing all voters identifies the member to replace more reliably than the alarm does.
-            if let Verdict::Partly(found, _) = consistency(snapshot, thresholds)
-                && let Some(diverged) = found.into_iter().next()
-            {
-                let remedies = diverged.remedies.into_iter().take(1).collect();
-                return Finding { remedies, ..finding }.advice(
-                    "Do not restart the whole cluster. Follow the finding about different data. Its repair also disarms this alarm.",
-                );
-            }
-            if is_unnamed {
-                return finding.advice(
-                    "Do not restart the whole cluster. `quoratectl doctor --force-hashes` names the member that differs. \
-                     Disarm the alarm only if it reports that all voters have the same data.",
-                );
-            }
-            if member.is_none() {
-                let disarm = Operation::Disarm { member: None };
-                return finding
-                    .advice("That member has been removed. Start and promote its replacement, if it has one. Then disarm the alarm.")
-                    .remedy(Remedy::by_plan(snapshot, "compare the voters' data, then disarm the alarm", disarm));
-            }
-            let cure =
-                Operation::RepairMember { member: alarm.member, name: None, peer_urls: Vec::new() };
-            let cure = Remedy::by_plan(
-                snapshot,
-                "confirm the corruption, replace the member, disarm the alarm",
-                cure,
-            );
-            finding
-                .advice("Do not restart the whole cluster. Compare the members' hashes, replace the member that differs, then disarm the alarm.")
-                .remedy(cure)
-        }
+        AlarmKind::Corrupt => corruption::advise(snapshot, thresholds, alarm, finding),
         AlarmKind::Other(_) => {
             finding.evidence("unknown alarm type").advice("See the server's documentation.")
         }
@@ -92,6 +56,28 @@ fn sizes(member: &MemberSnapshot) -> String {
     }
 }
 
+/// Whether every database that can raise the alarm is known to be well below its quota.
+fn has_room_again(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
+    let limit = thresholds.quota_warning.min(QUOTA_HEADROOM_LIMIT);
+    let can_raise = |member: &&MemberSnapshot| {
+        member.state != MemberState::NeverStarted && !(member.is_learner && is_quorate(member))
+    };
+    snapshot.members.iter().filter(can_raise).all(|member| {
+        let sizes = member.db_size.known().zip(member.db_quota.last());
+        sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
+    })
+}
+
+fn only_disarm(snapshot: &ClusterSnapshot, finding: Finding, sizes: &str) -> Finding {
+    finding
+        .evidence(format!(
+            "the database was full earlier and has room again{sizes}, but all members reject writes until the alarm is \
+             disarmed"
+        ))
+        .advice("Disarm the alarm. No compaction or defragmentation is needed.")
+        .remedy(Remedy::by_plan(snapshot, "disarm the alarm", Operation::Disarm { member: None }))
+}
+
 /// Compaction only helps if there is history or free space. It changes nothing if all data is live.
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     let title = "reclaim space and re-enable writes";
@@ -105,11 +91,17 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
         }
         false => "",
     };
+    let doubt = match reclaimable_space(snapshot).verdict {
+        crate::plan::Verdict::Holds => "",
+        _ => {
+            " If this frees too little, live data fills the quota: delete keys and repeat it, or raise the quota."
+        }
+    };
     match live_data(snapshot) {
         Some(live) => live.with_advice(snapshot, finding, ", then disarm the alarm"),
         None => finding
             .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
-             quota alone does not clear the alarm.".to_owned() + learner)
+             quota alone does not clear the alarm.".to_owned() + doubt + learner)
             .remedy(Remedy::by_plan(snapshot, title, Operation::RecoverNospace))
             .remedy(raise_the_quota(", then disarm the alarm")),
     }
@@ -150,7 +142,9 @@ impl LiveData {
             .remedy(raise_the_quota(then));
         match self {
             Self::NothingElse => finding.advice(format!(
-                "Live data fills the quota, so compaction and defragmentation will not help. Delete keys or raise the quota{then}."
+                "Live data fills the quota, so compaction and defragmentation will not help. Delete keys or raise the \
+                 quota{then}. Deleting frees no space by itself: right after it, run `quoratectl doctor` again for the \
+                 commands that reclaim the space."
             )),
             Self::Left(what) => finding
                 .advice(format!(

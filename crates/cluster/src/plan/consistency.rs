@@ -163,7 +163,7 @@ impl<'a> Comparison<'a> {
                  different hashes from the last compaction, the keys that differed have since been overwritten or \
                  deleted, and only reads of older revisions can still differ. A compaction to revision {revision} or \
                  later ends that: wait for it, or run `etcdctl compact {revision}`. Then check the member's disk, and \
-                 disarm any CORRUPT alarm"
+                 disarm any CORRUPT alarm with `quoratectl alarm disarm --guarded`"
             ));
         };
         // The replacement gets its data from the leader, so the leader must hold the majority's data. The plan moves

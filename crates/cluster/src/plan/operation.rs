@@ -187,18 +187,23 @@ pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
 /// # Errors
 /// The check that blocks the plan. Pasted commands run no checks, so they would fail halfway or do harm.
 pub fn commands(cluster: &ClusterSnapshot, act: &Operation) -> Result<Vec<String>, String> {
-    // `etcdctl` cannot tell whether a member differs from the majority, which is what justifies its removal.
-    if let Operation::RepairMember { member, name: None, peer_urls } = act
-        && peer_urls.is_empty()
-    {
-        let words = ["repair", &member.to_string(), "--guarded"];
-        return Ok(vec![Etcdctl::of(cluster).quoratectl(&words)]);
-    }
     let plan = plan(cluster, act);
     if let Some(check) = plan.blocking() {
         return Err(check.found.clone());
     }
-    Ok(plan.steps.into_iter().map(|step| step.command).collect())
+    // `etcdctl` cannot check what justifies these actions: that a member differs from the majority, or that an alarm's
+    // cause is gone.
+    let guarded = |words: &[&str]| vec![Etcdctl::of(cluster).quoratectl(words)];
+    let mut lines = match act {
+        Operation::RepairMember { member, name: None, peer_urls } if peer_urls.is_empty() => {
+            guarded(&["repair", &member.to_string(), "--guarded"])
+        }
+        Operation::Disarm { member: None } => guarded(&["alarm", "disarm", "--guarded"]),
+        _ => plan.steps.into_iter().map(|step| step.command).collect(),
+    };
+    // One `etcdctl alarm disarm` carries out the steps for all alarms.
+    lines.dedup();
+    Ok(lines)
 }
 
 /// Plans an action against a snapshot. Sends no requests and changes nothing.

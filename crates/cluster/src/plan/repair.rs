@@ -87,7 +87,9 @@ fn checks(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check;
     let enough = match n_voters >= 3 {
         true => format!("{n_voters} voters are enough to identify the divergent member"),
         false => {
-            "fewer than three voters cannot identify the divergent member: restore a backup".into()
+            "fewer than three voters cannot identify the divergent member: follow the advice of \
+             `quoratectl doctor --force-hashes`"
+                .into()
         }
     };
     let responds = member.is_none_or(|member| member.state.is_reached());

@@ -61,6 +61,7 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
     let mut effects =
         vec!["Writes are accepted again. An alarm returns if its cause persists.".into()];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+        checks.push(voters_respond(cluster));
         effects.extend(hash_pause(cluster));
         steps.push(compare_step(cluster, None, None));
     }
@@ -75,6 +76,18 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
+}
+
+/// A voter that does not respond cannot be hashed, and may be the one that differs.
+fn voters_respond(cluster: &ClusterSnapshot) -> Check {
+    let silent = voters(cluster).find(|voter| !voter.state.is_reached());
+    let found = silent.map_or_else(String::new, |voter| {
+        format!(
+            "{} is not responding, so its data cannot be compared: bring it back, or remove it if it is lost",
+            voter.label()
+        )
+    });
+    Check::new("all voters are responding", found, silent.is_none(), Verdict::Blocks)
 }
 
 /// The active alarms that match `is_wanted`.

@@ -1,0 +1,148 @@
+//! Checks the advice for alarms and for diverged data, which operators follow literally.
+
+use std::time::Duration;
+
+use super::tests::report;
+use super::*;
+use crate::model::samples::{self, IDS};
+use crate::model::{
+    Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Value,
+};
+
+const DISARM: &str = "alarm disarm --guarded";
+
+fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
+    report(change).findings.into_iter().find(|it| it.rule == rule).unwrap()
+}
+
+/// Each remedy's commands without the program and its endpoints, or `blocked`.
+fn offered(finding: &Finding) -> Vec<&str> {
+    let first = finding.remedies.iter().map(|remedy| remedy.commands.first());
+    first.map(|line| line.map_or("blocked", |it| it.splitn(3, ' ').last().unwrap())).collect()
+}
+
+fn add_learner(cluster: &mut ClusterSnapshot, n: u64) {
+    let (id, name, peer_urls) = (MemberId(n), format!("n{n}"), vec![format!("http://n{n}:2380")]);
+    let learner = MemberSnapshot { id, name, peer_urls, is_learner: true, ..samples::member(1) };
+    cluster.members.push(learner);
+}
+
+/// Raises CORRUPT in a cluster whose voters were just compared.
+fn corrupt(cluster: &mut ClusterSnapshot, member: MemberId) {
+    cluster.alarms = Value::Known(vec![Alarm { member, kind: AlarmKind::Corrupt }]);
+    cluster.audit.data.as_mut().unwrap().at = cluster.at;
+}
+
+#[test]
+fn every_learner_is_removed_before_voters_that_differ() {
+    for (hashes, then) in [([1, 1, 2], "blocked"), ([1, 2, 3], "snapshot save")] {
+        for rule in ["consistency", "alarm"] {
+            let finding = finding(rule, |s| {
+                corrupt(s, IDS[0]);
+                let found = &mut s.audit.data.as_mut().unwrap().result.hashes;
+                found.iter_mut().zip(hashes).for_each(|(it, hash)| it.hash = hash);
+                (4..=5).for_each(|n| add_learner(s, n));
+            });
+            let offered = offered(&finding);
+            assert_eq!(offered[..2], ["member remove 4", "member remove 5"], "{finding:#?}");
+            assert!(offered[2].starts_with(then), "{finding:#?}");
+        }
+    }
+}
+
+#[test]
+fn a_learner_is_not_kept_for_promotion_while_the_voters_differ() {
+    let finding = finding("learner", |s| {
+        s.audit.data.as_mut().unwrap().result.hashes[0].hash = 5;
+        add_learner(s, 4);
+    });
+    assert_eq!(offered(&finding), ["member remove 4"]);
+}
+
+#[test]
+fn a_blocked_repair_is_not_offered_for_resuming() {
+    let finding = finding("member-started", |s| {
+        *s = samples::one_down();
+        add_learner(s, 4);
+        s.members[3].state = MemberState::NeverStarted;
+    });
+    let resume = &finding.remedies[1];
+    assert!(resume.commands.is_empty() && resume.title.contains("n3"), "{resume:?}");
+}
+
+#[test]
+fn a_corrupt_alarm_is_only_disarmed_if_no_voter_differs() {
+    for named in [IDS[0], MemberId(0), MemberId(9)] {
+        for n_voters in 1..=3 {
+            let finding = finding("alarm", |s| {
+                corrupt(s, named);
+                s.members.truncate(n_voters);
+            });
+            assert_eq!(offered(&finding), [DISARM], "{finding:#?}");
+            let (fact, doubt) = match n_voters {
+                1 => ("only one voter", "not verified"),
+                _ => ("had the same data", "do not prove"),
+            };
+            assert!(finding.evidence.contains(fact) && finding.advice.contains(doubt));
+        }
+    }
+}
+
+#[test]
+fn old_or_partial_agreement_does_not_explain_a_corrupt_alarm() {
+    let with = |change: fn(&mut ClusterSnapshot)| {
+        let finding = finding("alarm", |s| {
+            corrupt(s, IDS[0]);
+            change(s);
+        });
+        assert!(finding.advice.contains("--force-hashes"), "{finding:#?}");
+        offered(&finding).join("; ")
+    };
+    let both = format!("repair {} --guarded; {DISARM}", IDS[0]);
+    assert_eq!(with(|s| s.audit.data = None), both);
+    assert_eq!(with(|s| s.at += Duration::from_secs(600)), both);
+    assert_eq!(with(|s| s.audit.data.as_mut().unwrap().result.stored_at = Some(s.at)), both);
+    let down = with(|s| samples::mark_dead(&mut s.members[2], Duration::from_secs(9)));
+    assert_eq!(down, "blocked; blocked");
+}
+
+#[test]
+fn a_learner_may_be_the_cause_of_a_corrupt_alarm() {
+    for (named, may_stay) in [(MemberId(4), false), (IDS[0], true)] {
+        let finding = finding("alarm", |s| {
+            corrupt(s, named);
+            add_learner(s, 4);
+        });
+        assert_eq!(offered(&finding), ["member remove 4", DISARM]);
+        assert_eq!(finding.advice.contains("Keep one only if"), may_stay);
+    }
+}
+
+/// NOSPACE with a quota of 8 MiB and no history.
+fn no_space(size: u64, in_use: u64) -> Finding {
+    finding("alarm", |s| {
+        *s = samples::nospace();
+        for member in &mut s.members {
+            (member.db_size, member.db_in_use) = (Value::Known(size), Value::Known(in_use));
+            member.db_quota = Value::Known(8 << 20);
+            member.compact_revision = s.revision.clone();
+        }
+    })
+}
+
+/// The limit of 7,549,747 bytes lies between the size in use and the size of the file.
+#[test]
+fn a_defragmented_file_at_the_limit_is_not_defragmented_again() {
+    let finding = no_space(7_557_120, 7_540_736);
+    assert!(finding.advice.contains("Delete keys or raise the quota"), "{finding:#?}");
+    assert!(finding.remedies.iter().all(|remedy| remedy.commands.is_empty()));
+    assert_eq!(offered(&no_space(8_400_000, 7_540_736))[0], "defrag");
+    assert!(no_space(8_400_000, 7_900_000).advice.contains("If this frees too little"));
+}
+
+#[test]
+fn a_database_that_has_room_again_is_not_defragmented() {
+    let finding = no_space(568 << 10, 489 << 10);
+    assert!(finding.evidence.contains("has room again (database 568 KiB"), "{finding:#?}");
+    assert_eq!(offered(&finding), [DISARM]);
+}

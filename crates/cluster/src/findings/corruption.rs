@@ -1,0 +1,129 @@
+//! Advice for the CORRUPT alarm.
+//!
+//! The alarm says only that the data differed when it was raised. It can name a good member, and it stays active after
+//! the wrong one is gone. The advice therefore follows from the comparison of the voters.
+
+use jiff::SignedDuration;
+
+use super::consistency::{consistency, is_stored, remove_learner};
+use super::coverage::names;
+use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
+use crate::model::{Alarm, ClusterSnapshot, MemberSnapshot, MemberState};
+use crate::plan::Operation;
+
+/// An older comparison, as in a dashboard that has been open for a while, may well precede the alarm.
+const JUST_COMPARED: SignedDuration = SignedDuration::from_secs(60);
+
+const BLAME: &str = "if the leader is the one that differs, etcd names a follower";
+const DISARM: Operation = Operation::Disarm { member: None };
+
+/// Adds the evidence, advice and remedies to the finding for a CORRUPT alarm.
+pub(super) fn advise(
+    cluster: &ClusterSnapshot,
+    thresholds: &Thresholds,
+    alarm: &Alarm,
+    finding: Finding,
+) -> Finding {
+    if let Verdict::Partly(found, _) = consistency(cluster, thresholds)
+        && let Some(diverged) = found.into_iter().next()
+    {
+        return still_differs(finding, diverged.remedies);
+    }
+    let finding = match Agreement::of(cluster, &[]) {
+        _ if voters(cluster).count() == 1 => single_voter(cluster, finding),
+        Agreement::Same(statement) if is_conclusive(cluster) => agree(cluster, finding, &statement),
+        _ => not_compared(cluster, alarm, finding),
+    };
+    mind_learners(cluster, alarm, finding)
+}
+
+fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    cluster.members.iter().filter(|member| !member.is_learner)
+}
+
+/// Whether the comparison is recent, is of the current data, and has left out no voter.
+fn is_conclusive(cluster: &ClusterSnapshot) -> bool {
+    let data = cluster.audit.data.as_ref();
+    data.is_some_and(|data| cluster.at.duration_since(data.at) <= JUST_COMPARED)
+        && !is_stored(cluster)
+        && voters(cluster).all(|voter| voter.state.is_reached())
+}
+
+/// Repeats the first fix of the consistency finding, with the removals that must precede it.
+fn still_differs(finding: Finding, mut remedies: Vec<Remedy>) -> Finding {
+    let is_removal = |remedy: &&Remedy| matches!(remedy.act, Some(Operation::Remove { .. }));
+    remedies.truncate(remedies.iter().take_while(is_removal).count() + 1);
+    Finding { remedies, ..finding }
+        .evidence(format!("the members' data differs, so all writes are rejected; {BLAME}"))
+        .advice(
+            "Do not restart the whole cluster. Follow the finding about different data. A repair also disarms this \
+             alarm. After any other fix, run `quoratectl doctor` again.",
+        )
+}
+
+fn single_voter(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
+    finding
+        .evidence("all writes are rejected until the alarm is disarmed; there is only one voter, so no other can differ")
+        .advice(
+            "The alarm stays active after the members that differed are removed. Nothing is left to compare this \
+             voter with, so its data is not verified. If you kept it because its data is right, disarm the alarm. If \
+             its data is wrong, restore a backup instead.",
+        )
+        .remedy(Remedy::by_plan(cluster, "disarm the alarm", DISARM))
+}
+
+fn agree(cluster: &ClusterSnapshot, finding: Finding, statement: &str) -> Finding {
+    finding
+        .evidence(format!("all writes are rejected until the alarm is disarmed, although {statement}"))
+        .advice(
+            "No voter needs replacing: disarm the alarm. It stays active after its cause is gone, and can name a good \
+             member. Equal hashes do not prove that the data is right, because members that copied a wrong leader agree \
+             too. The hashes do not cover leases, users or roles, and reads of older revisions can differ until the \
+             next compaction. If no member was removed or replaced since the alarm, look for its cause in the \
+             leader's log first.",
+        )
+        .remedy(Remedy::by_plan(cluster, "compare the voters' data again, then disarm the alarm", DISARM))
+}
+
+fn not_compared(cluster: &ClusterSnapshot, alarm: &Alarm, mut finding: Finding) -> Finding {
+    // Two voters cannot outvote each other, so a repair needs three.
+    let suspect = voters(cluster).find(|voter| voter.id == alarm.member);
+    if let Some(suspect) = suspect.filter(|_| voters(cluster).count() >= 3) {
+        let title = format!("if {} differs: replace it, then disarm the alarm", suspect.label());
+        let repair =
+            Operation::RepairMember { member: suspect.id, name: None, peer_urls: Vec::new() };
+        finding = finding.remedy(Remedy::by_plan(cluster, &title, repair));
+    }
+    finding
+        .evidence(format!(
+            "the members' data differed, so all writes are rejected; the current data of all voters has not just been \
+             compared; {BLAME}"
+        ))
+        .advice(
+            "Do not restart the whole cluster. Run `quoratectl doctor --force-hashes`, which pauses each etcd member \
+             in turn, and follow its advice. Equal hashes from an earlier check or from the last compaction do not show \
+             that the voters agree now. The fixes below that replace a voter or disarm the alarm compare the current data \
+             first, and change nothing unless their condition holds.",
+        )
+        .remedy(Remedy::by_plan(cluster, "if all voters agree: disarm the alarm", DISARM))
+}
+
+/// The comparison of the voters says nothing about a learner. One that has never started has no data.
+fn mind_learners(cluster: &ClusterSnapshot, alarm: &Alarm, mut finding: Finding) -> Finding {
+    let has_data = |it: &&MemberSnapshot| it.is_learner && it.state != MemberState::NeverStarted;
+    let learners = || cluster.members.iter().filter(has_data);
+    if learners().next().is_none() {
+        return finding;
+    }
+    let exception = match learners().any(|learner| learner.id == alarm.member) {
+        true => "",
+        false => " Keep one only if it joined after the member that differed was removed.",
+    };
+    finding.remedies.splice(..0, learners().map(|learner| remove_learner(cluster, learner)));
+    let advice = format!(
+        "First remove every learner ({}): a learner cannot be hashed, and may hold the wrong data.{exception} {}",
+        names(learners()),
+        finding.advice
+    );
+    finding.advice(advice)
+}
