@@ -7,6 +7,8 @@
 pub(super) mod codec;
 mod group;
 mod open;
+#[cfg(test)]
+mod purge_tests;
 mod reconcile;
 #[cfg(test)]
 mod replaced_tests;

@@ -112,7 +112,12 @@ impl LogStore {
         }
         let reader = self.reader.clone();
         let read = quorate_threads::spawn_blocking(move || read_from_disk(&reader, found));
-        read.await.map_err(io::Error::other)?
+        match read.await.map_err(io::Error::other)? {
+            // A purge does not wait for the replication tasks of a leader that has stepped down, and can remove their
+            // segment. The result is then the same as if the read had started after the purge.
+            Err(_) if start <= self.view.lock().purged.index => Ok(Vec::new()),
+            entries => entries,
+        }
     }
 }
 
