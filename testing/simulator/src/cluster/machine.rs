@@ -115,7 +115,7 @@ impl Machine {
         let platform = Platform {
             cluster_id: cluster.id,
             member_id: self.member_id,
-            transport: Arc::new(Transport::new(self)),
+            transport: Transport::start(self),
             clock: Arc::new(ProcessClock(process)),
             backend: BackendOptions {
                 disk: Arc::new(self.disk.clone()),

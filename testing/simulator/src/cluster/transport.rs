@@ -20,6 +20,9 @@ use super::{CLUSTER, Machine};
 use crate::world::net::{self, NetFault, Reset};
 use crate::world::{self, random};
 
+/// Longer than in the gRPC transport, so that a removed member has more time to misbehave.
+const PING_INTERVAL: Duration = Duration::from_secs(2);
+
 type Handler = Arc<dyn PeerHandler>;
 type Requests<T> = BoxStream<'static, Result<T, PeerError>>;
 
@@ -86,8 +89,27 @@ fn maybe_duplicate<T: Send + 'static>(send: impl FnOnce() -> Call<T> + Send + 's
 }
 
 impl Transport {
-    pub(super) fn new(own: &'static Machine) -> Transport {
-        Transport { own, peers: Mutex::default(), watch_removed: watch::Sender::new(false) }
+    /// Must be called in the member's process, where it starts the pings.
+    pub(super) fn start(own: &'static Machine) -> Arc<Transport> {
+        let watch_removed = watch::Sender::new(false);
+        let transport = Arc::new(Transport { own, peers: Mutex::default(), watch_removed });
+        tokio::spawn(transport.clone().ping_until_removed());
+        transport
+    }
+
+    /// A member that never applies its own removal learns of it from a rejected ping, as with the gRPC transport.
+    async fn ping_until_removed(self: Arc<Self>) {
+        loop {
+            tokio::time::sleep(PING_INTERVAL).await;
+            let peers: Vec<u64> = self.peers.lock().keys().copied().collect();
+            for peer in peers.into_iter().filter(|peer| *peer != self.own.member_id) {
+                let ping = self.unary(peer, (), PING_INTERVAL, |_, ()| ready(Ok(())).boxed());
+                if ping.await == Err(PeerError::Removed) {
+                    self.watch_removed.send_replace(true);
+                    return;
+                }
+            }
+        }
     }
 
     fn resolve(&self, member: u64) -> Option<&'static Machine> {
