@@ -156,11 +156,12 @@ impl Client {
         if request.is_watch {
             return self.round(request).await;
         }
-        let total = self.limits.total;
-        if total.is_zero() {
+        let deadline = tokio::time::Instant::now() + self.limits.total;
+        // A timer is rounded up to the next millisecond, which is long enough for a whole request.
+        if tokio::time::Instant::now() >= deadline {
             return Err(RequestError::Deadline);
         }
-        tokio::time::timeout(total, self.round(request))
+        tokio::time::timeout_at(deadline, self.round(request))
             .await
             .unwrap_or(Err(RequestError::Deadline))
     }
