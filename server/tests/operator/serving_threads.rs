@@ -75,12 +75,14 @@ async fn expensive_reads_with_a_small_limit_run_elsewhere() {
         sorted(SortTarget::Mod),
         pb::RangeRequest { min_mod_revision: 3, ..first.clone() },
         pb::RangeRequest { keys_only: true, ..sorted(SortTarget::Key) },
-        first.clone(),
+        // Cached counts do not cover keys that changed after the requested revision.
+        pb::RangeRequest { revision: 2, ..first.clone() },
     ] {
+        let count = if request.revision == 2 { 125 } else { 100_000 };
         let (all, serving) = (process.usage().unwrap().cpu, serving_cpu(process));
         while process.usage().unwrap().cpu - all < Duration::from_millis(500) {
             let response = caller.kv().range(request.clone()).await.unwrap().into_inner();
-            assert_eq!((response.kvs.len(), response.count), (1, 100_000));
+            assert_eq!((response.kvs.len(), response.count), (1, count));
         }
         let (all, serving) = (process.usage().unwrap().cpu - all, serving_cpu(process) - serving);
         println!("{serving:?} of {all:?} on serving threads");
