@@ -19,7 +19,9 @@ const FAILOVER: u64 = 10 * ELECTION;
 const LONG_TTL: i64 = 8;
 
 pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) -> Result<()> {
-    let Some(leader) = cluster.leader() else { return Ok(()) };
+    // A leader that has just been removed is about to exit anyway.
+    let is_voter = |leader: &&Machine| voters.iter().any(|voter| voter.number == leader.number);
+    let Some(leader) = cluster.leader().filter(is_voter) else { return Ok(()) };
     let others: Vec<_> =
         voters.iter().copied().filter(|voter| voter.number != leader.number).collect();
     let follower = random::pick(&others);
