@@ -92,6 +92,12 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         }
     };
     let path = database_path(directory, options.engine, number);
+    // The previous process may have been killed between switching `CURRENT` and syncing it. A power loss would then
+    // bring back the old generation.
+    if options.sync == SyncPolicy::Always {
+        let synced = options.disk.sync_dir(directory);
+        synced.map_err(|error| StorageError::engine("sync", directory, error.into()))?;
+    }
     remove_strays(directory, options, &path)?;
     if number == NO_GENERATION {
         let generation = create(directory, options, 1, ValueLayout::default())?;

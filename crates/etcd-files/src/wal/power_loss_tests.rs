@@ -147,3 +147,31 @@ fn creating_a_log_is_atomic() {
         }
     }
 }
+
+/// A process is killed at each step of creating the log and its second segment. The next process sees names that
+/// were never synced. What it syncs must survive a later power loss.
+#[test]
+fn a_kill_before_a_directory_sync_loses_no_later_record() {
+    let options = Options { segment_bytes: 4 << 10, prepare_ahead: false };
+    let append = |writer: &mut Writer, index, size| {
+        writer.append_entry(&entry(index, 1, size));
+        writer.write().and_then(|()| writer.sync())
+    };
+    for n_operations in 0.. {
+        let disk = new_disk();
+        disk.fail_after(n_operations);
+        let first_run = log(&disk, options).and_then(|mut writer| append(&mut writer, 1, 5 << 10));
+        disk.heal();
+        if disk.exists(Path::new(DIR)) {
+            let (mut writer, replay, _) = reopen(&disk, options);
+            let index = replay.last_index() + 1;
+            append(&mut writer, index, 10).unwrap();
+            disk.power_loss(PowerLoss::All);
+            let (_, replay, _) = reopen(&disk, options);
+            assert_eq!(replay.last_index(), index, "killed after {n_operations} operations");
+        }
+        if first_run.is_ok() {
+            break;
+        }
+    }
+}

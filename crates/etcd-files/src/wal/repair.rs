@@ -1,6 +1,7 @@
 //! Crash repair when a log is opened for writing. Only touches space after the last complete
 //! record.
 
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use super::hole::is_zero;
@@ -27,6 +28,18 @@ pub(super) fn remove_leftovers(disk: &dyn Disk, dir: &Path) -> Result<()> {
         }
     }
     Ok(())
+}
+
+/// Makes the names of the log and its segments durable. The previous process may have been killed between a rename and
+/// its sync. A power loss could then remove a segment, with every record synced to it since.
+pub(super) fn sync_names(disk: &dyn Disk, dir: &Path) -> Result<()> {
+    disk.sync_dir(dir).map_err(Error::io("sync", dir))?;
+    let Some(parent) = dir.parent() else { return Ok(()) };
+    match disk.sync_dir(parent) {
+        // This user cannot have created the log there, because that also syncs the parent.
+        Err(error) if error.kind() == ErrorKind::PermissionDenied => Ok(()),
+        synced => synced.map_err(Error::io("sync", parent)),
+    }
 }
 
 /// Copies a torn segment to `<name>.broken`, then truncates it after its last complete record.

@@ -14,7 +14,7 @@ use super::filler::{FILL_AHEAD, Filler, Job, WriteEnd};
 use super::frame::{HEADER, Kind, Position, push_frame};
 use super::preallocation::RecentSyncs;
 use super::reader::Reader;
-use super::repair::{remove_leftovers, truncate_torn_tail, with_suffix, zero_after};
+use super::repair::{remove_leftovers, sync_names, truncate_torn_tail, with_suffix, zero_after};
 use super::replay::{EntryRef, Replay, resets_log};
 use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};
@@ -131,6 +131,7 @@ impl Writer {
         let tail = reader.tail();
         let segments = list_segments(disk.as_ref(), dir)?;
         remove_leftovers(disk.as_ref(), dir)?;
+        sync_names(disk.as_ref(), dir)?;
         let path = tail.segment.path.clone();
         let file = disk.open(&path).map_err(Error::io("open", &path))?;
         if tail.is_torn {

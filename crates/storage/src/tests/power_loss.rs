@@ -218,6 +218,43 @@ fn flushed_batches_survive_losing_random_unsynced_writes() {
     assert_eq!(failures(PowerLoss::RandomBlocks, SyncPolicy::Always), [""; 0]);
 }
 
+/// A process is killed at each step of a commit and a defragmentation. The next process sees data and names that were
+/// never synced. What it finds and what it flushes must survive a later power loss.
+#[test]
+fn a_kill_before_a_sync_loses_nothing_in_a_later_power_loss() {
+    let round = Round { seed: 0, loss: PowerLoss::All, sync: SyncPolicy::Always };
+    let write = |backend: &Backend, index: u64| {
+        let mut batch = Batch::applied(AppliedMark { term: 1, index, leader_member_id: 9 });
+        batch.put(crate::Keyspace::Key, index.to_be_bytes().to_vec(), vec![1; 100]);
+        backend.write(batch).and_then(|()| backend.flush())
+    };
+    for writes_again in [false, true] {
+        for n_operations in 0.. {
+            let disk = LossyDisk::default();
+            let open = || Backend::open(Path::new(STATE), round.options(&disk)).unwrap();
+            let killed = open();
+            disk.fail_after(n_operations);
+            let first_run = write(&killed, 1).and_then(|_| killed.defragment());
+            disk.fail_after(0);
+            drop(killed);
+            disk.heal();
+            let restarted = open();
+            let mut expected = restarted.applied_at_open().map(|mark| mark.index);
+            if writes_again {
+                write(&restarted, 2).unwrap();
+                expected = Some(2);
+            }
+            disk.power_loss(PowerLoss::All);
+            drop(restarted);
+            let found = open().applied_at_open().map(|mark| mark.index);
+            assert_eq!(found, expected, "killed after {n_operations} operations");
+            if first_run.is_ok() {
+                break;
+            }
+        }
+    }
+}
+
 /// Control: without syncs the same check finds losses, which shows that it can detect them.
 #[test]
 fn without_syncs_the_check_finds_losses() {
