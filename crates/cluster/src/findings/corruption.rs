@@ -9,7 +9,7 @@ use super::consistency::{consistency, is_stored, remove_learner};
 use super::coverage::names;
 use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
 use crate::model::{Alarm, ClusterSnapshot, MemberSnapshot, MemberState};
-use crate::plan::Operation;
+use crate::plan::{Operation, voters};
 
 /// An older comparison, as in a dashboard that has been open for a while, may well precede the alarm.
 const JUST_COMPARED: SignedDuration = SignedDuration::from_secs(60);
@@ -35,10 +35,6 @@ pub(super) fn advise(
         _ => not_compared(cluster, alarm, finding),
     };
     mind_learners(cluster, alarm, finding)
-}
-
-fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    cluster.members.iter().filter(|member| !member.is_learner)
 }
 
 /// Whether the comparison is recent, is of the current data, and has left out no voter.

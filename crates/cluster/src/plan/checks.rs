@@ -13,7 +13,7 @@ const CLOSE_ENOUGH: u64 = 1_000;
 /// etcd-defrag uses the same limit.
 pub(crate) const QUOTA_HEADROOM_LIMIT: f64 = 0.9;
 
-pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+pub(crate) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
     cluster.members.iter().filter(|member| !member.is_learner)
 }
 

@@ -34,6 +34,7 @@ mod wait;
 
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
 pub use checks::is_quorate;
+pub(crate) use checks::voters;
 pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};
 pub use defragment::defragment;
