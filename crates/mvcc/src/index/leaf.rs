@@ -1,7 +1,7 @@
 //! A leaf of the index: the histories of adjacent keys, and a cached count of those that exist.
 //!
-//! Every page of a list reports how many keys remain in the range. Without the cache, each page would visit all of
-//! them, and a paged list would take quadratic time.
+//! Every page of a list reports how many keys remain in the range. The cache lets it count them with one step for
+//! each unchanged leaf, instead of one for each key.
 
 use super::packed::Packed;
 use super::slot::Slot;

@@ -115,7 +115,7 @@ fn check_counts(index: &Index, plain: &BTreeMap<Vec<u8>, KeyIndex>, range: &KeyR
     }
 }
 
-/// Without this, a paged list takes quadratic time. The tree has three levels, and a count needs many chunks.
+/// Every page of a list repeats the count. The tree has three levels, and a count needs many chunks.
 #[test]
 fn counting_again_visits_only_the_keys_of_changed_leaves() {
     const N: usize = 50_000;
