@@ -260,15 +260,12 @@ async fn alarm_is_seen() {
     let server = reference(Version::V3_7_4, "etcd");
     let cluster = Cluster::start_as(Setup { server, n_members: 1, flags });
     let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
-    for n in 0..200 {
-        let request = pb::PutRequest {
-            key: format!("k{n}").into(),
-            value: vec![7; 10_000].into(),
-            ..Default::default()
-        };
-        if client.kv().put(request).await.is_err() {
-            break;
-        }
+    // etcd checks the quota against the size at its last commit, so no fixed number of writes is sure to reach it.
+    let request =
+        pb::PutRequest { key: "k".into(), value: vec![7; 10_000].into(), ..Default::default() };
+    let deadline = Instant::now() + LIMIT;
+    while client.kv().put(request.clone()).await.is_ok() {
+        assert!(Instant::now() < deadline, "the quota is not enforced");
     }
     let collector = watch(cluster.endpoints());
     let snapshot = wait_for(&collector, "the alarm", |snapshot| {
