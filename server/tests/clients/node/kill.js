@@ -2,7 +2,7 @@
 // survive, and writes must continue.
 'use strict';
 
-const { refused, until, want } = require('./suite');
+const { isTimeout, until, want } = require('./suite');
 
 async function everyMember(suite) {
   const client = suite.connect();
@@ -37,11 +37,13 @@ async function majority(suite) {
   const [last, ...others] = suite.endpoints;
   for (const url of others) await suite.ask(`kill ${url}`);
   const client = suite.at(last);
-  const rejection = await refused(client.put('alone').value('').options({ deadline: Date.now() + 2000 }));
+  const put = client.put('alone').value('').options({ deadline: Date.now() + 2000 });
+  const outcome = await put.then(() => 'success', (error) => (isTimeout(error) ? 'a timeout' : error.message));
+  want('the outcome', outcome, 'a timeout');
   const stale = await client.get('none').serializable(true);
   for (const url of others) await suite.ask(`start ${url}`);
   await until(() => client.put('together').value('1').then(() => true));
-  return `${rejection.split(' ')[0]}; ${stale}; ${await client.get('together')}`;
+  return `${outcome}; ${stale}; ${await client.get('together')}`;
 }
 
 module.exports = { everyMember, majority };

@@ -67,6 +67,10 @@ async function refused(call) {
   throw new Error('the call succeeded, but an error was expected');
 }
 
+// Whether a call failed because its deadline passed. The server knows the deadline too, and can report it first.
+const isTimeout = (error) => error.constructor.name === 'GRPCDeadlineExceededError'
+  || /etcdserver: request timed out|context deadline exceeded/.test(error.message);
+
 const delay = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
 // Polls until the condition is true. An error counts as false.
@@ -74,4 +78,4 @@ async function until(ask) {
   while (!(await Promise.resolve().then(ask).catch(() => false))) await delay(50);
 }
 
-module.exports = { CHECK_MAX, Suite, delay, refused, formatKvs, until, want };
+module.exports = { CHECK_MAX, Suite, delay, isTimeout, refused, formatKvs, until, want };

@@ -1,7 +1,7 @@
 // Large responses and many concurrent requests on one connection, to exercise HTTP/2 multiplexing and flow control.
 'use strict';
 
-const { want } = require('./suite');
+const { isTimeout, want } = require('./suite');
 
 const MIB = 1024 * 1024;
 const letter = (n) => String.fromCharCode(97 + n);
@@ -35,7 +35,7 @@ async function cancelledRequests(suite) {
   await client.put('after').value(value);
   let count = 0;
   const end = (call) => call.catch((why) => {
-    want('failure', why.constructor.name, 'GRPCDeadlineExceededError');
+    if (!isTimeout(why)) throw why;
     count++;
   });
   for (let round = 0; round < 10; round++) {
