@@ -61,6 +61,9 @@ pub fn run(options: &Options) -> Result<()> {
         summary.step("check", || check::run(&check::Options::default()));
     }
     let filter = options.filter.as_deref();
+    if let Some(filter) = filter {
+        summary.step("filter", || check_filter(filter, options));
+    }
     summary.step("unit tests", || unit_tests(filter));
     if !options.unit {
         summary.step("integration tests", || suites::run(filter, options.full));
@@ -70,6 +73,25 @@ pub fn run(options: &Options) -> Result<()> {
         }
     }
     print_summary(&summary)
+}
+
+/// Fails if the filter selects nothing, so that a mistyped name does not look like a test that passed.
+fn check_filter(filter: &str, options: &Options) -> Result<()> {
+    let count = |targets: &[&str], selection: &[&str]| -> Result<usize> {
+        let mut cargo = repo::cargo();
+        cargo.args(["test", "--workspace", "--locked", "--quiet"]).args(targets);
+        cargo.args(["--", "--list", "--format=terse", filter]).args(selection);
+        Ok(repo::output(&mut cargo)?.lines().filter(|line| line.ends_with(": test")).count())
+    };
+    let targets: &[&str] = if options.unit { &["--lib", "--bins"] } else { &["--tests"] };
+    let matches = count(targets, &[])?;
+    if matches == 0 {
+        bail!("no test name contains `{filter}`");
+    }
+    if !options.full && count(targets, &["--ignored"])? == matches {
+        bail!("`{filter}` matches only tests that need --full");
+    }
+    Ok(())
 }
 
 fn unit_tests(filter: Option<&str>) -> Result<()> {
