@@ -1,17 +1,16 @@
-//! Rules about individual members: liveness, access, first start, lag, member list agreement and learners.
+//! Rules about individual members: liveness, access, first start, lag and member list agreement.
 
 use super::certificates::has_lapsed_peer_certificate;
-use super::consistency::{before_adding, remove_learner};
-use super::{Agreement, Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
+use super::consistency::before_adding;
+use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
 };
 use crate::plan::{Etcdctl, Operation, commands};
-use crate::text::short_duration;
 
 const NO_LIST: &str = "member list unknown";
 
-fn each(
+pub(super) fn each(
     snapshot: &ClusterSnapshot,
     evaluate_member: impl Fn(&MemberSnapshot) -> Option<Finding>,
 ) -> Verdict {
@@ -245,51 +244,4 @@ pub(super) fn lists_agree(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
         .evidence(format!("a different list is reported by {}", snapshot.dissenting_member_lists.join(", ")))
         .advice("This is normal during a membership change. If it persists, that member is partitioned or was removed.");
     Verdict::Checked(vec![finding])
-}
-
-/// Reports learners, which are meant to be promoted.
-pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let leader_index = snapshot.leader_member().and_then(|l| l.commit_index.known().copied());
-    each(snapshot, |member| {
-        if !member.is_learner || member.state == MemberState::NeverStarted {
-            return None;
-        }
-        let applied = member.applied_index.known().copied();
-        // etcd allows promotion at 90 % of the leader's index.
-        let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
-        let title = format!("{} is a learner (non-voting member)", member.label());
-        let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
-        let uptime = member.uptime(snapshot.at).map(short_duration);
-        let running =
-            uptime.map_or_else(String::new, |it| format!(", and has been running for {it}"));
-        let promote = || {
-            Remedy::by_plan(
-                snapshot,
-                "promote the learner",
-                Operation::Promote { member: member.id },
-            )
-        };
-        Some(match progress {
-            _ if Agreement::of(snapshot, &[]) == Agreement::Different => finding
-                .evidence("the voters hold different data, and it may have copied the wrong data from a leader")
-                .advice("Do not promote it, now or later. Remove it, and then follow the finding about different data.")
-                .remedy(remove_learner(snapshot, member)),
-            Some(share) if share >= 90 => finding
-                .evidence(format!("it has {share} % of the leader's log{running}"))
-                .advice(before_adding(snapshot, &format!(
-                    "It has caught up, but adds no fault tolerance until it is promoted. Its data was not hashed, because \
-                     a learner rejects the request, so run `quoratectl doctor` again after the promotion. If you doubt \
-                     its data, or it joined before a member with different data was removed, run `quoratectl repair {} \
-                     --guarded` instead, which replaces it with a new voter.",
-                    member.id
-                )))
-                .remedy(promote()),
-            Some(share) => finding
-                .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))
-                .advice("Wait until it has caught up, then promote it."),
-            None => finding
-                .evidence("its replication progress is unknown")
-                .advice("Check that it is running."),
-        })
-    })
 }

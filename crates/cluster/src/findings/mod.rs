@@ -13,6 +13,7 @@ mod exposure;
 mod host;
 mod latency;
 mod leader;
+mod learners;
 mod load;
 mod members;
 mod network;

@@ -2,7 +2,7 @@
 
 use super::{
     Thresholds, Verdict, backup, certificates, consistency, counters, exposure, host, latency,
-    leader, load, members, network, quorum, releases, settings, space, stall, versions,
+    leader, learners, load, members, network, quorum, releases, settings, space, stall, versions,
 };
 use crate::model::{ClusterSnapshot, MemberSnapshot, Value};
 
@@ -60,7 +60,7 @@ pub(super) const RULES: &[Rule] = &[
     rule("member-started", members::started, "no member was added without being started"),
     rule("member-lag", members::lag, "no voter lags behind the leader").needs(status),
     rule("member-lists", members::lists_agree, "the members agree on the member list").needs(status),
-    rule("learner", members::learner, "no learner is waiting to be promoted"),
+    rule("learner", learners::learner, "no learner is waiting to be promoted"),
     rule("alarm", space::alarm, "no alarm is active"),
     rule("quota", space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota)),
     rule("fragmentation", space::fragmentation, "no large database is mostly free space").needs(status),

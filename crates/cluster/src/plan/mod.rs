@@ -22,6 +22,7 @@ mod nospace;
 mod operation;
 mod preconditions;
 mod progress;
+mod promote;
 mod repair;
 mod replace;
 mod run;
@@ -40,12 +41,11 @@ pub use command::{script, shell_word};
 pub use defragment::defragment;
 pub use execute::{StepError, StepOutput};
 pub use keys::{REGISTRY, write_checks};
-pub use members::{
-    add as member_add, move_leader, promote as member_promote, remove as member_remove,
-};
+pub use members::{add as member_add, move_leader, remove as member_remove};
 pub(crate) use nospace::reclaimable_space;
 pub use operation::{AccountChange, KeyScope, Operation, Permission, commands, plan};
 pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
+pub use promote::promote as member_promote;
 pub use run::{ConfirmedPlan, PlanError, Runner};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};
 pub use target::Target;

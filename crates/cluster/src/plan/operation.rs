@@ -7,7 +7,7 @@ use serde::{Serialize, Serializer};
 
 use super::command::Etcdctl;
 use super::{
-    Plan, auth, defragment, keys, members, nospace, repair, replace, snapshot_file, space,
+    Plan, auth, defragment, keys, members, nospace, promote, repair, replace, snapshot_file, space,
 };
 use crate::model::{ClusterSnapshot, MemberId};
 
@@ -218,7 +218,7 @@ pub fn plan(cluster: &ClusterSnapshot, act: &Operation) -> Plan {
         }
         Operation::MoveLeader { to } => members::move_leader(cluster, *to),
         Operation::AddMember { name, peer_urls } => replace::join(cluster, name, peer_urls),
-        Operation::Promote { member } => members::promote(cluster, *member),
+        Operation::Promote { member } => promote::promote(cluster, *member),
         Operation::Remove { member } => members::remove(cluster, *member),
         Operation::Replace { member, name, peer_urls } => {
             replace::replace(cluster, *member, name.as_deref(), peer_urls)

@@ -6,10 +6,10 @@ use tokio::sync::watch;
 
 use super::checks::voters;
 use super::execute::{StepError, StepOutput, promote as promote_learner};
-use super::members::{READY_SHARE, ready_share};
 use super::nospace::{below_quota, full_learner_check};
 use super::preconditions::{added, has_started};
 use super::progress::Progress;
+use super::promote::{READY_SHARE, ready_share};
 use super::run::{PAUSE, Runner};
 use super::{Action, Check, Verdict};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
