@@ -7,7 +7,7 @@ use quorate_proto::raftpb::ConfChange;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, timeout_at};
 
-use crate::config::{APPLY_GAP_MAX, PROPOSALS_MAX, REJECTED_PAUSE};
+use crate::config::{APPLY_GAP_MAX, Observer, PROPOSALS_MAX, REJECTED_PAUSE};
 use crate::error::{ProposeError, TimeoutCause};
 use crate::handle::{Raft, Shared};
 use crate::leadership::leader_ops::LeaderOpError;
@@ -41,6 +41,25 @@ impl<'a, O: Send + 'static> Waiting<'a, O> {
 impl<O> Drop for Waiting<'_, O> {
     fn drop(&mut self) {
         self.waiters.forget(self.request_id);
+    }
+}
+
+/// Reports the end of a proposal on drop, because a cancelled request never returns. As in etcd, that counts as a failure.
+struct Pending<'a> {
+    observer: &'a dyn Observer,
+    is_applied: bool,
+}
+
+impl<'a> Pending<'a> {
+    fn new(observer: &'a dyn Observer) -> Self {
+        observer.proposal_started();
+        Pending { observer, is_applied: false }
+    }
+}
+
+impl Drop for Pending<'_> {
+    fn drop(&mut self) {
+        self.observer.proposal_ended(!self.is_applied);
     }
 }
 
@@ -115,9 +134,9 @@ impl<O: Send + 'static> Raft<O> {
 
 impl<O: Send + 'static> Shared<O> {
     async fn observed(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
-        self.observer.proposal_started();
+        let mut pending = Pending::new(&*self.observer);
         let result = self.submit_and_wait(request_id, proposal).await;
-        self.observer.proposal_ended(result.is_err());
+        pending.is_applied = result.is_ok();
         result
     }
 
