@@ -94,8 +94,14 @@ impl Drop for SnapshotFile {
 
 fn failed(path: &Path, error: &std::io::Error) -> ReceiveError {
     let path = path.display();
+    let hint = match error.kind() {
+        std::io::ErrorKind::StorageFull => {
+            ". Free at least twice the size of the leader's database, then restart this member"
+        }
+        _ => "",
+    };
     ReceiveError::Disk(Fatal::new(format_args!(
-        "cannot save the leader's snapshot to {path}: {error}"
+        "cannot save the leader's snapshot to {path}: {error}{hint}"
     )))
 }
 
