@@ -22,7 +22,7 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Inspects the cluster and builds the plan. Returns `None` after printing it for a dry run.
+    /// Inspects the cluster and builds the plan. Prints its warnings, or for a dry run prints all of it and returns `None`.
     ///
     /// # Errors
     /// The cluster is unreachable, or a check blocks the change.
@@ -32,11 +32,11 @@ impl Guard {
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let plan = plan(&*inspect(session).await?);
+        self.print_warnings(&plan);
         self.confirm_plan(session, plan)
     }
 
-    /// Like [`Guard::confirm`], for a plan that adds or promotes a member. Compares the voters' data first, and prints
-    /// the plan's warnings.
+    /// Like [`Guard::confirm`], for a plan that adds or promotes a member. Compares the voters' data first.
     pub async fn confirm_addition(
         self,
         session: &Session,
@@ -45,14 +45,19 @@ impl Guard {
         let collector = start_polling(session);
         settle(&collector).await?;
         let plan = plan(&Box::pin(compare_voters(&session.client, &collector)).await);
+        self.print_warnings(&plan);
+        self.confirm_plan(session, plan)
+    }
+
+    /// A dry run shows them as part of the plan, and a blocked plan reports only why it is blocked.
+    fn print_warnings(self, plan: &Plan) {
         if !self.dry_run && !plan.is_blocked() {
             let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
             warnings.for_each(|check| print_error(format!("Warning: {}", check.found)));
         }
-        self.confirm_plan(session, plan)
     }
 
-    /// Like [`Guard::confirm`], for a plan that is already built.
+    /// Like [`Guard::confirm`], for a plan that is already built. Prints no warnings.
     pub fn confirm_plan(self, session: &Session, plan: Plan) -> Outcome<Option<ConfirmedPlan>> {
         if self.dry_run {
             show(&plan, session)?;

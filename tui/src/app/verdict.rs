@@ -47,7 +47,7 @@ pub fn verdict(world: &World) -> Verdict {
 pub fn votes(cluster: &ClusterSnapshot) -> Option<String> {
     let quorum = cluster.quorum.last()?;
     let up = format!("{} of {} {}", quorum.up, quorum.voters, cluster.votes_word());
-    Some(match quorum.margin() {
+    Some(match cluster.fault_tolerance() {
         None => format!("{up}, {} needed", quorum.needed()),
         Some(margin) => format!("{up}, can lose {margin}"),
     })

@@ -65,8 +65,8 @@ fn a_divergent_learner_is_removed_and_never_promoted() {
         s.members[0].commit_index = Value::Known(9);
     });
     assert_eq!(report.findings[0].remedies[0].act, Some(Operation::Remove { member: IDS[2] }));
-    let promote = &report.findings.iter().find(|it| it.rule == "learner").unwrap().remedies[0];
-    assert!(promote.commands.is_empty() && promote.title.contains("differs"), "{promote:?}");
+    let learner = report.findings.iter().find(|it| it.rule == "learner").unwrap();
+    assert_eq!(learner.remedies, report.findings[0].remedies);
 }
 
 #[test]
@@ -230,21 +230,34 @@ fn stalled_members() {
     let pending = Progress { proposals_stalled: Duration::from_secs(4), ..Progress::default() };
     let with = |at: usize, progress| found(|s| s.members[at].progress = Value::Known(progress));
     assert!(with(1, apply(2)).is_empty());
-    assert_eq!(with(1, apply(4)), ["warning stall"]);
-    assert_eq!(with(0, apply(4)), ["critical stall"]);
+    assert_eq!(with(1, apply(4)), ["warning quorum", "warning stall"]);
+    assert_eq!(with(0, apply(4)), ["critical stall", "warning quorum"]);
     assert_eq!(with(0, pending), ["critical stall"]);
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
-    assert_eq!(with(1, Progress { is_disk_stalled: true, ..apply(0) }), ["warning stall"]);
+    assert_eq!(
+        with(1, Progress { is_disk_stalled: true, ..apply(0) }),
+        ["warning quorum", "warning stall"]
+    );
     let deposed = found(|s| {
         s.members[1].progress = Value::Known(apply(4));
         s.members[1].leader = Value::Known(Some(IDS[1]));
     });
-    assert_eq!(deposed, ["warning stall"], "not a partition");
+    assert_eq!(deposed, ["warning quorum", "warning stall"], "not a partition");
     let fault = Fault::ReadsFail { reason: "no response".into() };
     assert_eq!(
         found(|s| s.members[1].state = MemberState::Impaired { fault }),
-        ["warning serving"]
+        ["warning quorum", "warning serving"]
     );
+}
+
+#[test]
+fn a_defragmentation_explains_a_member_that_is_not_ready() {
+    let mut cluster = samples::unreachable();
+    cluster.members[2].state = MemberState::NotReady { since: Duration::from_secs(4) };
+    cluster.members[2].is_defragmenting = Value::Known(true);
+    let report = evaluate(&cluster, &Thresholds::default());
+    let finding = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
+    assert_eq!(finding.title, "n3 is paused by a defragmentation");
 }
 
 #[test]

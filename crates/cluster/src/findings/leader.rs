@@ -1,6 +1,5 @@
 //! Rules about the leader: one exists, all members agree on it, it is stable, and it serves reads.
 
-use super::stall::is_stalled;
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
 use crate::model::{
@@ -62,7 +61,7 @@ fn reads_fail(member: &MemberSnapshot) -> Option<Finding> {
     let MemberState::Impaired { fault: Fault::ReadsFail { reason } } = &member.state else {
         return None;
     };
-    if is_stalled(member) {
+    if member.is_stalled() {
         return None;
     }
     let title = format!("linearizable reads fail on {}", member.label());
@@ -81,7 +80,7 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     };
     let name = snapshot.member(*leader).map_or_else(|| leader.to_string(), |m| m.label());
     // A stalled member is not partitioned, and has its own finding.
-    let findings = snapshot.members.iter().filter(|m| !is_stalled(m)).filter_map(|member| {
+    let findings = snapshot.members.iter().filter(|m| !m.is_stalled()).filter_map(|member| {
         let sees = match member.leader.known()? {
             Some(other) if other == leader => return None,
             Some(other) => format!("follows {other}"),

@@ -42,20 +42,25 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             MemberState::Hung { .. } => (
                 Severity::Warning,
                 format!("{name} is hung: it accepts connections but does not respond"),
-                "Check its process and its disk, then restart it.",
+                "Read its log, and check its process, its disk and its free space. Then restart it.",
             ),
             MemberState::Lost { .. } => (
                 Severity::Warning,
                 format!("{name} is lost: unreachable from here and from the other members"),
                 "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
             ),
+            MemberState::NotReady { .. } if member.is_defragmenting.known() == Some(&true) => (
+                Severity::Info,
+                format!("{name} is paused by a defragmentation"),
+                "Wait for it to finish. Do not stop or remove another member meanwhile.",
+            ),
             MemberState::NotReady { .. } => (
                 Severity::Warning,
                 format!(
                     "{name} is not ready: its peers can reach it, but it does not respond to clients"
                 ),
-                "Read its log: it may still be catching up, or be unable to. Do not stop or remove another member meanwhile. If it \
-                 responds on its own host, check the proxies and tunnels between here and there.",
+                "Read its log: it may still be catching up, be unable to, or keep restarting. Do not stop or remove another member \
+                 meanwhile. If it responds on its own host, check the proxies and tunnels between here and there.",
             ),
             MemberState::Unreachable { is_heard: true, .. } => (
                 Severity::Info,

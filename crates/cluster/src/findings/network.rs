@@ -3,7 +3,6 @@
 use std::time::Duration;
 
 use super::coverage::{FIX_FINDINGS, failed_reads, names};
-use super::stall::is_stalled;
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
@@ -59,7 +58,7 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
 /// A read also waits for the writes before it, so a slow disk looks like a slow network.
 fn waits_for_disk(member: &MemberSnapshot, took: Duration) -> bool {
     let mut latencies = member.fsync_p99.known().into_iter().chain(member.commit_p99.known());
-    is_stalled(member) || latencies.any(|latency| *latency >= took / 2)
+    member.is_stalled() || latencies.any(|latency| *latency >= took / 2)
 }
 
 fn slow_network(suspects: &[&MemberSnapshot], took: Duration, thresholds: &Thresholds) -> Finding {

@@ -1,6 +1,7 @@
 //! Rules about cluster reachability and fault tolerance.
 
 use super::consistency::before_adding;
+use super::coverage::names;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState, is_loopback, is_same};
 
@@ -62,13 +63,17 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotKnown(reason.into());
     };
     let is_serving = snapshot.is_serving.known() == Some(&true);
+    let behind = names(snapshot.members.iter().filter(|member| snapshot.is_left_behind(member)));
     let finding = |severity, title: &str, advice: &str| {
         let seen = snapshot.votes_word();
-        let evidence =
+        let mut evidence =
             format!("{} of {} voters {seen}, {} needed", quorum.up, quorum.voters, quorum.needed());
+        if !behind.is_empty() {
+            evidence += &format!("; alive, but not keeping up with the log: {behind}");
+        }
         Finding::new("quorum", severity, title).evidence(evidence).advice(advice)
     };
-    let found = match quorum.margin() {
+    let found = match snapshot.fault_tolerance() {
         None if is_serving => finding(
             Severity::Warning,
             "most voters are unreachable from here",
@@ -96,7 +101,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "no fault tolerance: the cluster has a single voter",
             "Grow the cluster to three members. Until then, take regular backups.",
         ),
-        Some(0) if quorum.up == quorum.voters => finding(
+        Some(0) if quorum.up == quorum.voters && behind.is_empty() => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
             &before_adding(snapshot, "Add a third member. Two voters are less available than one, because both must be up."),

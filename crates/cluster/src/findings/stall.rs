@@ -1,16 +1,11 @@
 //! Rule about members that respond but have stopped making progress, which is how a hung disk looks from outside.
 
-use std::time::Duration;
-
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Role};
+use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Role, STALL_AFTER};
 use crate::plan::Operation;
 
-/// Three default election timeouts. A shorter pause is a matter for the latency rules.
-pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
-
 pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let stalled = cluster.members.iter().filter(|member| is_stalled(member));
+    let stalled = cluster.members.iter().filter(|member| member.is_stalled());
     let mut findings: Vec<Finding> = stalled.filter_map(|m| not_applying(cluster, m)).collect();
     let Some(leader) = cluster.leader_member() else {
         return match findings.is_empty() {
@@ -23,16 +18,6 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         findings.extend(not_committing(leader));
     }
     Verdict::Checked(findings)
-}
-
-/// Whether a member reports a stalled disk, or is a voter that applies nothing although it believes it has a leader.
-///
-/// A partitioned member notices within an election timeout that it has no leader. One that is blocked on its disk
-/// notices nothing. A new learner may just be waiting for its snapshot.
-pub(super) fn is_stalled(member: &MemberSnapshot) -> bool {
-    let has_leader = matches!(member.role.known(), Some(Role::Leader | Role::Follower));
-    let progress = member.progress.known();
-    progress.is_some_and(|it| it.is_disk_stalled || (has_leader && it.apply_stalled >= STALL_AFTER))
 }
 
 fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
@@ -59,9 +44,18 @@ fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Fi
     }
     let is_leader = cluster.leader.known() == Some(&Some(member.id));
     let severity = if is_leader { Severity::Critical } else { Severity::Warning };
-    let finding = stalled_disk(severity, title, member).evidence(evidence);
-    let is_keeping_up =
-        |other: &&MemberSnapshot| other.role.known() == Some(&Role::Follower) && !is_stalled(other);
+    let mut finding = stalled_disk(severity, title, member).evidence(evidence);
+    if !is_leader && !progress.is_disk_stalled {
+        let advice = format!(
+            "Read its log first: a follower also applies nothing while it waits for a snapshot from the leader, over a slow \
+             network or without room for it. {}",
+            finding.advice
+        );
+        finding = finding.advice(advice);
+    }
+    let is_keeping_up = |other: &&MemberSnapshot| {
+        other.role.known() == Some(&Role::Follower) && !other.is_stalled()
+    };
     Some(match cluster.members.iter().find(is_keeping_up).filter(|_| is_leader) {
         Some(to) => {
             let title = format!("transfer leadership to {}", to.label());

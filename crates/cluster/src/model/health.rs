@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! an address responds ────────────────────────────────► healthy, impaired, or no access
-//! all fail ─┬─ a peer is in contact with it ──────────► not ready (accepts connections) or unreachable from here
+//! all fail ─┬─ a peer is in contact with it ──────────► not ready (accepts connections, or has just restarted) or unreachable from here
 //!           ├─ no peer has been polled since ─────────► no response (undecided)
 //!           ├─ its own host refuses the connection ───► dead
 //!           ├─ a peer has lost contact ───────────────► hung (accepts connections) or lost
@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use super::{Address, Contact, Failure, MemberState, Origin, PeerContact};
+use super::{Address, Contact, Failure, MemberState, Origin, PeerContact, Refusal};
 
 /// How long to wait for a peer's report before classifying the member without one.
 const PEER_REPORT_TIMEOUT: Duration = Duration::from_secs(6);
@@ -30,6 +30,8 @@ pub(super) struct FailureEvidence<'a> {
     /// All addresses that were tried.
     pub addresses: &'a [Address],
     pub peers: &'a [PeerVerdict],
+    /// Whether a peer's contact is only moments old. A member in a crash loop is in contact for much of the time.
+    pub has_just_reconnected: bool,
     /// How long all addresses have been failing.
     pub since: Duration,
     /// Whether the members run on this host, so that a loopback address leads to one of them. True once a member has
@@ -46,25 +48,28 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
             Contact::NotPolled | Contact::Answers => None,
         })
     };
-    if let Some((refusal, reason)) = failures().find_map(|(_, failure, reason)| match failure {
-        Failure::Refused(refusal) => Some((refusal, reason.clone())),
-        _ => None,
-    }) {
-        return MemberState::AccessDenied { refusal, reason };
-    }
     let says = |predicate: fn(&PeerContact) -> bool| {
         silence
             .peers
             .iter()
             .any(|w| matches!(w, PeerVerdict::Reported(hearing) if predicate(hearing)))
     };
+    let is_heard = says(|hearing| *hearing == PeerContact::Hears);
+    if let Some((refusal, reason)) = failures().find_map(|(_, failure, reason)| match failure {
+        // Another program's response is no sign of life. A proxy accepts connections for a dead member, too.
+        Failure::Refused(Refusal::NotEtcd) if !is_heard => None,
+        Failure::Refused(refusal) => Some((refusal, reason.clone())),
+        _ => None,
+    }) {
+        return MemberState::AccessDenied { refusal, reason };
+    }
     let is_own = |address: &Address| {
         address.origin != Origin::Given && (!is_loopback(&address.url) || silence.members_are_local)
     };
     let fails_at_own_address =
         |how| failures().any(|(address, failure, _)| failure == how && is_own(address));
-    if says(|hearing| *hearing == PeerContact::Hears) {
-        return match fails_at_own_address(Failure::NoAnswer) {
+    if is_heard {
+        return match silence.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
             true => MemberState::NotReady { since },
             false => MemberState::Unreachable { since, is_heard: true },
         };
@@ -115,7 +120,13 @@ mod tests {
 
     fn state(addresses: &[Address], peers: &[PeerVerdict], seconds: u64) -> MemberState {
         let since = Duration::from_secs(seconds);
-        classify(&FailureEvidence { addresses, peers, since, members_are_local: false })
+        classify(&FailureEvidence {
+            addresses,
+            peers,
+            has_just_reconnected: false,
+            since,
+            members_are_local: false,
+        })
     }
 
     /// Exhaustive over two addresses, two peers and several durations: a member that any peer can reach is never
@@ -170,6 +181,7 @@ mod tests {
         let theirs = FailureEvidence {
             addresses: &here,
             peers: &cannot_tell,
+            has_just_reconnected: false,
             since,
             members_are_local: true,
         };

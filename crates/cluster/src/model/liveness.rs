@@ -41,6 +41,7 @@ pub(super) fn member_liveness(
     let since = silence(endpoints, frame);
     let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
     let answers: Vec<_> = others
+        .clone()
         .map(|(id, endpoint)| (*id, peer_report::ask(endpoint, entry.id, since, moment)))
         .collect();
     let reports = answers.iter().filter_map(|(peer, answered)| match answered {
@@ -48,6 +49,10 @@ pub(super) fn member_liveness(
         PeerVerdict::Reported(says) => Some(PeerReport { peer: *peer, says: *says }),
     });
     let reports: Vec<PeerReport> = reports.collect();
+    let hears = |peer| reports.contains(&PeerReport { peer, says: PeerContact::Hears });
+    let has_just_reconnected = others
+        .filter(|(id, _)| hears(*id))
+        .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
     let peers: Vec<PeerVerdict> = answers.into_iter().map(|(_, answered)| answered).collect();
     let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled);
     let is_heard = reports.iter().any(|report| report.says == PeerContact::Hears);
@@ -55,6 +60,7 @@ pub(super) fn member_liveness(
         true => classify(&FailureEvidence {
             addresses: &addresses,
             peers: &peers,
+            has_just_reconnected,
             since,
             members_are_local: frame.members_are_local,
         }),

@@ -69,6 +69,8 @@ pub struct Peer {
     pub received: Option<f64>,
     /// Whether the connection is reported as active. etcd keeps reporting that for a while after the peer stops.
     pub is_active: Option<bool>,
+    /// How often the connection was lost. `None` if it never was, and in the recordings of earlier releases.
+    pub disconnects: Option<f64>,
 }
 
 impl Scrape {
@@ -143,6 +145,11 @@ impl Scrape {
                     peer.is_active = is_set();
                 }
             }
+            "etcd_network_disconnected_peers_total" => {
+                if let Some(peer) = self.peer(rest, "Remote=\"") {
+                    peer.disconnects = value(rest);
+                }
+            }
             _ => {}
         }
     }
@@ -153,7 +160,7 @@ impl Scrape {
         let at = match self.peers.iter().position(|peer| peer.id == id) {
             Some(at) => at,
             None => {
-                self.peers.push(Peer { id, received: None, is_active: None });
+                self.peers.push(Peer { id, received: None, is_active: None, disconnects: None });
                 self.peers.len() - 1
             }
         };
@@ -228,7 +235,12 @@ etcd_server_feature_enabled{name="On",stage="BETA"} 1
         assert_eq!(scrape.puts, Some(42.0), "the newer name wins");
         let fsync = scrape.fsync.unwrap();
         assert_eq!(fsync.count(), 10.0);
-        let peer = Peer { id: MemberId(255), received: Some(1.5e6), is_active: Some(true) };
+        let peer = Peer {
+            id: MemberId(255),
+            received: Some(1.5e6),
+            is_active: Some(true),
+            disconnects: None,
+        };
         assert_eq!((scrape.member_id, scrape.features), (Some(MemberId(0xa1)), vec!["On".into()]));
         assert_eq!(scrape.peers, [peer]);
     }

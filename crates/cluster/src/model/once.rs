@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use quorate_client::Config;
 
-use super::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
-use crate::findings::{STALL_AFTER, Thresholds, needs_longer_observation};
+use super::{ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, STALL_AFTER};
+use crate::findings::{Thresholds, needs_longer_observation};
 
 /// The polling interval of a one-shot snapshot. It is short, because it takes several rounds to learn whether the peers
 /// can reach an unresponsive member.
@@ -25,16 +25,7 @@ impl Collector {
     /// Polls until every member's state is known, and returns the latest snapshot. Members have `limit` to respond. If
     /// one does not, its peers get a few more seconds to report on it.
     pub async fn poll_once(config: Config, limit: Duration) -> Arc<ClusterSnapshot> {
-        Self::poll_once_with(config, &[], limit).await
-    }
-
-    /// Like [`Collector::poll_once`], for members that serve their metrics at `metrics_urls`.
-    pub async fn poll_once_with(
-        config: Config,
-        metrics_urls: &[String],
-        limit: Duration,
-    ) -> Arc<ClusterSnapshot> {
-        Self::start_once(config, metrics_urls, limit).settle().await
+        Self::start_once(config, &[], limit).settle().await
     }
 
     /// Starts polling for a one-shot snapshot. Members have `limit` to respond.
@@ -45,14 +36,21 @@ impl Collector {
 
     /// Waits as [`Collector::poll_once`] does, and keeps polling afterwards.
     pub async fn settle(&self) -> Arc<ClusterSnapshot> {
+        self.settle_except(None).await
+    }
+
+    /// Like [`Collector::settle`], without waiting for the member `except`.
+    pub(crate) async fn settle_except(&self, except: Option<MemberId>) -> Arc<ClusterSnapshot> {
+        let is_excepted = |member: &MemberSnapshot| Some(member.id) == except;
         let is_whole = |cluster: &ClusterSnapshot| {
             !cluster.members.is_empty()
-                && cluster.members.iter().all(is_classified)
+                && cluster.members.iter().all(|m| is_excepted(m) || is_classified(m))
                 && cluster.is_serving.known().is_some()
         };
         let cluster = self.wait_until(self.options().timeout, is_whole).await;
-        let is_decided =
-            |now: &ClusterSnapshot| now.members.iter().all(|m| !m.state.is_undecided());
+        let is_decided = |now: &ClusterSnapshot| {
+            now.members.iter().all(|m| is_excepted(m) || !m.state.is_undecided())
+        };
         if is_decided(&cluster) {
             return cluster;
         }
@@ -95,7 +93,9 @@ impl Collector {
 
 /// Whether further polling would reveal nothing new about the member's state.
 fn is_classified(member: &MemberSnapshot) -> bool {
-    let is_incomplete = member.state.is_reached() && member.memory.is_pending();
+    // Only its read shows whether a voter that responds also keeps up with the log.
+    let is_reading = !member.is_learner && member.linearizable_read.is_pending();
+    let is_incomplete = member.state.is_reached() && (member.memory.is_pending() || is_reading);
     !member.state.is_undecided() && !is_incomplete
 }
 

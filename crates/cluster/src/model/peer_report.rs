@@ -20,11 +20,18 @@ const LOST_WITHOUT_LEADER: Duration = Duration::from_secs(4);
 /// contact with that leader, or it would have started an election.
 const LEADER_STABLE_AFTER: Duration = Duration::from_secs(3);
 
+/// How long contact must last to be trusted. This exceeds the usual probe timeouts, so that our own evidence on the
+/// member is from after it reconnected.
+const CONTACT_STABLE_AFTER: Duration = Duration::from_secs(6);
+
 /// Tracks the traffic received from one peer across scrapes.
 #[derive(Debug, Clone)]
 pub(super) struct PeerTraffic {
     received: Option<f64>,
     is_active: Option<bool>,
+    disconnects: Option<f64>,
+    /// The last scrape that showed the connection as inactive, or as lost since the scrape before.
+    interrupted_at: Option<Duration>,
     /// The last scrape at which the byte count grew, or initially the first scrape.
     grew_at: Duration,
     /// The times of the last two scrapes.
@@ -36,14 +43,26 @@ impl PeerTraffic {
     /// Updates the previous state, `before`, with a new scrape.
     pub(super) fn next(before: Option<&Self>, peer: &Peer, at: Duration) -> Self {
         let is_more = before.is_none_or(|before| before.received != peer.received);
+        let is_interrupted = peer.is_active == Some(false)
+            || before.is_some_and(|before| before.disconnects < peer.disconnects);
         Self {
             received: peer.received,
             is_active: peer.is_active,
+            disconnects: peer.disconnects,
+            interrupted_at: is_interrupted
+                .then_some(at)
+                .or(before.and_then(|it| it.interrupted_at)),
             grew_at: before.filter(|_| !is_more).map_or(at, |before| before.grew_at),
             read_at: at,
             read_before: before.map(|before| before.read_at),
         }
     }
+}
+
+/// Whether `peer` lost its connection to `subject` a moment ago, as it does whenever `subject` restarts.
+pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: PollTime) -> bool {
+    let interrupted_at = peer.traffic.get(&subject).and_then(|traffic| traffic.interrupted_at);
+    interrupted_at.is_some_and(|at| moment.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
 }
 
 /// What `peer` reports about `subject`, which has not responded to us for `silence`.

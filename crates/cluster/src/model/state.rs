@@ -49,8 +49,8 @@ pub enum MemberState {
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
     },
-    /// Its own address accepts connections but does not respond, although a peer is in contact with it. A member that is
-    /// still catching up looks like this, and may be unable to acknowledge writes.
+    /// A peer is in contact with it, but it accepts connections without responding, or has only just reconnected. A
+    /// member that is catching up or keeps restarting looks like this, and may be unable to acknowledge writes.
     NotReady {
         /// The time since the first failure.
         #[serde(rename = "seconds", with = "span")]

@@ -22,9 +22,21 @@ pub fn is_quorate(member: &MemberSnapshot) -> bool {
     member.program.last().is_some_and(|program| program == "quorate-server")
 }
 
-/// Counted from the member list, because the snapshot's own count may be missing while there is no leader.
+/// Whether a plan may rely on the voter to acknowledge writes. If it responds, it must have served a linearizable read,
+/// which proves that it has applied everything that was committed.
+pub(super) fn is_dependable(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
+    let has_evidence = match member.state {
+        MemberState::Healthy | MemberState::Impaired { .. } => {
+            member.linearizable_read.known().is_some() || cluster.is_serving.known() != Some(&true)
+        }
+        _ => member.state.is_alive() && !member.state.is_undecided(),
+    };
+    has_evidence && !cluster.is_left_behind(member)
+}
+
+/// Counts only [dependable](is_dependable) voters as up.
 pub(super) fn quorum(cluster: &ClusterSnapshot) -> Quorum {
-    let up = voters(cluster).filter(|member| member.state.is_alive()).count();
+    let up = voters(cluster).filter(|member| is_dependable(cluster, member)).count();
     Quorum { voters: voters(cluster).count(), up }
 }
 
@@ -83,8 +95,16 @@ pub(super) fn majority_without(
     member: Option<&MemberSnapshot>,
 ) -> Check {
     let after = without(cluster, member);
-    let found =
+    let mut found =
         format!("{} of {} voters will be up, {} needed", after.up, after.voters, after.needed());
+    let remaining = voters(cluster).filter(|voter| member.is_none_or(|it| it.id != voter.id));
+    for voter in remaining.filter(|voter| !is_dependable(cluster, voter)) {
+        let reason = match voter.state.is_reached() {
+            true => "not keeping up with the log",
+            false => voter.state.word(),
+        };
+        found += &format!("; not counted: {} ({reason})", voter.label());
+    }
     let survives = after.voters > 0 && after.margin().is_some();
     let outcome = if survives { "quorum is kept" } else { "quorum would be lost" };
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
@@ -96,12 +116,14 @@ pub(super) fn unverified_majority(
     cluster: &ClusterSnapshot,
     member: Option<&MemberSnapshot>,
 ) -> Option<Check> {
-    let member = member.filter(|member| !member.is_learner && member.state.is_alive())?;
+    let member = member.filter(|member| !member.is_learner && is_dependable(cluster, member))?;
     let is_unverified = |voter: &&MemberSnapshot| {
-        voter.id != member.id && voter.state.is_alive() && !voter.state.is_reached()
+        let has_read = voter.linearizable_read.known().is_some();
+        voter.id != member.id && is_dependable(cluster, voter) && !has_read
     };
     let names: Vec<_> = voters(cluster).filter(is_unverified).map(MemberSnapshot::label).collect();
     let spare = without(cluster, Some(member)).margin()?;
+    cluster.is_serving.known().filter(|is_serving| **is_serving)?;
     let found = format!(
         "the remaining quorum depends on {}, which cannot be checked from here: first run `quoratectl endpoint health` there",
         names.join(", ")
@@ -114,7 +136,7 @@ pub(super) fn unverified_majority(
 pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> Quorum {
     let before = quorum(cluster);
     let is_voter = member.is_some_and(|member| !member.is_learner);
-    let is_up = member.is_some_and(|member| member.state.is_alive());
+    let is_up = member.is_some_and(|member| is_dependable(cluster, member));
     Quorum {
         voters: before.voters.saturating_sub(usize::from(is_voter)),
         up: before.up.saturating_sub(usize::from(is_voter && is_up)),

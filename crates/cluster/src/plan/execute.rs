@@ -220,7 +220,7 @@ async fn leader_or_voter(
     runner: &Runner,
     except: Option<MemberId>,
 ) -> Result<MemberClient, StepError> {
-    let cluster = runner.poll().await;
+    let cluster = runner.poll_except(except).await;
     let leader = cluster.leader_member().map(|leader| leader.id);
     let usable =
         voters(&cluster).filter(|voter| voter.state.is_reached() && Some(voter.id) != except);

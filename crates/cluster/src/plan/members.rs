@@ -226,7 +226,7 @@ pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String
         None => "no quorum".to_owned(),
     };
     format!(
-        "Quorum: {} of {} voters now ({}), {} of {} {when} ({}).",
+        "Quorum needs {} of {} voters now ({}), {} of {} {when} ({}).",
         before.needed(),
         before.voters,
         spare(before),
@@ -269,7 +269,7 @@ mod tests {
         assert!(found(&learner, Verdict::Warns).is_empty());
         assert_eq!(
             learner.effects,
-            ["Quorum: 2 of 3 voters now (can lose 1), 2 of 3 afterwards (can lose 1)."]
+            ["Quorum needs 2 of 3 voters now (can lose 1), 2 of 3 afterwards (can lose 1)."]
         );
         let voter = add(&samples::healthy(), "n9", urls(), false);
         assert_eq!(found(&voter, Verdict::Warns).len(), 1);
@@ -284,7 +284,7 @@ mod tests {
         let plan = remove(&cluster, cluster.members[1].id);
         assert_eq!(
             found(&plan, Verdict::Blocks),
-            ["quorum would be lost: 1 of 2 voters will be up, 2 needed"]
+            ["quorum would be lost: 1 of 2 voters will be up, 2 needed; not counted: n3 (dead)"]
         );
     }
 

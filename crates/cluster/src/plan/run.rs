@@ -1,13 +1,14 @@
 //! Runs a confirmed plan step by step, repeating the checks before each. Stops at the first failure, or between two
 //! steps on request.
 
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
 use quorate_client::{Client, ClientError, Config};
 use tokio::sync::{mpsc, watch};
 
-use super::checks::voters;
+use super::checks::{is_dependable, voters};
 use super::execute::{StepError, StepOutput, execute};
 use super::preconditions::{conditions, retry_timeout};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
@@ -49,13 +50,28 @@ pub enum PlanError {
         reason: String,
     },
     /// A step failed, and the remaining steps did not run.
-    #[error("step {number} ({what}) failed: {cause}. The remaining steps were not run.")]
+    #[error("step {number} ({what}) failed: {}. The remaining steps were not run.", explain(cause, *outcome))]
     Failed {
         /// The step number, starting at 1.
         number: usize,
         what: String,
         cause: Box<StepError>,
+        /// A step whose response was lost can take effect anyway.
+        outcome: Outcome,
     },
+}
+
+/// The cause of a step's failure, and what it means for the cluster.
+fn explain(cause: &StepError, outcome: Outcome) -> String {
+    match outcome {
+        Outcome::NotDone => cause.to_string(),
+        Outcome::Done => format!("{cause}; the step took effect anyway"),
+        Outcome::Unknown => {
+            format!(
+                "{cause}; the step can still take effect, so check the cluster before you retry"
+            )
+        }
+    }
 }
 
 impl PlanError {
@@ -79,7 +95,7 @@ impl PlanError {
                 format!("the cluster no longer serves reads: {cause}")
             }
             PlanError::Stopped { reason, .. } => reason.clone(),
-            PlanError::Failed { cause, .. } => cause.to_string(),
+            PlanError::Failed { cause, outcome, .. } => explain(cause, *outcome),
         }
     }
 
@@ -88,10 +104,8 @@ impl PlanError {
         match self {
             PlanError::Blocked { .. } => true,
             PlanError::Unhealthy { number, .. } | PlanError::Stopped { number, .. } => *number == 1,
-            PlanError::Failed { number, cause, .. } => {
-                let is_unknown =
-                    matches!(&**cause, StepError::Call(error) if error.is_outcome_unknown());
-                *number == 1 && !is_unknown
+            PlanError::Failed { number, outcome, .. } => {
+                *number == 1 && *outcome == Outcome::NotDone
             }
         }
     }
@@ -221,9 +235,10 @@ impl Runner {
 
     /// Switches to the other voters, because the operator's only endpoint may be the member that is about to leave.
     async fn stop_relying_on(&mut self, leaving: MemberId) {
-        let cluster = self.poll().await;
-        let others =
-            voters(&cluster).filter(|voter| voter.id != leaving && voter.state.is_reached());
+        let cluster = self.poll_except(Some(leaving)).await;
+        let others = voters(&cluster).filter(|voter| {
+            voter.id != leaving && voter.state.is_reached() && is_dependable(&cluster, voter)
+        });
         let endpoints: Vec<String> = others.filter_map(|voter| voter.endpoint.clone()).collect();
         let polled = &mut self.poll_config.endpoints;
         polled.retain(|url| !endpoints.contains(url));
@@ -237,8 +252,15 @@ impl Runner {
     }
 
     /// Takes a fresh cluster snapshot.
-    pub(super) async fn poll(&self) -> std::sync::Arc<ClusterSnapshot> {
-        Collector::poll_once_with(self.poll_config.clone(), &self.metrics_urls, SNAPSHOT_TIMEOUT)
+    pub(super) async fn poll(&self) -> Arc<ClusterSnapshot> {
+        self.poll_except(None).await
+    }
+
+    /// Takes a fresh snapshot without waiting for the member `except`, whose state may therefore be undecided.
+    pub(super) async fn poll_except(&self, except: Option<MemberId>) -> Arc<ClusterSnapshot> {
+        let config = self.poll_config.clone();
+        Collector::start_once(config, &self.metrics_urls, SNAPSHOT_TIMEOUT)
+            .settle_except(except)
             .await
     }
 
@@ -376,22 +398,17 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         &mut self,
         error: StepError,
     ) -> (Outcome, String, Result<(), PlanError>) {
-        let (number, what, text) = (self.at + 1, self.step.what.clone(), error.to_string());
-        let is_unknown = matches!(&error, StepError::Call(call) if call.is_outcome_unknown());
-        let failed = Err(PlanError::Failed { number, what, cause: Box::new(error) });
-        if !is_unknown {
-            return (Outcome::NotDone, text, failed);
+        let mut outcome = Outcome::NotDone;
+        if matches!(&error, StepError::Call(call) if call.is_outcome_unknown()) {
+            let lost = Progress::Unknown { step: self.at, text: error.to_string() };
+            self.listener.report_progress(lost).await;
+            outcome = match lost_response::has_taken_effect(self.runner, &self.step.action).await {
+                true => Outcome::Done,
+                false => Outcome::Unknown,
+            };
         }
-        self.listener
-            .report_progress(Progress::Unknown { step: self.at, text: text.clone() })
-            .await;
-        match lost_response::effect(self.runner, &self.step.action).await {
-            Some(true) => (Outcome::Done, format!("{text}; the step took effect anyway"), failed),
-            Some(false) => {
-                (Outcome::NotDone, format!("{text}; the step did not take effect"), failed)
-            }
-            None => (Outcome::Unknown, text, failed),
-        }
+        let (number, what, text) = (self.at + 1, self.step.what.clone(), explain(&error, outcome));
+        (outcome, text, Err(PlanError::Failed { number, what, cause: Box::new(error), outcome }))
     }
 
     fn is_stopped(&self) -> bool {

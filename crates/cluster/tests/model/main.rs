@@ -7,6 +7,7 @@ mod forwarder;
 mod liveness;
 mod load;
 mod recording;
+mod tolerance;
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};

@@ -143,13 +143,16 @@ fn status(world: &World) -> Tile {
 /// A symbol for each voter that says whether its vote counts, and how many more can fail.
 fn quorum(world: &World) -> Tile {
     let (cluster, look) = (&*world.cluster, &world.look);
-    let style = match cluster.quorum.last().map(|quorum| (quorum.margin(), quorum.voters)) {
+    let style = match cluster.quorum.last().map(|quorum| (cluster.fault_tolerance(), quorum.voters))
+    {
         Some((None, _)) => look.theme.critical,
         Some((Some(0), 2..)) => look.theme.warning,
         _ => look.theme.text,
     };
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
-    let sign = |member: &MemberSnapshot| match member.state.is_alive() {
+    let sign = |member: &MemberSnapshot| match member.state.is_alive()
+        && !cluster.is_left_behind(member)
+    {
         true => (look.symbols.good, look.theme.good),
         false => mark(member, world),
     };
