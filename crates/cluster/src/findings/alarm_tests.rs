@@ -8,11 +8,16 @@ use crate::model::samples::{self, IDS};
 use crate::model::{
     Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Value,
 };
+use crate::plan::{self, Operation};
 
 const DISARM: &str = "alarm disarm --guarded";
 
 fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
     report(change).findings.into_iter().find(|it| it.rule == rule).unwrap()
+}
+
+fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
+    finding(rule, |s| s.clone_from(cluster))
 }
 
 /// Each remedy's commands without the program and its endpoints, or `blocked`.
@@ -108,14 +113,55 @@ fn old_or_partial_agreement_does_not_explain_a_corrupt_alarm() {
 
 #[test]
 fn a_learner_may_be_the_cause_of_a_corrupt_alarm() {
-    for (named, may_stay) in [(MemberId(4), false), (IDS[0], true)] {
-        let finding = finding("alarm", |s| {
-            corrupt(s, named);
-            add_learner(s, 4);
-        });
-        assert_eq!(offered(&finding), ["member remove 4", DISARM]);
-        assert_eq!(finding.advice.contains("Keep one only if"), may_stay);
+    use plan::Verdict::{Blocks, Warns};
+    for (named, disarm, verdict) in [(MemberId(4), "blocked", Blocks), (IDS[0], DISARM, Warns)] {
+        let mut cluster = samples::healthy();
+        corrupt(&mut cluster, named);
+        add_learner(&mut cluster, 4);
+        assert_eq!(offered(&finding_in(&cluster, "alarm")), ["member remove 4", disarm]);
+        assert_eq!(offered(&finding_in(&cluster, "learner")), ["member remove 4"]);
+        assert!(plan::member_promote(&cluster, MemberId(4)).is_blocked());
+        let disarm = plan::plan(&cluster, &Operation::Disarm { member: None });
+        let check = disarm.checks.iter().find(|check| check.found.contains("member remove 4"));
+        assert_eq!(check.unwrap().verdict, verdict);
+        assert!(disarm.effects[0].contains("compared only when the plan runs"));
     }
+}
+
+#[test]
+fn an_alarm_says_that_its_member_was_removed() {
+    let mut cluster = samples::healthy();
+    corrupt(&mut cluster, MemberId(9));
+    assert_eq!(finding_in(&cluster, "alarm").title, "alarm CORRUPT on removed member 9");
+    let steps = plan::plan(&cluster, &Operation::Disarm { member: None }).steps;
+    assert_eq!(steps[1].what, "disarm CORRUPT on removed member 9");
+}
+
+/// The findings about the dead voter and about the learner must not contradict each other.
+#[test]
+fn only_a_learner_with_room_is_promoted() {
+    let mut cluster = samples::one_down();
+    add_learner(&mut cluster, 4);
+    let replace = |cluster: &_| finding_in(cluster, "member-up").remedies[1].title.clone();
+    assert_eq!(offered(&finding_in(&cluster, "learner")), ["member promote 4"]);
+    assert!(replace(&cluster).contains("learner: promote or remove it first"));
+    cluster.members[3].db_size = cluster.members[3].db_quota.clone();
+    let learner = finding_in(&cluster, "learner");
+    assert!(learner.remedies.is_empty() && learner.advice.contains("--data-dir"), "{learner:#?}");
+    assert!(replace(&cluster).contains("learner: remove it first"));
+}
+
+#[test]
+fn without_quorum_nospace_waits_for_a_restart() {
+    let finding = finding("alarm", |s| {
+        *s = samples::nospace();
+        for at in [0, 2] {
+            samples::mark_dead(&mut s.members[at], Duration::from_secs(9));
+        }
+        s.is_serving = Value::Known(false);
+    });
+    assert!(finding.advice.starts_with("Restart n1, n3 "), "{finding:#?}");
+    assert_eq!(offered(&finding), ["blocked"]);
 }
 
 /// NOSPACE with a quota of 8 MiB and no history.

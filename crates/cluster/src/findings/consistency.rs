@@ -7,6 +7,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::coverage::{names, not_audited};
+use super::learners::{UNHASHED, remove_first, remove_learner};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{Comparison, Dated, Gap};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
@@ -291,26 +292,9 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     learners_first(cluster, finding)
 }
 
-/// Puts the removal of every learner before the fix for voters that differ. Once the wrong voter is gone, nothing shows
-/// that a learner has copied its data.
-fn learners_first(cluster: &ClusterSnapshot, mut finding: Finding) -> Finding {
-    let learners = || cluster.members.iter().filter(|member| member.is_learner);
-    if learners().next().is_none() {
-        return finding;
-    }
-    finding.remedies.splice(..0, learners().map(|learner| remove_learner(cluster, learner)));
-    let advice = format!(
-        "First remove every learner ({}), keep its data directory, and run `quoratectl doctor` again. A learner cannot \
-         be hashed, and may have copied wrong data from a leader. {}",
-        names(learners()),
-        finding.advice
-    );
-    finding.advice(advice)
-}
-
-pub(super) fn remove_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Remedy {
-    let title = format!("remove learner {}", learner.label());
-    Remedy::by_plan(cluster, &title, Operation::Remove { member: learner.id })
+/// Includes learners that have never started, because they would copy the leader's data, and they block a repair.
+fn learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
+    remove_first(cluster, cluster.members.iter().filter(|it| it.is_learner), UNHASHED, finding)
 }
 
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {

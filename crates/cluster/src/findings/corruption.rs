@@ -5,11 +5,11 @@
 
 use jiff::SignedDuration;
 
-use super::consistency::{consistency, is_stored, remove_learner};
-use super::coverage::names;
+use super::consistency::{consistency, is_stored};
+use super::learners::{UNHASHED, remove_first};
 use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
-use crate::model::{Alarm, ClusterSnapshot, MemberSnapshot, MemberState};
-use crate::plan::{Operation, voters};
+use crate::model::{Alarm, ClusterSnapshot};
+use crate::plan::{Operation, started_learners, voters};
 
 /// An older comparison, as in a dashboard that has been open for a while, may well precede the alarm.
 const JUST_COMPARED: SignedDuration = SignedDuration::from_secs(60);
@@ -34,7 +34,7 @@ pub(super) fn advise(
         Agreement::Same(statement) if is_conclusive(cluster) => agree(cluster, finding, &statement),
         _ => not_compared(cluster, alarm, finding),
     };
-    mind_learners(cluster, alarm, finding)
+    remove_first(cluster, started_learners(cluster), UNHASHED, finding)
 }
 
 /// Whether the comparison is recent, is of the current data, and has left out no voter.
@@ -102,24 +102,4 @@ fn not_compared(cluster: &ClusterSnapshot, alarm: &Alarm, mut finding: Finding) 
              first, and change nothing unless their condition holds.",
         )
         .remedy(Remedy::by_plan(cluster, "if all voters agree: disarm the alarm", DISARM))
-}
-
-/// The comparison of the voters says nothing about a learner. One that has never started has no data.
-fn mind_learners(cluster: &ClusterSnapshot, alarm: &Alarm, mut finding: Finding) -> Finding {
-    let has_data = |it: &&MemberSnapshot| it.is_learner && it.state != MemberState::NeverStarted;
-    let learners = || cluster.members.iter().filter(has_data);
-    if learners().next().is_none() {
-        return finding;
-    }
-    let exception = match learners().any(|learner| learner.id == alarm.member) {
-        true => "",
-        false => " Keep one only if it joined after the member that differed was removed.",
-    };
-    finding.remedies.splice(..0, learners().map(|learner| remove_learner(cluster, learner)));
-    let advice = format!(
-        "First remove every learner ({}): a learner cannot be hashed, and may hold the wrong data.{exception} {}",
-        names(learners()),
-        finding.advice
-    );
-    finding.advice(advice)
 }

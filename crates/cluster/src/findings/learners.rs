@@ -1,55 +1,84 @@
-//! Rule about learners.
+//! Rule about learners, and the advice to remove them that other rules share.
 
-use super::consistency::{before_adding, remove_learner};
+use super::consistency::before_adding;
+use super::coverage::names;
 use super::members::each;
-use super::{Agreement, Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, MemberState};
-use crate::plan::Operation;
+use super::{Finding, Remedy, Severity, Thresholds, Verdict};
+use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
+use crate::plan::{Operation, commands, doubt_about_learner, ready_share};
 use crate::text::short_duration;
 
-/// Reports learners, which are meant to be promoted.
-pub(super) fn learner(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let leader_index = snapshot.leader_member().and_then(|l| l.commit_index.known().copied());
-    each(snapshot, |member| {
-        if !member.is_learner || member.state == MemberState::NeverStarted {
-            return None;
-        }
-        let applied = member.applied_index.known().copied();
-        // etcd allows promotion at 90 % of the leader's index.
-        let progress = applied.zip(leader_index).map(|(own, leader)| own * 100 / leader.max(1));
-        let title = format!("{} is a learner (non-voting member)", member.label());
-        let finding = Finding::new("learner", Severity::Info, title).about([member.id]);
-        let uptime = member.uptime(snapshot.at).map(short_duration);
-        let running =
-            uptime.map_or_else(String::new, |it| format!(", and has been running for {it}"));
-        let promote = || {
-            Remedy::by_plan(
-                snapshot,
-                "promote the learner",
-                Operation::Promote { member: member.id },
-            )
-        };
-        Some(match progress {
-            _ if Agreement::of(snapshot, &[]) == Agreement::Different => finding
-                .evidence("the voters hold different data, and it may have copied the wrong data from a leader")
-                .advice("Do not promote it, now or later. Remove it, and then follow the finding about different data.")
-                .remedy(remove_learner(snapshot, member)),
-            Some(share) if share >= 90 => finding
-                .evidence(format!("it has {share} % of the leader's log{running}"))
-                .advice(before_adding(snapshot, &format!(
-                    "It has caught up, but adds no fault tolerance until it is promoted. Its data was not hashed, because \
-                     a learner rejects the request, so run `quoratectl doctor` again after the promotion. If you doubt \
-                     its data, or it joined before a member with different data was removed, run `quoratectl repair {} \
-                     --guarded` instead, which replaces it with a new voter.",
-                    member.id
-                )))
-                .remedy(promote()),
-            Some(share) => finding
-                .evidence(format!("it has {share} % of the leader's log; promotion needs 90 %"))
-                .advice("Wait until it has caught up, then promote it."),
-            None => finding
-                .evidence("its replication progress is unknown")
-                .advice("Check that it is running."),
-        })
+/// Reports learners, which are meant to be promoted. The promote plan decides whether one may be.
+pub(super) fn learner(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
+    each(cluster, |member| {
+        let is_started = member.is_learner && member.state != MemberState::NeverStarted;
+        is_started.then(|| of_learner(cluster, member))
     })
+}
+
+fn of_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
+    let title = format!("{} is a learner (non-voting member)", learner.label());
+    let finding = Finding::new("learner", Severity::Info, title).about([learner.id]);
+    if let Some(doubt) = doubt_about_learner(cluster, learner.id) {
+        return finding
+            .evidence(doubt)
+            .advice("Do not promote it, now or later. Remove it, keep its data directory, and run `quoratectl doctor` again.")
+            .remedy(remove_learner(cluster, learner));
+    }
+    let Some(share) = ready_share(cluster, Some(learner)).filter(|_| learner.state.is_reached())
+    else {
+        return finding
+            .evidence("its replication progress is unknown")
+            .advice("Check that it is running.");
+    };
+    let uptime = learner.uptime(cluster.at).map(short_duration);
+    let running = uptime.map_or_else(String::new, |it| format!(", and has been running for {it}"));
+    let finding = finding
+        .evidence(format!("it has {:.0} % of the leader's log{running}", (share * 100.0).floor()));
+    let promote = Operation::Promote { member: learner.id };
+    if let Err(obstacle) = commands(cluster, &promote) {
+        return finding.advice(format!("Do not promote it yet, because {obstacle}."));
+    }
+    let advice = format!(
+        "It has caught up, but adds no fault tolerance until it is promoted. Its data was not hashed, because a learner \
+         rejects the request, so run `quoratectl doctor` again after the promotion. If you doubt its data, or it joined \
+         before a member with different data was removed, run `quoratectl repair {} --guarded` instead, which replaces \
+         it with a new voter.",
+        learner.id
+    );
+    finding.advice(before_adding(cluster, &advice)).remedy(Remedy::by_plan(
+        cluster,
+        "promote the learner",
+        promote,
+    ))
+}
+
+/// Why no learner is kept when data has diverged. Once the wrong voter is gone, nothing shows that one has copied it.
+pub(super) const UNHASHED: &str =
+    "A learner cannot be hashed, and may have copied wrong data from a leader.";
+
+/// Puts the removal of `learners` before the finding's own advice and remedies. `why` is a full sentence.
+pub(super) fn remove_first<'a>(
+    cluster: &ClusterSnapshot,
+    learners: impl Iterator<Item = &'a MemberSnapshot>,
+    why: &str,
+    mut finding: Finding,
+) -> Finding {
+    let learners: Vec<_> = learners.collect();
+    if learners.is_empty() {
+        return finding;
+    }
+    finding.remedies.splice(..0, learners.iter().map(|learner| remove_learner(cluster, learner)));
+    let noun = if learners.len() == 1 { "learner" } else { "learners" };
+    let advice = format!(
+        "First remove {noun} {}, without deleting any data directory, and run `quoratectl doctor` again. {why} {}",
+        names(learners),
+        finding.advice
+    );
+    finding.advice(advice)
+}
+
+pub(super) fn remove_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Remedy {
+    let title = format!("remove learner {}", learner.label());
+    Remedy::by_plan(cluster, &title, Operation::Remove { member: learner.id })
 }

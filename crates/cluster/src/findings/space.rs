@@ -1,12 +1,14 @@
 //! Rules about space: alarms, the quota, fragmentation.
 
+use super::coverage::names;
+use super::learners::remove_first;
 use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown, corruption};
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
-use crate::plan::{Operation, QUOTA_HEADROOM_LIMIT, is_quorate, reclaimable_space};
+use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
+use crate::plan::{
+    Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners, down_members,
+    is_quorate, reclaim_without_down_voters, reclaimable_space, returning_members, voters,
+};
 use crate::text::bytes;
-
-const SHRINK_A_LEARNER: &str = "A running learner cannot be defragmented. Compact the history, stop the learner, run \
-    `quoratectl defrag --data-dir DIR` on its host, and start it again.";
 
 pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let Some(alarms) = snapshot.alarms.known() else {
@@ -17,11 +19,7 @@ pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
 
 fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) -> Finding {
     let member = snapshot.member(alarm.member);
-    let who = member.map_or_else(|| alarm.member.to_string(), |m| m.label());
-    // The periodic check of early etcd 3.5 releases names no member.
-    let is_unnamed = alarm.member.0 == 0;
-    let who = if is_unnamed { "an unknown member".to_owned() } else { who };
-    let title = format!("alarm {} on {who}", alarm.kind.word());
+    let title = format!("alarm {}", alarm_name(snapshot, alarm));
     let finding = Finding::new("alarm", Severity::Critical, title)
         .about(member.map(|m| m.id))
         .subject(format!("{} {}", alarm.kind.word(), alarm.member))
@@ -56,31 +54,43 @@ fn sizes(member: &MemberSnapshot) -> String {
     }
 }
 
-/// Whether every database that can raise the alarm is known to be well below its quota.
+/// Whether the database of every voter that is not down is known to be well below its quota. Reclaiming space again
+/// would not shrink the other members' databases.
 fn has_room_again(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
     let limit = thresholds.quota_warning.min(QUOTA_HEADROOM_LIMIT);
-    let can_raise = |member: &&MemberSnapshot| {
-        member.state != MemberState::NeverStarted && !(member.is_learner && is_quorate(member))
-    };
-    snapshot.members.iter().filter(can_raise).all(|member| {
+    voters(snapshot).filter(|voter| !voter.state.is_removable()).all(|member| {
         let sizes = member.db_size.known().zip(member.db_quota.last());
         sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
     })
 }
 
 fn only_disarm(snapshot: &ClusterSnapshot, finding: Finding, sizes: &str) -> Finding {
-    finding
+    let advice = match returning_members(snapshot) {
+        Some(caution) => format!("Disarm the alarm. Note that {}.", caution.found),
+        None => "Disarm the alarm. No compaction or defragmentation is needed.".to_owned(),
+    };
+    let finding = finding
         .evidence(format!(
             "the database was full earlier and has room again{sizes}, but all members reject writes until the alarm is \
              disarmed"
         ))
-        .advice("Disarm the alarm. No compaction or defragmentation is needed.")
-        .remedy(Remedy::by_plan(snapshot, "disarm the alarm", Operation::Disarm { member: None }))
+        .advice(advice)
+        .remedy(Remedy::by_plan(snapshot, "disarm the alarm", Operation::Disarm { member: None }));
+    let why = "A full learner raises the alarm again on the next write, and cannot be defragmented while it runs.";
+    remove_first(snapshot, blocking_learners(snapshot), why, finding)
 }
 
 /// Compaction only helps if there is history or free space. It changes nothing if all data is live.
 fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
+    if let Some(live) = live_data(snapshot) {
+        return live.with_advice(snapshot, finding, ", then disarm the alarm");
+    }
     let title = "reclaim space and re-enable writes";
+    let finding = finding.remedy(Remedy::by_plan(snapshot, title, Operation::RecoverNospace));
+    let down: Vec<_> = down_members(snapshot).filter(|member| !member.is_learner).collect();
+    if !down.is_empty() {
+        return voters_down(snapshot, finding, &down);
+    }
     let learner = match snapshot
         .members
         .iter()
@@ -97,14 +107,45 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
             " If this frees too little, live data fills the quota: delete keys and repeat it, or raise the quota."
         }
     };
-    match live_data(snapshot) {
-        Some(live) => live.with_advice(snapshot, finding, ", then disarm the alarm"),
-        None => finding
-            .advice("Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the \
-             quota alone does not clear the alarm.".to_owned() + doubt + learner)
-            .remedy(Remedy::by_plan(snapshot, title, Operation::RecoverNospace))
-            .remedy(raise_the_quota(", then disarm the alarm")),
+    finding
+        .advice(format!(
+            "Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the quota \
+             alone does not clear the alarm.{doubt}{learner}"
+        ))
+        .remedy(raise_the_quota(", then disarm the alarm"))
+}
+
+/// The alternatives to a recovery that is blocked because voters are down.
+fn voters_down(
+    snapshot: &ClusterSnapshot,
+    mut finding: Finding,
+    down: &[&MemberSnapshot],
+) -> Finding {
+    let who = names(down.iter().copied());
+    let mut advice = format!(
+        "Restart {who} with the existing data while the alarm is still active, and run `quoratectl doctor` again for \
+         the commands that reclaim the space."
+    );
+    let Some(commands) = reclaim_without_down_voters(snapshot) else {
+        return finding.advice(advice);
+    };
+    advice += " If that is not possible, use one of the alternatives below, and then run `quoratectl doctor` again.";
+    for voter in down {
+        let title = format!(
+            "if {} is lost: remove it, and add a new member after the recovery",
+            voter.label()
+        );
+        finding = finding.remedy(Remedy::by_plan(
+            snapshot,
+            &title,
+            Operation::Remove { member: voter.id },
+        ));
     }
+    let title = format!(
+        "if you cannot wait for {who}: reclaim space on the other voters only. The whole cluster can stall while an \
+         etcd member is defragmented, and {who} can raise the alarm again after a restart"
+    );
+    finding.advice(advice).remedy(Remedy { commands, ..Remedy::manual(&title, &[]) })
 }
 
 fn raise_the_quota(then: &str) -> Remedy {
@@ -199,8 +240,12 @@ fn full_learner(learner: &MemberSnapshot, severity: Severity, share: f64) -> Fin
     Finding::new("quota", severity, title)
         .about([learner.id])
         .evidence(risk)
-        .advice(SHRINK_A_LEARNER)
+        .advice(shrink_a_learner())
         .chart(Measure::DbSize)
+}
+
+fn shrink_a_learner() -> String {
+    format!("A running learner cannot be defragmented. Instead, {SHRINK_A_LEARNER}.")
 }
 
 /// Members hold the same data and fill up together, so one finding covers them all.
@@ -252,7 +297,7 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
             .about([member.id])
             .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)));
         if member.is_learner {
-            return Some(finding.advice(SHRINK_A_LEARNER).chart(Measure::DbSize));
+            return Some(finding.advice(shrink_a_learner()).chart(Measure::DbSize));
         }
         let finding = finding
             .advice("Defragment one member at a time, the leader last. An etcd member blocks requests while it is defragmented.")

@@ -42,10 +42,15 @@ pub use defragment::defragment;
 pub use execute::{StepError, StepOutput};
 pub use keys::{REGISTRY, write_checks};
 pub use members::{add as member_add, move_leader, remove as member_remove};
-pub(crate) use nospace::reclaimable_space;
+pub(crate) use nospace::{
+    SHRINK_A_LEARNER, blocking_learners, down_members, reclaim_without_down_voters,
+    reclaimable_space, returning_members,
+};
 pub use operation::{AccountChange, KeyScope, Operation, Permission, commands, plan};
 pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
 pub use promote::promote as member_promote;
+pub(crate) use promote::{doubt_about_learner, ready_share};
 pub use run::{ConfirmedPlan, PlanError, Runner};
+pub(crate) use space::{alarm_name, started_learners};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};
 pub use target::Target;

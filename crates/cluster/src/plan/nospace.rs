@@ -5,12 +5,17 @@ use super::checks::{
 };
 use super::command::Etcdctl;
 use super::members::remove_step;
+use super::preconditions::has_started;
 use super::space::{compact_step, disarm_steps, set};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict, defragment};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
 
 /// The quota of a member without `--quota-backend-bytes`.
 const DEFAULT_QUOTA: u64 = 2 << 30;
+
+/// How to shrink a learner's database, in lower case. A learner rejects defragmentation requests.
+pub(crate) const SHRINK_A_LEARNER: &str = "compact the history, stop the learner, run `quoratectl defrag --data-dir DIR` \
+    on its host, and start it again";
 
 /// The free bytes in an etcd database right after a defragmentation stay below this.
 const FREE_AFTER_DEFRAGMENTATION: u64 = 64 << 10;
@@ -24,19 +29,15 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
         if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
     let mut checks = vec![
         serving(cluster),
-        all_healthy(cluster),
+        voters_healthy(cluster),
         none_defragmenting(cluster),
         Check::new("NOSPACE alarm is active", found, has_alarm, Verdict::Warns),
         reclaimable_space(cluster),
     ];
     checks.extend(full_learner_check(cluster));
     let blocking: Vec<_> = blocking_learners(cluster).filter(|_| has_alarm).collect();
-    let mut steps = Vec::new();
-    if history(cluster) != Some(0) {
-        steps.push(compact_step(cluster, cluster.revision.last().copied().unwrap_or_default()));
-    }
+    let mut steps = reclaim_steps(cluster, &members);
     let etcdctl = Etcdctl::of(cluster);
-    steps.extend(defragment::steps(cluster, &members));
     // Sizes can only be checked after defragmenting. etcd frees compacted pages on the next write, but accepts no
     // writes until the alarm is disarmed.
     steps.push(Step {
@@ -71,6 +72,54 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
+}
+
+/// Compacts, then defragments `members` in order.
+fn reclaim_steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Step> {
+    let revision = cluster.revision.last().copied().unwrap_or_default();
+    let compact = (history(cluster) != Some(0)).then(|| compact_step(cluster, revision));
+    compact.into_iter().chain(defragment::steps(cluster, members)).collect()
+}
+
+/// The commands that reclaim space on the voters that are not down. No plan runs them, because defragmenting a voter
+/// while another is down can stall the cluster. `None` if anything else blocks the recovery.
+pub(crate) fn reclaim_without_down_voters(cluster: &ClusterSnapshot) -> Option<Vec<String>> {
+    let mut running = cluster.clone();
+    running.members.retain(|member| !member.state.is_removable());
+    let steps =
+        reclaim_steps(&running, &defragment::rolling_order(running.members.iter().collect()));
+    (!recover(&running).is_blocked()).then(|| steps.into_iter().map(|step| step.command).collect())
+}
+
+/// The members that have data but are down, so that their databases cannot be measured or shrunk.
+pub(crate) fn down_members(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    cluster.members.iter().filter(|member| member.state.is_removable() && has_started(member))
+}
+
+fn is_a_voter_down(cluster: &ClusterSnapshot) -> bool {
+    down_members(cluster).any(|member| !member.is_learner)
+}
+
+fn voters_healthy(cluster: &ClusterSnapshot) -> Check {
+    let mut check = all_healthy(cluster);
+    if is_a_voter_down(cluster) {
+        check.found += "; restart each voter that is down, or remove it if it is lost";
+    }
+    check
+}
+
+/// Warns about the members that miss the recovery. Defragmenting their data directories would not help, because they
+/// have not applied the compaction.
+pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
+    let can_raise = |member: &&MemberSnapshot| !(member.is_learner && is_quorate(member));
+    let down: Vec<_> = down_members(cluster).filter(can_raise).map(MemberSnapshot::label).collect();
+    let found = format!(
+        "a member that is down ({}) may still be full, and can raise the alarm again when it returns. To prevent that, \
+         start it with a larger --quota-backend-bytes, defragment it once it has caught up, and restore the flag. \
+         Defragmenting its data directory before it starts does not free the history, because it has not applied the compaction",
+        down.join(", ")
+    );
+    (!down.is_empty()).then(|| Check::new("no member is down", found, false, Verdict::Warns))
 }
 
 fn write_step(etcdctl: &Etcdctl<'_>) -> Step {
@@ -191,7 +240,9 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
         format!("{} {:.0}%", voter.label(), share(voter).unwrap_or_default() * 100.0)
     };
     let sizes: Vec<String> = full.iter().map(describe).collect();
-    let advice = if !full.iter().any(|voter| is_full(voter, defragmented_size(voter))) {
+    let advice = if is_a_voter_down(cluster) {
+        "a voter is down, so follow the NOSPACE finding of `quoratectl doctor`"
+    } else if !full.iter().any(|voter| is_full(voter, defragmented_size(voter))) {
         "defragment to release the free space"
     } else if history(cluster).is_some_and(|revisions| revisions > 0) {
         "compact and defragment first"
@@ -212,7 +263,9 @@ fn full_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnaps
 /// The learners that would raise a disarmed alarm again. etcd raises it when any member applies a write that exceeds its
 /// quota. Quorate checks only the quota of the member that receives the request, and a learner receives no writes from
 /// clients.
-fn blocking_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+pub(crate) fn blocking_learners(
+    cluster: &ClusterSnapshot,
+) -> impl Iterator<Item = &MemberSnapshot> {
     full_learners(cluster).filter(|learner| !is_quorate(learner))
 }
 
@@ -223,9 +276,10 @@ pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
         return Check::new(wanted, "", true, Verdict::Blocks);
     };
     let found = format!(
-        "learner {} is close to its quota, and would raise the alarm again on the next write: start a new NOSPACE \
-         recovery (:disarm in the dashboard), which removes the learner",
-        learner.label()
+        "learner {} is close to its quota, and would raise the alarm again on the next write: remove it with `{}`, then \
+         disarm the alarm",
+        learner.label(),
+        remove_step(cluster, learner.id).command
     );
     Check::new(wanted, found, false, Verdict::Blocks)
 }
@@ -234,9 +288,27 @@ pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
 pub(super) fn full_learner_check(cluster: &ClusterSnapshot) -> Option<Check> {
     let names: Vec<String> = full_learners(cluster).map(MemberSnapshot::label).collect();
     let found = format!(
-        "learner {} is close to its quota and cannot be defragmented while it runs: replace it, or stop it after a \
-         compaction and run quoratectl defrag --data-dir on its host",
+        "learner {} is close to its quota and cannot be defragmented while it runs: remove it, or {SHRINK_A_LEARNER}",
         names.join(", ")
     );
     (!names.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
+}
+
+/// The learner would not raise the alarm as a voter. `None` if its size or quota is unknown.
+pub(super) fn learner_has_room(learner: &MemberSnapshot) -> Option<Check> {
+    let percent = quota_share(learner, learner.db_size.known())? * 100.0;
+    let has_room = !is_full(learner, learner.db_size.known());
+    let mut found = format!("the learner has used {percent:.0}% of its quota");
+    if !has_room {
+        found += &format!(
+            ", and can raise the NOSPACE alarm as a voter: remove it, or {SHRINK_A_LEARNER}. If live data fills it, \
+             raise its --quota-backend-bytes"
+        );
+    }
+    Some(Check::new(
+        "learner's database is below 90% of its quota",
+        found,
+        has_room,
+        Verdict::Blocks,
+    ))
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Check, Verdict, checks, nospace};
+use super::{Action, Check, Verdict, checks, nospace, promote, space};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The checks for one step. Empty for a step that verifies its own condition.
@@ -37,7 +37,8 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             found
         }
         Action::PromoteMember { id } => {
-            vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
+            let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
+            found.into_iter().chain(promote::fitness(cluster, *id)).collect()
         }
         Action::PromoteAdded { peer_urls } => vec![
             checks::serving(cluster),
@@ -51,7 +52,10 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             nospace::below_quota(cluster),
             nospace::no_blocking_learner(cluster),
         ],
-        Action::Disarm { .. } | Action::DisarmCorrupt => vec![checks::serving(cluster)],
+        Action::Disarm { .. } | Action::DisarmCorrupt => [checks::serving(cluster)]
+            .into_iter()
+            .chain(space::learners_not_corrupt(cluster))
+            .collect(),
         Action::Compact { .. } | Action::VerifyWrite => vec![checks::serving(cluster)],
         Action::WaitForStart { .. }
         | Action::WaitForLog { .. }

@@ -1,11 +1,14 @@
-//! Promotion of a learner to a voter.
+//! Promotion of a learner to a voter. These checks decide whether a learner is fit to vote, and the `learner` finding
+//! follows them.
 
 use super::checks::{known, quorum, same_data, serving};
 use super::command::Etcdctl;
 use super::members::{majorities, single_step_plan};
+use super::nospace::learner_has_room;
+use super::space::set;
 use super::{Action, Check, Plan, Step, Verdict};
-use crate::findings::differs_from_a_voter;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
+use crate::findings::{Agreement, differs_from_a_voter};
+use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 
 /// The fraction of the leader's log that a learner needs for promotion (`etcd:server/etcdserver/server.go`,
 /// readyPercent).
@@ -16,40 +19,15 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
     let member = cluster.member(id);
     let is_learner = member.is_some_and(|member| member.is_learner);
-    let share = ready_share(cluster, member);
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let voter = if is_learner { "" } else { "the member is already a voter" };
     let mut checks = vec![
         serving(cluster),
         known(member, id),
-        Check::new(
-            "member is a learner",
-            if is_learner { "" } else { "the member is already a voter" },
-            is_learner,
-            Verdict::Blocks,
-        ),
-        Check::new(
-            "learner is responding",
-            if member.is_some_and(|m| m.state.is_reached()) {
-                ""
-            } else {
-                "the learner is not responding"
-            },
-            member.is_some_and(|member| member.state.is_reached()),
-            Verdict::Blocks,
-        ),
-        Check::new(
-            "learner has caught up with the leader",
-            share.map_or("the learner's replication progress is unknown".to_owned(), |share| {
-                format!("learner has {:.0}% of the leader's log, 90% needed", share * 100.0)
-            }),
-            share.is_some_and(|share| share >= READY_SHARE),
-            if share.is_some() { Verdict::Blocks } else { Verdict::Warns },
-        ),
+        Check::new("member is a learner", voter, is_learner, Verdict::Blocks),
     ];
-    if differs_from_a_voter(cluster, id) {
-        let found = "the learner's data differs from a voter's";
-        checks.push(Check::new("learner has the voters' revision", found, false, Verdict::Blocks));
-    }
+    checks.extend(fitness(cluster, id));
+    checks.extend(progress(cluster, member));
     checks.extend(same_data(cluster, &[]));
     let step = Step {
         what: format!("promote learner {label} ({id})"),
@@ -61,13 +39,63 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     single_step_plan(cluster, step, checks, &[&majorities(before, after), unhashed], undo)
 }
 
-/// The fraction of the leader's log that a member has.
-pub(super) fn ready_share(
+/// The conditions on the learner's database, which the server does not check. The runner repeats them.
+pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<Item = Check> {
+    let data = doubt_about_learner(cluster, id).map(|doubt| {
+        let found = format!("{doubt}: remove the learner, and run `quoratectl doctor` again");
+        Check::new("learner's data is not in doubt", found, false, Verdict::Blocks)
+    });
+    data.into_iter().chain(cluster.member(id).and_then(learner_has_room))
+}
+
+/// Why the learner may hold wrong data. A learner cannot be hashed, so such a doubt can never be resolved.
+pub(crate) fn doubt_about_learner(cluster: &ClusterSnapshot, id: MemberId) -> Option<&'static str> {
+    if Agreement::of(cluster, &[]) == Agreement::Different {
+        Some(
+            "the voters hold different data, and the learner may have copied the wrong data from a leader",
+        )
+    } else if differs_from_a_voter(cluster, id) {
+        Some("the learner's data differs from a voter's")
+    } else if !set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt).is_empty() {
+        Some(
+            "a CORRUPT alarm is active, and the learner cannot be hashed, so it may hold the wrong data",
+        )
+    } else {
+        None
+    }
+}
+
+fn progress(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check; 2] {
+    let responds = member.is_some_and(|member| member.state.is_reached());
+    let silent =
+        if responds { "" } else { "the learner is not responding: check that it is running" };
+    let (found, verdict) = match ready_share(cluster, member) {
+        None => ("the learner's replication progress is unknown".to_owned(), Verdict::Warns),
+        Some(share) => {
+            let found = format!(
+                "the learner has {:.0}% of the leader's log, 90% needed",
+                (share * 100.0).floor()
+            );
+            match share >= READY_SHARE {
+                true => (found, Verdict::Holds),
+                false => (found + ": wait until it has caught up", Verdict::Blocks),
+            }
+        }
+    };
+    [
+        Check::new("learner is responding", silent, responds, Verdict::Blocks),
+        Check { wanted: "learner has caught up with the leader".into(), found, verdict },
+    ]
+}
+
+/// The fraction of the leader's log that a member has received and applied.
+pub(crate) fn ready_share(
     cluster: &ClusterSnapshot,
     member: Option<&MemberSnapshot>,
 ) -> Option<f64> {
     let leader = *cluster.leader_member()?.commit_index.last()?;
-    let own = *member?.commit_index.last()?;
+    let received = *member?.commit_index.last()?;
+    let own = member?.applied_index.last().map_or(received, |&applied| applied.min(received));
     (leader > 0).then(|| own as f64 / leader as f64)
 }
 
@@ -92,7 +120,7 @@ mod tests {
         let plan = promote(&cluster, id);
         assert_eq!(
             found(&plan, Verdict::Blocks),
-            ["learner has 50% of the leader's log, 90% needed"]
+            ["the learner has 50% of the leader's log, 90% needed: wait until it has caught up"]
         );
         cluster.members[2].commit_index = Value::Known(leader - 1);
         assert!(!promote(&cluster, id).is_blocked());

@@ -6,6 +6,7 @@ use super::checks::{
 };
 use super::command::Etcdctl;
 use super::members::{add_step, majorities, majorities_at, remove_checks, remove_step};
+use super::promote::promote;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
@@ -106,7 +107,11 @@ pub(super) fn replace_even_if_running(
     // etcd allows one learner by default. The old member would be removed, and the new one rejected.
     let learner = others.clone().find(|other| other.is_learner);
     checks.extend(learner.map(|learner| {
-        let found = format!("{} is a learner: remove it first", learner.label());
+        // A running member is replaced because its data is in doubt, and the learner may have copied that data.
+        let is_down = member.is_some_and(|member| member.state.is_removable());
+        let is_fit = is_down && !promote(cluster, learner.id).is_blocked();
+        let fix = if is_fit { "promote or remove" } else { "remove" };
+        let found = format!("{} is a learner: {fix} it first", learner.label());
         Check::new("there is no other learner", found, false, Verdict::Blocks)
     }));
     let missing = others.filter(|m| !m.is_learner && !m.state.is_alive());

@@ -2,10 +2,10 @@
 
 use super::checks::{is_quorate, serving, voters};
 use super::command::{Etcdctl, quote};
-use super::members::single_step_plan;
-use super::nospace::{below_quota, no_blocking_learner};
+use super::members::{remove_step, single_step_plan};
+use super::nospace::{below_quota, no_blocking_learner, returning_members};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
+use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// Compacts up to `revision`, or up to the current revision if it is `None`.
 pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan {
@@ -56,12 +56,16 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
     ];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Nospace) {
         checks.extend([below_quota(cluster), no_blocking_learner(cluster)]);
+        checks.extend(returning_members(cluster));
     }
     let mut steps = Vec::new();
     let mut effects =
         vec!["Writes are accepted again. An alarm returns if its cause persists.".into()];
     if alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
+        checks.extend(learners_not_corrupt(cluster));
         checks.push(voters_respond(cluster));
+        let when = "The voters' data is compared only when the plan runs. Step 1 does that, and stops unless all agree.";
+        effects.insert(0, when.into());
         effects.extend(hash_pause(cluster));
         steps.push(compare_step(cluster, None, None));
     }
@@ -76,6 +80,27 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
+}
+
+/// The learners that may hold wrong data. One that has never started has no data.
+pub(crate) fn started_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
+    cluster.members.iter().filter(|it| it.is_learner && it.state != MemberState::NeverStarted)
+}
+
+/// One check per learner, because the comparison of the voters says nothing about it. An alarm that names a learner is
+/// the only evidence against it, so disarming that alarm would allow its promotion.
+pub(super) fn learners_not_corrupt(cluster: &ClusterSnapshot) -> impl Iterator<Item = Check> {
+    let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt);
+    started_learners(cluster).map(move |learner| {
+        let (problem, verdict) = match alarms.iter().any(|alarm| alarm.member == learner.id) {
+            true => ("is named by a CORRUPT alarm", Verdict::Blocks),
+            false => ("may hold the wrong data", Verdict::Warns),
+        };
+        let (label, remove) = (learner.label(), remove_step(cluster, learner.id).command);
+        let found =
+            format!("learner {label} {problem}, and cannot be hashed: remove it with `{remove}`");
+        Check::new("no learner may hold wrong data", found, false, verdict)
+    })
 }
 
 /// A voter that does not respond cannot be hashed, and may be the one that differs.
@@ -97,8 +122,19 @@ pub(super) fn set(cluster: &ClusterSnapshot, is_wanted: impl Fn(&Alarm) -> bool)
 }
 
 fn names(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> String {
-    let name = |alarm: &Alarm| format!("{} on {}", alarm.kind.word(), label(cluster, alarm.member));
-    alarms.iter().map(name).collect::<Vec<_>>().join(", ")
+    alarms.iter().map(|alarm| alarm_name(cluster, alarm)).collect::<Vec<_>>().join(", ")
+}
+
+/// For example `NOSPACE on m1`. An alarm stays active after its member is removed.
+pub(crate) fn alarm_name(cluster: &ClusterSnapshot, alarm: &Alarm) -> String {
+    let who = match cluster.member(alarm.member) {
+        Some(member) => member.label(),
+        // The periodic check of early etcd 3.5 releases names no member.
+        None if alarm.member.0 == 0 => "an unknown member".to_owned(),
+        None if cluster.members.is_empty() => alarm.member.to_string(),
+        None => format!("removed member {}", alarm.member),
+    };
+    format!("{} on {who}", alarm.kind.word())
 }
 
 fn label(cluster: &ClusterSnapshot, id: MemberId) -> String {
@@ -108,7 +144,7 @@ fn label(cluster: &ClusterSnapshot, id: MemberId) -> String {
 /// One step per alarm. The `etcdctl` equivalent disarms all alarms at once.
 pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<Step> {
     let step = |alarm: &Alarm| Step {
-        what: format!("disarm {} on {}", alarm.kind.word(), label(cluster, alarm.member)),
+        what: format!("disarm {}", alarm_name(cluster, alarm)),
         command: Etcdctl::of(cluster).line(&["alarm", "disarm"]),
         action: Action::Disarm { member: alarm.member, alarm: alarm.kind.clone() },
     };

@@ -195,7 +195,7 @@ async fn interrupted_repair_is_resumed() {
 }
 
 /// Adds the learner `n4` without starting it. Returns its `--initial-cluster`.
-fn add_learner(cluster: &Cluster, peer: &str) -> String {
+pub(super) fn add_learner(cluster: &Cluster, peer: &str) -> String {
     // etcd rejects a new member until the others have been connected for five seconds.
     let output = shell(&format!(
         "for _ in $(seq 30); do etcdctl --endpoints={} member add n4 --learner --peer-urls={peer} && exit; sleep 1; done; false",
@@ -258,7 +258,13 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
 fn damage_while_running(member: &Path) {
     use std::os::unix::fs::FileExt as _;
     let path = member.join("member/snap/db");
-    let bytes = std::fs::read(&path).expect("the database");
+    // The value reaches the file with the member's next commit.
+    let committed = (0..600).find_map(|_| {
+        std::thread::sleep(Duration::from_millis(100));
+        let bytes = std::fs::read(&path).expect("the database");
+        bytes.windows(INTACT_VALUE.len()).any(|it| it == INTACT_VALUE).then_some(bytes)
+    });
+    let bytes = committed.expect("the value is in the file");
     let file = std::fs::OpenOptions::new().write(true).open(&path).expect("the database");
     for at in (0..bytes.len()).filter(|at| bytes[*at..].starts_with(INTACT_VALUE)) {
         file.write_all_at(b"A", at as u64).expect("written");

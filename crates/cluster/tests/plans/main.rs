@@ -1,6 +1,7 @@
 //! Runs every plan on real members of etcd 3.4.23, 3.5.1, 3.7.4 and Quorate: to completion, blocked, and stopped
 //! between steps. Also checks that the printed commands have the same effect in a shell.
 
+mod advice;
 mod auth;
 mod balancer;
 #[path = "../model/cluster.rs"]

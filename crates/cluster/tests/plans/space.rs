@@ -187,7 +187,7 @@ async fn nospace_with_a_learner_that_fills_up_after_planning() {
     learner.db_size = quorate_cluster::model::Value::Known(1 << 20);
     let (_, result) = run_on(&client, &lagging, &Operation::RecoverNospace).await;
     let error = result.expect_err("the learner would raise the alarm again").to_string();
-    assert!(error.contains("learner n2") && error.contains("start a new NOSPACE"), "{error}");
+    assert!(error.contains("learner n2") && error.contains("member remove"), "{error}");
     done(&client, &Operation::RecoverNospace).await;
     put(&client, "same", vec![7; 400_000]).await.expect("writes succeed again");
 }

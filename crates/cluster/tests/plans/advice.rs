@@ -1,0 +1,176 @@
+//! Follows the advice for an alarm literally, in clusters with a learner or with a voter that is down.
+
+use quorate_cluster::findings::{Finding, Remedy, Thresholds, evaluate};
+use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
+use quorate_cluster::plan::script;
+
+use super::corrupt::add_learner;
+use super::*;
+
+const QUOTA: u64 = 8 << 20;
+const DISARM: Operation = Operation::Disarm { member: None };
+
+async fn until(client: &Client, holds: impl Fn(&ClusterSnapshot) -> bool) -> Arc<ClusterSnapshot> {
+    for _ in 0..600 {
+        let snapshot = poll(client).await;
+        if holds(&snapshot) {
+            return snapshot;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the condition never holds: {:#?}", poll(client).await);
+}
+
+async fn until_allowed(client: &Client, act: &Operation) -> Arc<ClusterSnapshot> {
+    until(client, |snapshot| !plan(snapshot, act).is_blocked()).await
+}
+
+fn has_alarm(snapshot: &ClusterSnapshot) -> bool {
+    snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
+}
+
+fn finding(snapshot: &ClusterSnapshot, rule: &str) -> Finding {
+    let report = evaluate(snapshot, &Thresholds::default());
+    let found = report.findings.iter().find(|finding| finding.rule == rule);
+    found.unwrap_or_else(|| panic!("no {rule} finding: {report:#?}")).clone()
+}
+
+/// The commands of the remedy whose title contains `title`.
+fn commands(finding: &Finding, title: &str) -> String {
+    let is_offered = |it: &&Remedy| it.title.contains(title) && !it.commands.is_empty();
+    let remedy = finding.remedies.iter().find(is_offered);
+    script(&remedy.unwrap_or_else(|| panic!("no {title}: {finding:#?}")).commands)
+}
+
+/// The servers reject membership changes until the members have been connected for a while.
+fn change_membership(command: &str) {
+    shell(&format!("for _ in $(seq 60); do {command} && exit; sleep 0.5; done; false"));
+}
+
+/// Starts `n_voters` voters and the learner `n4`. The client's endpoint is the first voter.
+async fn with_learner(server: &Path, n_voters: usize) -> (Cluster, Client, MemberId) {
+    let quota = format!("--quota-backend-bytes={QUOTA}");
+    let flags = [&quota, "--nospace-disarm-after=0"];
+    let mut cluster = start(server, n_voters, &flags[..1 + usize::from(server == quorate())]);
+    let client = Client::connect(Config::new([cluster.endpoint(0)])).await.expect("an endpoint");
+    let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+    let initial = add_learner(&cluster, &peer);
+    cluster.join(server, "n4", &peer, &initial);
+    let snapshot = settled(&client).await;
+    let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+    (cluster, client, learner)
+}
+
+/// Fills the quota of every member with history.
+async fn fill(client: &Client) {
+    while !has_alarm(&*poll(client).await) {
+        while put(client, "same", vec![7; 200_000]).await.is_ok() {}
+    }
+    let is_full =
+        |it: &MemberSnapshot| it.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9);
+    until(client, |it| it.members.iter().all(is_full)).await;
+}
+
+/// Returns the cluster with NOSPACE, a full learner and `n3` down, and the finding for the alarm.
+async fn full_with_a_voter_down(server: &Path) -> (Cluster, Client, Finding) {
+    let (mut cluster, client, _) = with_learner(server, 3).await;
+    fill(&client).await;
+    cluster.stop(2);
+    let is_down = |it: &ClusterSnapshot| {
+        let is_settled = |m: &MemberSnapshot| match m.name.as_str() {
+            "n3" => m.state.is_removable(),
+            _ => m.role.known().is_some_and(|role| *role != Role::Leaderless),
+        };
+        it.is_serving.known() == Some(&true) && it.members.iter().all(is_settled)
+    };
+    let alarm = finding(&*until(&client, is_down).await, "alarm");
+    (cluster, client, alarm)
+}
+
+async fn writes_succeed(client: &Client) {
+    for _ in 0..5 {
+        put(client, "after", vec![7; 1000]).await.expect("writes succeed again");
+    }
+    assert_eq!(poll(client).await.alarms.known(), Some(&Vec::new()));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_is_recovered_once_the_voter_is_restarted_or_removed() {
+    for (server, is_lost) in both().iter().flat_map(|it| [(it, false), (it, true)]) {
+        let (mut cluster, client, alarm) = full_with_a_voter_down(server).await;
+        assert!(alarm.advice.starts_with("Restart n3 "), "{alarm:#?}");
+        match is_lost {
+            true => change_membership(&commands(&alarm, "if n3 is lost")),
+            false => cluster.restart(2),
+        }
+        let snapshot = until_allowed(&client, &Operation::RecoverNospace).await;
+        let recover = finding(&snapshot, "alarm").remedies[0].act.clone().expect("a plan");
+        run_on(&client, &snapshot, &recover).await.1.expect("the recovery succeeds");
+        writes_succeed(&client).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn nospace_is_recovered_while_the_voter_stays_down() {
+    for server in both() {
+        let (_cluster, client, alarm) = full_with_a_voter_down(&server).await;
+        shell(&commands(&alarm, "if you cannot wait for n3"));
+        let has_room = |it: &ClusterSnapshot| finding(it, "alarm").evidence.contains("room again");
+        let alarm = finding(&*until(&client, has_room).await, "alarm");
+        assert!(alarm.advice.contains("(n3) may still be full"), "{alarm:#?}");
+        if server != quorate() {
+            change_membership(&commands(&alarm, "remove learner n4"));
+        }
+        let snapshot = until_allowed(&client, &DISARM).await;
+        assert_eq!(finding(&snapshot, "alarm").remedies[0].act, Some(DISARM));
+        done(&client, &DISARM).await;
+        writes_succeed(&client).await;
+    }
+}
+
+/// Quorate's recovery keeps a full learner, which would raise the alarm as soon as it served writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_full_learner_is_promoted_only_once_it_has_room() {
+    let (mut cluster, client, member) = with_learner(&quorate(), 1).await;
+    fill(&client).await;
+    done(&client, &Operation::RecoverNospace).await;
+    let is_compacted = |it: &MemberSnapshot| it.db_in_use.known().is_some_and(|&it| it < QUOTA / 2);
+    let snapshot = until(&client, |it| it.members.iter().all(is_compacted)).await;
+    let promote = Operation::Promote { member };
+    let error = plan(&snapshot, &promote).confirm().expect_err("the learner is full");
+    assert!(error.to_string().contains("defrag --data-dir"), "{error}");
+    assert!(finding(&snapshot, "learner").remedies.is_empty());
+
+    cluster.stop(1);
+    let (quoratectl, dir) = (quorate().with_file_name("quoratectl"), cluster.dir().join("n4"));
+    shell(&format!("{} defrag --data-dir {}", quoratectl.display(), dir.display()));
+    cluster.restart(1);
+    let learner = finding(&*until_allowed(&client, &promote).await, "learner");
+    change_membership(&commands(&learner, "promote"));
+    until(&client, |it| it.members.iter().all(|m| m.role.known() != Some(&Role::Learner))).await;
+    let promoted = Client::connect(Config::new([cluster.endpoint(1)])).await.expect("an endpoint");
+    writes_succeed(&promoted).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_that_corrupt_names_is_removed_before_the_disarm() {
+    for server in both() {
+        let (cluster, client, member) = with_learner(&server, 2).await;
+        let promote = Operation::Promote { member };
+        let mut before = ClusterSnapshot::clone(&*until_allowed(&client, &promote).await);
+        before.at -= Duration::from_secs(60);
+        let raise =
+            format!(r#"{{"action":"ACTIVATE","memberID":"{}","alarm":"CORRUPT"}}"#, member.0);
+        let url = format!("http://{}/v3/maintenance/alarm", cluster.endpoint(0));
+        shell(&format!("curl --noproxy '*' -sSf -d '{raise}' {url}"));
+        let snapshot = until(&client, has_alarm).await;
+        assert!(plan(&snapshot, &promote).is_blocked() && plan(&snapshot, &DISARM).is_blocked());
+        // A promotion that was planned before the alarm stops too.
+        let error = run_on(&client, &before, &promote).await.1.expect_err("the data is in doubt");
+        assert!(error.to_string().contains("CORRUPT alarm is active"), "{error}");
+        change_membership(&commands(&finding(&snapshot, "learner"), "remove learner n4"));
+        until_allowed(&client, &DISARM).await;
+        done(&client, &DISARM).await;
+        writes_succeed(&client).await;
+    }
+}
