@@ -234,3 +234,17 @@ fn an_alarm_that_names_no_member_is_disarmed() {
     follow(&first_remedy(&endpoint, "alarm", "alarm disarm --guarded"), dir.path());
     ctl_ok(&[&endpoint, "put", "key", "value"]);
 }
+
+#[test]
+fn a_fix_for_two_alarms_is_printed_once() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = super::start(dir.path(), 1);
+    let url = &cluster.client_urls()[0];
+    raise_corrupt(url, "a");
+    raise_corrupt(url, "b");
+    let report = ctl(&[&format!("--endpoints={url}"), "doctor"]).stdout;
+    let report = String::from_utf8_lossy(&report);
+    assert!(report.contains("alarm CORRUPT on removed member b"), "{report}");
+    assert_eq!(report.matches("alarm disarm --guarded").count(), 1, "{report}");
+    assert!(report.contains("As above: disarm the alarm"), "{report}");
+}

@@ -1,7 +1,7 @@
 //! Formats a diagnosis for people: the verdict, the findings, what was not checked, and what passed.
 
 use super::run::Diagnosis;
-use quorate_cluster::findings::{Finding, Severity};
+use quorate_cluster::findings::{Finding, Remedy, Severity};
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_cluster::plan::script;
 use quorate_cluster::text::is_drawn;
@@ -19,7 +19,8 @@ pub(super) fn width() -> usize {
 }
 
 pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize) -> String {
-    let (report, mut page) = (&diagnosis.report, Page { lines: Vec::new(), width });
+    let (report, mut page) =
+        (&diagnosis.report, Page { lines: Vec::new(), width, printed: Vec::new() });
     page.paragraph(&format!("{}: ", diagnosis.verdict.to_uppercase()), &summary(diagnosis));
     if let Some(description) = describe(diagnosis.cluster) {
         page.paragraph("", &description);
@@ -89,6 +90,8 @@ fn describe(cluster: &ClusterSnapshot) -> Option<String> {
 struct Page {
     lines: Vec<String>,
     width: usize,
+    /// Several findings can share a fix. Its commands are printed once, so that nobody runs them twice.
+    printed: Vec<Remedy>,
 }
 
 impl Page {
@@ -113,6 +116,11 @@ impl Page {
                 }
                 continue;
             }
+            if self.printed.contains(remedy) {
+                self.paragraph("  As above: ", &remedy.title);
+                continue;
+            }
+            self.printed.push(remedy.clone());
             self.paragraph("  Commands: ", &remedy.title);
             // Commands are never wrapped, so that they can be pasted.
             self.lines.extend(script(&remedy.commands).lines().map(|line| format!("      {line}")));
