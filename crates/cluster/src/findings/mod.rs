@@ -38,7 +38,6 @@ pub use thresholds::Thresholds;
 
 pub(crate) use consistency::differs_from_a_voter;
 use report::{Verdict, all_unknown};
-pub(crate) use stall::STALL_AFTER;
 
 #[cfg(test)]
 mod alarm_tests;
