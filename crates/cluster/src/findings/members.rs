@@ -24,56 +24,10 @@ pub(super) fn each(
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_quorum_lost = snapshot.is_quorum_lost();
     each(snapshot, |member| {
-        let name = member.label();
         if let Some(finding) = locked_out(snapshot, member) {
             return Some(finding);
         }
-        let (severity, title, advice) = match &member.state {
-            MemberState::Dead { .. } if is_quorum_lost => (
-                Severity::Warning,
-                format!("{name} is dead: connection refused"),
-                "Restart it with its existing data directory. Members cannot be removed or replaced without quorum.",
-            ),
-            MemberState::Dead { .. } => (
-                Severity::Warning,
-                format!("{name} is dead: connection refused"),
-                "Restart it with its existing data directory. If the disk is lost, replace the member.",
-            ),
-            MemberState::Hung { .. } => (
-                Severity::Warning,
-                format!("{name} is hung: it accepts connections but does not respond"),
-                "Read its log, and check its process, its disk and its free space. Then restart it.",
-            ),
-            MemberState::Lost { .. } => (
-                Severity::Warning,
-                format!("{name} is lost: unreachable from here and from the other members"),
-                "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
-            ),
-            MemberState::NotReady { .. } if member.is_defragmenting.known() == Some(&true) => (
-                Severity::Info,
-                format!("{name} is paused by a defragmentation"),
-                "Wait for it to finish. Do not stop or remove another member meanwhile.",
-            ),
-            MemberState::NotReady { .. } => (
-                Severity::Warning,
-                format!(
-                    "{name} is not ready: its peers can reach it, but it does not respond to clients"
-                ),
-                "Read its log: it may still be catching up, be unable to, or keep restarting. Do not stop or remove another member \
-                 meanwhile. If it responds on its own host, check the proxies and tunnels between here and there.",
-            ),
-            MemberState::Unreachable { is_heard: true, .. } => (
-                Severity::Info,
-                format!("{name} is unreachable from here, but its peers can reach it"),
-                "Check the network path from this host (VPN, firewall, tunnel). The member is running, but was not checked.",
-            ),
-            MemberState::Unreachable { .. } => (
-                Severity::Warning,
-                format!("{name} is unreachable from here, and its state is unknown"),
-                "Check the network path from this host first (VPN, firewall, tunnel). The leader's metrics show whether the member is alive.",
-            ),
-            _ => return None,
-        };
+        let (severity, title, advice) = describe_state(member, is_quorum_lost)?;
         let finding = Finding::new("member-up", severity, title)
             .about([member.id])
             .evidence(peer_reports(snapshot, member))
@@ -96,6 +50,60 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let act = Operation::Replace { member: member.id, name: None, peer_urls: Vec::new() };
         let replace = Remedy::by_plan(snapshot, "replace the member (if its disk is lost)", act);
         Some(finding.remedy(restart).remedy(replace))
+    })
+}
+
+/// The severity, title and advice for a member that does not respond.
+fn describe_state(
+    member: &MemberSnapshot,
+    is_quorum_lost: bool,
+) -> Option<(Severity, String, &'static str)> {
+    let name = member.label();
+    Some(match &member.state {
+        MemberState::Dead { .. } if is_quorum_lost => (
+            Severity::Warning,
+            format!("{name} is dead: connection refused"),
+            "Restart it with its existing data directory. Members cannot be removed or replaced without quorum.",
+        ),
+        MemberState::Dead { .. } => (
+            Severity::Warning,
+            format!("{name} is dead: connection refused"),
+            "Restart it with its existing data directory. If the disk is lost, replace the member.",
+        ),
+        MemberState::Hung { .. } => (
+            Severity::Warning,
+            format!("{name} is hung: it accepts connections but does not respond"),
+            "Read its log, and check its process, its disk and its free space. Then restart it.",
+        ),
+        MemberState::Lost { .. } => (
+            Severity::Warning,
+            format!("{name} is lost: unreachable from here and from the other members"),
+            "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
+        ),
+        MemberState::NotReady { .. } if member.is_defragmenting.known() == Some(&true) => (
+            Severity::Info,
+            format!("{name} is paused by a defragmentation"),
+            "Wait for it to finish. Do not stop or remove another member meanwhile.",
+        ),
+        MemberState::NotReady { .. } => (
+            Severity::Warning,
+            format!(
+                "{name} is not ready: its peers can reach it, but it does not respond to clients"
+            ),
+            "Read its log: it may still be catching up, be unable to, or keep restarting. Do not stop or remove another member \
+             meanwhile. If it responds on its own host, check the proxies and tunnels between here and there.",
+        ),
+        MemberState::Unreachable { is_heard: true, .. } => (
+            Severity::Info,
+            format!("{name} is unreachable from here, but its peers can reach it"),
+            "Check the network path from this host (VPN, firewall, tunnel). The member is running, but was not checked.",
+        ),
+        MemberState::Unreachable { .. } => (
+            Severity::Warning,
+            format!("{name} is unreachable from here, and its state is unknown"),
+            "Check the network path from this host first (VPN, firewall, tunnel). The leader's metrics show whether the member is alive.",
+        ),
+        _ => return None,
     })
 }
 
