@@ -120,8 +120,11 @@ func watchProgress(s *suite) string {
 func watchCompacted(s *suite) string {
 	base := s.put("wc/a", "1").Header.Revision
 	now := s.put("wc/a", "2").Header.Revision
-	got(s.client.Compact(s.ctx, now))
-	answer := next(s, s.client.Watch(s.ctx, "wc/a", clientv3.WithRev(base)))
+	// Use one member, because another may not have applied the compaction yet.
+	client := s.at(s.endpoints[0])
+	defer client.Close()
+	got(client.Compact(s.ctx, now))
+	answer := next(s, client.Watch(s.ctx, "wc/a", clientv3.WithRev(base)))
 	want("cancelled", answer.Canceled, true)
 	want("compact revision", answer.CompactRevision, now)
 	return refused(answer.Err())

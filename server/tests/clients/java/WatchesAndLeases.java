@@ -119,8 +119,10 @@ final class WatchesAndLeases {
 
     /** The watch fails with a compaction error. The caller reads again and watches from the new revision. */
     private static String compacted(Suite suite) throws Exception {
-        KV kv = suite.client.getKVClient();
-        Watch watch = suite.client.getWatchClient();
+        // Use one member, because another may not have applied the compaction yet.
+        var client = suite.connect(suite.endpoints.subList(0, 1), "machine");
+        KV kv = client.getKVClient();
+        Watch watch = client.getWatchClient();
         suite.put("wc", "1");
         suite.put("wc", "2");
         long now = suite.revision();

@@ -94,7 +94,11 @@ async fn move_leader(suite: &Suite) -> Outcome {
     let (leading, other, url) = leader_and_other(suite).await?;
     let wrong = suite.at(&url).await?.maintenance_client().move_leader(other).await;
     leading.maintenance_client().move_leader(other).await?;
-    until(async || Ok(leading.maintenance_client().status().await?.leader() == other)).await;
+    // The client requires a leader, so every member must know the new one.
+    for url in &suite.arguments.endpoints {
+        let member = suite.at(url).await?;
+        until(async || Ok(member.maintenance_client().status().await?.leader() == other)).await;
+    }
     suite.client.kv_client().put("moved", "1", None).await?;
     Ok(refused(wrong)?)
 }

@@ -96,7 +96,8 @@ async fn progress(suite: &Suite) -> Outcome {
 }
 
 async fn compacted(suite: &Suite) -> Outcome {
-    let mut etcd = suite.client.clone();
+    // Use one member, because another may not have applied the compaction yet.
+    let mut etcd = suite.at(&suite.arguments.endpoints[0]).await?;
     etcd.put("wc", "1", None).await?;
     etcd.put("wc", "2", None).await?;
     let now = suite.revision().await?;
