@@ -31,20 +31,23 @@ impl Guard {
         session: &Session,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
-        let plan = plan(&*inspect(session).await?);
-        self.print_warnings(&plan);
-        self.confirm_plan(session, plan)
+        self.confirm_comparing(session, |_| false, plan).await
     }
 
-    /// Like [`Guard::confirm`], for a plan that adds or promotes a member. Compares the voters' data first.
-    pub async fn confirm_addition(
+    /// Like [`Guard::confirm`], but compares the voters' data first if `is_needed` says so.
+    pub async fn confirm_comparing(
         self,
         session: &Session,
+        is_needed: impl FnOnce(&ClusterSnapshot) -> bool,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
         let collector = start_polling(session);
-        settle(&collector).await?;
-        let plan = plan(&Box::pin(compare_voters(&session.client, &collector)).await);
+        let mut cluster = settle(&collector).await?;
+        if is_needed(&cluster) {
+            cluster = Arc::new(Box::pin(compare_voters(&session.client, &collector)).await);
+        }
+        drop(collector);
+        let plan = plan(&cluster);
         self.print_warnings(&plan);
         self.confirm_plan(session, plan)
     }

@@ -8,7 +8,7 @@ use crate::go::quote;
 use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_cluster::model::MemberId;
+use quorate_cluster::model::{ClusterSnapshot, MemberId};
 use quorate_cluster::plan::{self, StepOutput};
 use std::ffi::OsString;
 
@@ -80,7 +80,14 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
-                return apply(guard.confirm(session, plan).await?, session, &[]).await;
+                // The removal of a failed member is urgent, and loses no data that could be compared.
+                let is_responding_voter = |cluster: &ClusterSnapshot| {
+                    cluster
+                        .member(MemberId(id))
+                        .is_some_and(|it| !it.is_learner && it.state.is_reached())
+                };
+                let confirmed = guard.confirm_comparing(session, is_responding_voter, plan).await?;
+                return apply(confirmed, session, &[]).await;
             }
             let response = cluster.member_remove(id).await?;
             session.printer.print(&Output::MemberRemove { id, response })
@@ -95,7 +102,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
-                return apply(guard.confirm_addition(session, plan).await?, session, &[]).await;
+                return apply(
+                    guard.confirm_comparing(session, |_| true, plan).await?,
+                    session,
+                    &[],
+                )
+                .await;
             }
             let response = cluster.member_promote(id).await?;
             session.printer.print(&Output::MemberPromote { id, response })
@@ -165,7 +177,7 @@ async fn add(
     let urls = split_urls(peer_urls)?;
     if guard.is_enabled() {
         let plan = |cluster: &_| plan::member_add(cluster, &name, urls, learner);
-        let confirmed = guard.confirm_addition(session, plan).await?;
+        let confirmed = guard.confirm_comparing(session, |_| true, plan).await?;
         return apply(confirmed, session, &[&name, peer_urls]).await;
     }
     let cluster = session.client.cluster();

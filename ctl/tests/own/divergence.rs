@@ -70,6 +70,8 @@ fn the_only_good_member_is_not_outvoted() {
     damage_m3(&mut cluster, dir.path());
     let report = doctor_until(&[&all], says("findings", "m3 holds different data"));
     let [m1, m2, m3] = [0, 1, 2].map(|at| text(&report["members"][at]["id"]));
+    let removal = errors(&[&all, "member", "remove", m2, "--guarded"]);
+    assert!(removal.contains("m3 holds different data, and this member does not"), "{removal}");
     ctl_ok(&[&all, "move-leader", m3]);
     cluster.members[1].process.kill().unwrap();
 

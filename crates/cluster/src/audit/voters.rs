@@ -1,4 +1,4 @@
-//! Compares the voters' data once, for a command that is about to add a member.
+//! Compares the voters' data once, for a command that is about to change the membership.
 
 use quorate_client::Client;
 

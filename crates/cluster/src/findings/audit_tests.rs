@@ -232,7 +232,12 @@ fn stalled_members() {
     assert!(with(1, apply(2)).is_empty());
     assert_eq!(with(1, apply(4)), ["warning quorum", "warning stall"]);
     assert_eq!(with(0, apply(4)), ["critical stall", "warning quorum"]);
-    assert_eq!(with(0, pending), ["critical stall"]);
+    assert!(with(0, pending).is_empty(), "a proposal that was lost in an election");
+    let blocked = found(|s| {
+        s.members[0].progress = Value::Known(pending);
+        s.members[0].linearizable_read = Value::unknown("no response");
+    });
+    assert_eq!(blocked, ["critical stall"]);
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
     assert_eq!(
         with(1, Progress { is_disk_stalled: true, ..apply(0) }),

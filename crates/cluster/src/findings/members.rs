@@ -2,6 +2,7 @@
 
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::before_adding;
+use super::coverage::names;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
     ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
@@ -20,10 +21,13 @@ pub(super) fn each(
     Verdict::Checked(snapshot.members.iter().filter_map(evaluate_member).collect())
 }
 
-/// Every member is alive and reachable from this host.
+/// Every member is alive, and reachable from this host and from its peers.
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_quorum_lost = snapshot.is_quorum_lost();
     each(snapshot, |member| {
+        if let Some(finding) = broken_links(snapshot, member) {
+            return Some(finding);
+        }
         if let Some(finding) = locked_out(snapshot, member) {
             return Some(finding);
         }
@@ -51,6 +55,24 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let replace = Remedy::by_plan(snapshot, "replace the member (if its disk is lost)", act);
         Some(finding.remedy(restart).remedy(replace))
     })
+}
+
+/// Reports the peers that a responding member has no connection to. Each pair is reported for its second member only.
+fn broken_links(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
+    // Without a leader, the rules about that name the cause.
+    snapshot.is_serving.known().filter(|is_serving| **is_serving)?;
+    let links = snapshot.broken_links().into_iter().filter(|(_, second)| second.id == member.id);
+    let peers: Vec<_> = links.map(|(peer, _)| peer).collect();
+    peers.first()?;
+    let title = format!("{} has no connection to {}", member.label(), names(peers.iter().copied()));
+    let finding = Finding::new("member-up", Severity::Warning, title)
+        .about([member].iter().chain(&peers).map(|it| it.id))
+        .evidence("they respond here, but their metrics show the peer connection as inactive")
+        .advice(
+            "Check their peer URLs and certificates, and the network and firewalls between them. Do not stop or remove \
+             another member meanwhile.",
+        );
+    Some(finding)
 }
 
 /// The severity, title and advice for a member that does not respond.

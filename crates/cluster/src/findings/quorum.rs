@@ -3,7 +3,10 @@
 use super::consistency::before_adding;
 use super::coverage::names;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::model::{ClusterSnapshot, Quorum, Refusal, UnmatchedState, is_loopback, is_same};
+use crate::model::{
+    ClusterSnapshot, MemberSnapshot, MemberState, Quorum, Refusal, UnmatchedState, is_loopback,
+    is_same,
+};
 
 /// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -63,15 +66,11 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotKnown(reason.into());
     };
     let is_serving = snapshot.is_serving.known() == Some(&true);
-    let behind = names(snapshot.members.iter().filter(|member| snapshot.is_left_behind(member)));
     let finding = |severity, title: &str, advice: &str| {
-        let seen = snapshot.votes_word();
-        let mut evidence =
-            format!("{} of {} voters {seen}, {} needed", quorum.up, quorum.voters, quorum.needed());
-        if !behind.is_empty() {
-            evidence += &format!("; alive, but not keeping up with the log: {behind}");
-        }
-        Finding::new("quorum", severity, title).evidence(evidence).advice(advice)
+        Finding::new("quorum", severity, title).evidence(votes(snapshot, quorum)).advice(advice)
+    };
+    let is_unknown = |it: &MemberSnapshot| {
+        !it.is_learner && matches!(it.state, MemberState::Unreachable { is_heard: false, .. })
     };
     let found = match snapshot.fault_tolerance() {
         None if is_serving => finding(
@@ -101,10 +100,15 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "no fault tolerance: the cluster has a single voter",
             "Grow the cluster to three members. Until then, take regular backups.",
         ),
-        Some(0) if quorum.up == quorum.voters && behind.is_empty() => finding(
+        Some(0) if quorum.voters == 2 && quorum.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
             &before_adding(snapshot, "Add a third member. Two voters are less available than one, because both must be up."),
+        ),
+        Some(0) if snapshot.members.iter().any(is_unknown) => finding(
+            Severity::Warning,
+            "fault tolerance is unknown: a voter cannot be checked from here",
+            "Check again from a host that reaches every member. Until then, postpone maintenance.",
         ),
         Some(0) => finding(
             Severity::Warning,
@@ -114,6 +118,21 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         Some(_) => return Verdict::Checked(even(snapshot, quorum)),
     };
     Verdict::Checked(vec![found])
+}
+
+/// How many voters are alive, and why not all of those add fault tolerance.
+fn votes(snapshot: &ClusterSnapshot, quorum: Quorum) -> String {
+    let seen = snapshot.votes_word();
+    let mut text =
+        format!("{} of {} voters {seen}, {} needed", quorum.up, quorum.voters, quorum.needed());
+    let behind = names(snapshot.members.iter().filter(|member| snapshot.is_left_behind(member)));
+    if !behind.is_empty() {
+        text += &format!("; alive, but not keeping up with the log: {behind}");
+    }
+    for (one, other) in snapshot.broken_links() {
+        text += &format!("; no connection between {} and {}", one.label(), other.label());
+    }
+    text
 }
 
 fn even(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {

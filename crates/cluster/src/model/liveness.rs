@@ -28,6 +28,7 @@ pub(super) fn member_liveness(
     let mut addresses: Vec<Address> =
         endpoints.clone().map(|endpoint| address::evidence(endpoint, entry, moment)).collect();
     addresses.sort_by_key(|address| address.contact != Contact::Answers);
+    let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
     if let Some(speaker) = speaker
         && speaker.status.failure(moment.now).is_none()
         && !speaker.status.never_succeeded()
@@ -36,10 +37,13 @@ pub(super) fn member_liveness(
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Healthy,
         };
-        return Liveness { state, addresses, peer_reports: Vec::new() };
+        let lost = others.filter_map(|(peer, endpoint)| {
+            let since = peer_report::inactive_for(endpoint, entry.id, moment)?;
+            Some(PeerReport { peer: *peer, says: PeerContact::HasLost { since } })
+        });
+        return Liveness { state, addresses, peer_reports: lost.collect() };
     }
     let since = silence(endpoints, frame);
-    let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
     let answers: Vec<_> = others
         .clone()
         .map(|(id, endpoint)| (*id, peer_report::ask(endpoint, entry.id, since, moment)))

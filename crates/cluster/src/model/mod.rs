@@ -69,5 +69,5 @@ pub(crate) use health::is_loopback;
 use histogram::{Histogram, HistogramWindow};
 use metrics::Scrape;
 pub(crate) use snapshot::span;
-pub(crate) use tolerance::STALL_AFTER;
+pub(crate) use tolerance::{STALL_AFTER, can_form_quorum};
 use window::RateWindow;

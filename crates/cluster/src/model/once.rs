@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use quorate_client::Config;
 
-use super::{ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, STALL_AFTER};
+use super::{
+    ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, PeerContact,
+    PeerReport, STALL_AFTER,
+};
 use crate::findings::{Thresholds, needs_longer_observation};
 
 /// The polling interval of a one-shot snapshot. It is short, because it takes several rounds to learn whether the peers
@@ -46,6 +49,7 @@ impl Collector {
             !cluster.members.is_empty()
                 && cluster.members.iter().all(|m| is_excepted(m) || is_classified(m))
                 && cluster.is_serving.known().is_some()
+                && !needs_second_round(cluster)
         };
         let cluster = self.wait_until(self.options().timeout, is_whole).await;
         let is_decided = |now: &ClusterSnapshot| {
@@ -99,16 +103,25 @@ fn is_classified(member: &MemberSnapshot) -> bool {
     !member.state.is_undecided() && !is_incomplete
 }
 
+/// A learner serves no linearizable reads, so only a second round shows whether one that lags is still making progress.
+fn needs_second_round(cluster: &ClusterSnapshot) -> bool {
+    let lags = |member: &MemberSnapshot| member.is_learner && member.lag.known() > Some(&0);
+    cluster.leader_changes.window < WINDOW_MIN && cluster.members.iter().any(lags)
+}
+
 /// Whether the member's metrics have been read twice, if they can be read at all.
 fn is_measured(member: &MemberSnapshot) -> bool {
     member.since_start.known().is_none() || member.latency_window >= WINDOW_MIN
 }
 
-/// Whether the member may be stalled or distant, but has not been watched for long enough to tell.
+/// Whether the member may be stalled, distant or cut off from a peer, but has not been watched for long enough to tell.
 fn is_suspect(member: &MemberSnapshot) -> bool {
     let Some(progress) = member.progress.known() else { return false };
     let stalled = progress.apply_stalled.max(progress.proposals_stalled);
     // Polls of one round are not simultaneous, so a busy member often appears stalled for a moment.
     let is_undecided = (ONCE_INTERVAL / 2..STALL_AFTER).contains(&stalled);
-    is_undecided || member.consensus_delay.is_pending()
+    let is_just_lost = |report: &PeerReport| matches!(report.says, PeerContact::HasLost { since } if since < STALL_AFTER);
+    is_undecided
+        || member.consensus_delay.is_pending()
+        || member.peer_reports.iter().any(is_just_lost)
 }

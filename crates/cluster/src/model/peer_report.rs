@@ -32,6 +32,8 @@ pub(super) struct PeerTraffic {
     disconnects: Option<f64>,
     /// The last scrape that showed the connection as inactive, or as lost since the scrape before.
     interrupted_at: Option<Duration>,
+    /// The first of the consecutive scrapes, up to the last one, that showed the connection as inactive.
+    inactive_since: Option<Duration>,
     /// The last scrape at which the byte count grew, or initially the first scrape.
     grew_at: Duration,
     /// The times of the last two scrapes.
@@ -52,6 +54,8 @@ impl PeerTraffic {
             interrupted_at: is_interrupted
                 .then_some(at)
                 .or(before.and_then(|it| it.interrupted_at)),
+            inactive_since: (peer.is_active == Some(false))
+                .then(|| before.and_then(|it| it.inactive_since).unwrap_or(at)),
             grew_at: before.filter(|_| !is_more).map_or(at, |before| before.grew_at),
             read_at: at,
             read_before: before.map(|before| before.read_at),
@@ -63,6 +67,17 @@ impl PeerTraffic {
 pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: PollTime) -> bool {
     let interrupted_at = peer.traffic.get(&subject).and_then(|traffic| traffic.interrupted_at);
     interrupted_at.is_some_and(|at| moment.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
+}
+
+/// For how long `peer` has been reporting its connection to `subject` as inactive, if it does.
+pub(super) fn inactive_for(
+    peer: &EndpointCache,
+    subject: MemberId,
+    moment: PollTime,
+) -> Option<Duration> {
+    peer.metrics.value(moment).known()?;
+    let traffic = peer.traffic.get(&subject)?;
+    Some(traffic.read_at.saturating_sub(traffic.inactive_since?))
 }
 
 /// What `peer` reports about `subject`, which has not responded to us for `silence`.

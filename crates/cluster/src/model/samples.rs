@@ -219,6 +219,14 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
     member.lag = Value::unknown("member not responding");
 }
 
+/// Makes the members at two indexes report that they have lost each other.
+pub fn cut_link(snapshot: &mut ClusterSnapshot, [one, other]: [usize; 2], since: Duration) {
+    for (subject, peer) in [(one, other), (other, one)] {
+        let report = PeerReport { peer: IDS[peer], says: PeerContact::HasLost { since } };
+        snapshot.members[subject].peer_reports = vec![report];
+    }
+}
+
 /// [`healthy`], but `n3` has been down for 12 s.
 pub fn one_down() -> ClusterSnapshot {
     let mut snapshot = healthy();

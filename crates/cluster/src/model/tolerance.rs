@@ -1,14 +1,37 @@
 //! Fault tolerance. A voter that is alive adds to it only while it keeps up with the log, because it cannot acknowledge
-//! writes otherwise.
+//! writes otherwise. The voters that remain after a failure must also reach each other.
 
 use std::time::Duration;
 
-use super::{ClusterSnapshot, Fault, MemberSnapshot, MemberState, PeerContact, Role};
+use super::{
+    ClusterSnapshot, Fault, MemberSnapshot, MemberState, ONCE_INTERVAL, PeerContact, Role,
+};
 
 /// Three default election timeouts. A shorter pause is a matter for the latency rules.
 pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
 
+/// Bounds the search through combinations of failures. Seven voters tolerate this many.
+const FAILURES_MAX: usize = 3;
+
 impl MemberSnapshot {
+    /// For how long both members have been reporting that they cannot reach each other. One report is not enough: etcd
+    /// marks a peer inactive after a single failed request, and can leave it so while their streams work.
+    pub(crate) fn cut_off_from(&self, other: &MemberSnapshot) -> Option<Duration> {
+        let lost = |subject: &MemberSnapshot, peer: &MemberSnapshot| {
+            subject.peer_reports.iter().find_map(|report| match report.says {
+                PeerContact::HasLost { since } if report.peer == peer.id => Some(since),
+                _ => None,
+            })
+        };
+        Some(lost(self, other)?.min(lost(other, self)?))
+    }
+
+    /// Whether it has applied nothing since an earlier round of polling saw newer entries. Within one round, polls are
+    /// not simultaneous, so a busy member often appears stalled for a moment.
+    pub(crate) fn has_missed_a_round(&self) -> bool {
+        self.progress.known().is_some_and(|it| it.apply_stalled >= ONCE_INTERVAL / 2)
+    }
+
     /// Whether it reports a stalled disk, or is a voter that applies nothing although it believes it has a leader.
     ///
     /// A partitioned member notices within an election timeout that it has no leader. One that is blocked on its disk
@@ -40,11 +63,47 @@ impl ClusterSnapshot {
             && self.is_serving.known() == Some(&true)
     }
 
+    /// The pairs of responding members that have been unable to reach each other for long enough to rule out a restart.
+    /// A member that is left behind is not listed, since it counts for nothing anyway.
+    pub(crate) fn broken_links(&self) -> Vec<(&MemberSnapshot, &MemberSnapshot)> {
+        let members =
+            self.members.iter().filter(|it| it.term.known().is_some() && !self.is_left_behind(it));
+        let pairs = members
+            .clone()
+            .enumerate()
+            .flat_map(|(at, one)| members.clone().skip(at + 1).map(move |other| (one, other)));
+        pairs.filter(|(one, other)| one.cut_off_from(other) >= Some(STALL_AFTER)).collect()
+    }
+
     /// How many more voters can fail before writes stop. `None` if quorum is lost or unknown.
     pub fn fault_tolerance(&self) -> Option<usize> {
+        let quorum = self.quorum.last()?;
         let behind = self.members.iter().filter(|member| self.is_left_behind(member)).count();
-        Some(self.quorum.last()?.margin()?.saturating_sub(behind))
+        let margin = quorum.margin()?.saturating_sub(behind);
+        if self.broken_links().is_empty() {
+            return Some(margin);
+        }
+        let counts = |it: &&MemberSnapshot| {
+            !it.is_learner && it.state.is_alive() && !self.is_left_behind(it)
+        };
+        let voters: Vec<_> = self.members.iter().filter(counts).collect();
+        let failures = 1..=margin.min(FAILURES_MAX);
+        Some(failures.take_while(|n| survives(&voters, *n, quorum.needed())).count())
     }
+}
+
+/// Whether one of the voters reaches enough of the others to lead them. `needed` includes that voter.
+pub(crate) fn can_form_quorum(voters: &[&MemberSnapshot], needed: usize) -> bool {
+    voters.iter().any(|leader| {
+        voters.iter().filter(|voter| leader.cut_off_from(voter).is_none()).count() >= needed
+    })
+}
+
+/// Whether the voters can form a quorum after any `failures` of them have failed.
+fn survives(voters: &[&MemberSnapshot], failures: usize, needed: usize) -> bool {
+    let Some(further) = failures.checked_sub(1) else { return can_form_quorum(voters, needed) };
+    (0..voters.len())
+        .all(|at| survives(&[&voters[..at], &voters[at + 1..]].concat(), further, needed))
 }
 
 #[cfg(test)]
@@ -66,6 +125,17 @@ mod tests {
         }
         let stalled = Value::Known(Progress { apply_stalled: STALL_AFTER, ..Progress::default() });
         assert_eq!(tolerance(|member| member.progress = stalled), Some(0));
+    }
+
+    #[test]
+    fn a_broken_link_matters_once_it_has_lasted() {
+        let mut cluster = samples::healthy();
+        samples::cut_link(&mut cluster, [1, 2], Duration::ZERO);
+        assert_eq!(cluster.fault_tolerance(), Some(1));
+        samples::cut_link(&mut cluster, [1, 2], STALL_AFTER);
+        assert_eq!(cluster.fault_tolerance(), Some(0));
+        cluster.members[1].peer_reports.clear();
+        assert_eq!(cluster.fault_tolerance(), Some(1), "only one side reports it");
     }
 
     #[test]

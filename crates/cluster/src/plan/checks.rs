@@ -4,6 +4,7 @@ use super::{Check, Verdict};
 use crate::findings::Agreement;
 use crate::model::{
     AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Quorum, Role,
+    can_form_quorum,
 };
 
 /// The maximum lag of a voter, in entries, while another voter is taken out of service.
@@ -47,12 +48,17 @@ pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     Check::new("cluster is serving reads", found, serves, Verdict::Blocks)
 }
 
-/// Every started voter is healthy. A NOSPACE alarm is accepted, since such a member still serves reads.
+/// Every started voter is healthy and keeps up with the log. A NOSPACE alarm is accepted, since such a member still serves reads.
 pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
     let is_ill = |member: &&MemberSnapshot| {
         let is_full = member.state
             == MemberState::Impaired { fault: Fault::Alarm { alarm: AlarmKind::Nospace } };
-        !is_full && !matches!(member.state, MemberState::Healthy | MemberState::NeverStarted)
+        // A stalled leader is the reason to transfer leadership, so it must not block that.
+        let is_leader = cluster.leader.known() == Some(&Some(member.id));
+        match is_full || member.state == MemberState::Healthy {
+            true => !is_leader && !is_dependable(cluster, member),
+            false => member.state != MemberState::NeverStarted,
+        }
     };
     let ill: Vec<String> = voters(cluster).filter(is_ill).map(MemberSnapshot::label).collect();
     let found = match ill.is_empty() {
@@ -98,19 +104,24 @@ pub(super) fn majority_without(
     let mut found =
         format!("{} of {} voters will be up, {} needed", after.up, after.voters, after.needed());
     let remaining = voters(cluster).filter(|voter| member.is_none_or(|it| it.id != voter.id));
-    for voter in remaining.filter(|voter| !is_dependable(cluster, voter)) {
+    let (counted, others): (Vec<_>, Vec<_>) =
+        remaining.partition(|voter| is_dependable(cluster, voter));
+    for voter in others {
         let reason = match voter.state.is_reached() {
             true => "not keeping up with the log",
             false => voter.state.word(),
         };
         found += &format!("; not counted: {} ({reason})", voter.label());
     }
-    let survives = after.voters > 0 && after.margin().is_some();
+    let survives = can_form_quorum(&counted, after.needed());
+    if !survives && after.margin().is_some() {
+        found += "; they cannot all reach each other";
+    }
     let outcome = if survives { "quorum is kept" } else { "quorum would be lost" };
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
-/// Warns if removing a working voter leaves a quorum only with voters that do not respond here. Their peers' contact
+/// Removing a working voter must not leave a quorum only with voters that do not respond here. Their peers' contact
 /// does not show that they can acknowledge writes.
 pub(super) fn unverified_majority(
     cluster: &ClusterSnapshot,
@@ -125,11 +136,11 @@ pub(super) fn unverified_majority(
     let spare = without(cluster, Some(member)).margin()?;
     cluster.is_serving.known().filter(|is_serving| **is_serving)?;
     let found = format!(
-        "the remaining quorum depends on {}, which cannot be checked from here: first run `quoratectl endpoint health` there",
+        "the remaining quorum depends on {}, which cannot be checked from here: run this on a host that reaches every member",
         names.join(", ")
     );
     (names.len() > spare)
-        .then(|| Check::new("remaining voters respond", found, false, Verdict::Warns))
+        .then(|| Check::new("remaining voters respond", found, false, Verdict::Blocks))
 }
 
 /// The voter counts after removing the member.
@@ -141,6 +152,24 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
         voters: before.voters.saturating_sub(usize::from(is_voter)),
         up: before.up.saturating_sub(usize::from(is_voter && is_up)),
     }
+}
+
+/// While the voters' data differs, removing one of those that agree can cost the majority that shows which data is right.
+pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
+    let is_voter = voters(cluster).any(|voter| voter.id == id && voter.state.is_reached());
+    let differ_without = |id| Agreement::of(cluster, &[id]) == Agreement::Different;
+    if !is_voter || !differ_without(id) {
+        return None;
+    }
+    let odd = voters(cluster).find(|voter| !differ_without(voter.id));
+    let found = format!(
+        "{}: follow the consistency finding of `quoratectl doctor` first",
+        odd.map_or("the remaining voters hold different data".into(), |odd| {
+            format!("{} holds different data, and this member does not", odd.label())
+        })
+    );
+    let verdict = if odd.is_some() { Verdict::Blocks } else { Verdict::Warns };
+    Some(Check::new("remaining voters hold the same data", found, false, verdict))
 }
 
 /// An unresponsive member may only be removed on evidence that it is down.
@@ -244,8 +273,8 @@ pub(super) fn leads(cluster: &ClusterSnapshot, id: MemberId) -> Check {
     Check::new("leader is known", found, holds, Verdict::Blocks)
 }
 
-/// The member can become leader: it votes, responds and is not far behind.
-pub(super) fn can_lead(target: Option<&MemberSnapshot>) -> Check {
+/// The member can become leader: it votes, keeps up with the log, and reaches the other voters.
+pub(super) fn can_lead(cluster: &ClusterSnapshot, target: Option<&MemberSnapshot>) -> Check {
     let (found, holds) = match target {
         Some(target) if target.is_learner => ("the target is a learner and cannot lead", false),
         Some(target) if !target.state.is_reached() => ("the target is not responding", false),
@@ -254,6 +283,15 @@ pub(super) fn can_lead(target: Option<&MemberSnapshot>) -> Check {
         }
         Some(target) if target.role.known() == Some(&Role::Leaderless) => {
             ("the target has no leader", false)
+        }
+        Some(target) if !is_dependable(cluster, target) => {
+            ("the target is not keeping up with the log", false)
+        }
+        Some(target)
+            if voters(cluster)
+                .any(|it| it.state.is_reached() && it.cut_off_from(target).is_some()) =>
+        {
+            ("the target cannot reach every voter", false)
         }
         Some(_) => ("", true),
         None => ("the target is not in the member list", false),

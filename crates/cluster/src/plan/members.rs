@@ -1,9 +1,9 @@
 //! Plans for membership and leadership changes. Each considers quorum before, during and after the change.
 
 use super::checks::{
-    all_healthy, can_lead, confirmed_down, known, leads, majority_without, new_peer_urls,
-    no_voter_down, one_change_at_a_time, quorum, same_data, serving, unverified_majority, voters,
-    without,
+    all_healthy, can_lead, confirmed_down, keeps_the_majority, known, leads, majority_without,
+    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data, serving,
+    unverified_majority, voters, without,
 };
 use super::command::Etcdctl;
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
@@ -30,18 +30,22 @@ pub fn add(
     }
     let after = Quorum { voters: before.voters + usize::from(!is_learner), up: before.up };
     if after.margin().is_none() {
+        // Growing a single voter to two cannot avoid the outage.
+        let (advice, verdict) = match before.up == before.voters {
+            true => ("have it ready to start", Verdict::Warns),
+            false => {
+                ("not every voter keeps up with the log, so add a learner instead", Verdict::Blocks)
+            }
+        };
         let found = format!(
-            "quorum is lost until the new member starts ({} of {} voters up, {} needed): have it ready to start",
+            "quorum is lost until the new member starts ({} of {} voters up, {} needed): {advice}",
             after.up,
             after.voters,
             after.needed()
         );
-        checks.push(Check::new(
-            "quorum is kept while the member starts",
-            found,
-            false,
-            Verdict::Warns,
-        ));
+        let check = Check::new("quorum is kept while the member starts", found, false, verdict);
+        // A voter that is down has its own check, with different advice.
+        checks.extend(Some(check).filter(|_| no_voter_down(cluster).verdict == Verdict::Holds));
     }
     let step = add_step(&Etcdctl::of(cluster), name, peer_urls, is_learner);
     single_step_plan(
@@ -75,6 +79,7 @@ pub fn remove(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let member = cluster.member(id);
     let (before, after) = (quorum(cluster), without(cluster, member));
     let mut checks = remove_checks(cluster, id);
+    checks.extend(keeps_the_majority(cluster, id));
     if before.voters == 2 && member.is_some_and(|member| !member.is_learner) {
         let found = "only one voter will remain: if it is lost, so is the data";
         let wanted = "cluster has more than two voters";
@@ -161,7 +166,7 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
         all_healthy(cluster),
         leads(cluster, from.id()),
         known(target, to),
-        can_lead(target),
+        can_lead(cluster, target),
         Check::new(
             "target is not already the leader",
             if is_other { "" } else { "the target is already the leader" },
@@ -189,8 +194,9 @@ pub(super) fn step_down(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> O
     cluster.leader_member().filter(|leader| leader.id == member.id)?;
     // Choose the first suitable voter in name order, so that the choice does not change while the operator reads the
     // plan.
-    let successor = voters(cluster)
-        .find(|other| other.id != member.id && can_lead(Some(other)).verdict == Verdict::Holds)?;
+    let successor = voters(cluster).find(|other| {
+        other.id != member.id && can_lead(cluster, Some(other)).verdict == Verdict::Holds
+    })?;
     Some(transfer_step(cluster, Target::of(cluster, member), successor.id))
 }
 
@@ -239,7 +245,7 @@ pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::samples;
+    use crate::model::{Value, samples};
     use std::time::Duration;
 
     fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
@@ -274,6 +280,25 @@ mod tests {
         let voter = add(&samples::healthy(), "n9", urls(), false);
         assert_eq!(found(&voter, Verdict::Warns).len(), 1);
         assert!(voter.effects[0].ends_with("3 of 4 afterwards (can lose 0)."));
+    }
+
+    #[test]
+    fn no_plan_relies_on_a_lagging_voter() {
+        let mut cluster = samples::healthy();
+        cluster.members[2].linearizable_read = Value::unknown("no response");
+        let urls = || vec!["http://10.0.0.9:2380".to_owned()];
+        assert!(add(&cluster, "n9", urls(), false).is_blocked());
+        assert!(!add(&cluster, "n9", urls(), true).is_blocked());
+        assert!(move_leader(&cluster, cluster.members[2].id).is_blocked());
+        assert_eq!(all_healthy(&cluster).found, "unhealthy members: n3");
+    }
+
+    #[test]
+    fn the_remaining_voters_must_reach_each_other() {
+        let mut cluster = samples::healthy();
+        samples::cut_link(&mut cluster, [1, 2], Duration::ZERO);
+        let is_blocked = |at: usize| remove(&cluster, cluster.members[at].id).is_blocked();
+        assert_eq!([0, 1, 2].map(is_blocked), [true, false, false]);
     }
 
     /// With one of three down, removing a healthy member would lose quorum.

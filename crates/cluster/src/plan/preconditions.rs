@@ -18,7 +18,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         Action::MoveLeader { leader, to } => vec![
             checks::serving(cluster),
             checks::leads(cluster, leader.id()),
-            checks::can_lead(cluster.member(*to)),
+            checks::can_lead(cluster, cluster.member(*to)),
         ],
         Action::AddMember { peer_urls, .. } => vec![
             checks::serving(cluster),
@@ -33,6 +33,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
                 checks::known(member, id),
                 checks::majority_without(cluster, member),
             ];
+            found.extend(checks::unverified_majority(cluster, member));
             found.extend(member.and_then(|member| checks::confirmed_down(cluster, member)));
             found
         }

@@ -39,13 +39,30 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     single_step_plan(cluster, step, checks, &[&majorities(before, after), unhashed], undo)
 }
 
-/// The conditions on the learner's database, which the server does not check. The runner repeats them.
+/// The conditions on the learner's database and replication, which the server does not check. The runner repeats them.
 pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<Item = Check> {
     let data = doubt_about_learner(cluster, id).map(|doubt| {
         let found = format!("{doubt}: remove the learner, and run `quoratectl doctor` again");
         Check::new("learner's data is not in doubt", found, false, Verdict::Blocks)
     });
-    data.into_iter().chain(cluster.member(id).and_then(learner_has_room))
+    let learner = cluster.member(id);
+    let replication = learner.and_then(|learner| replication(cluster, learner));
+    data.into_iter().chain(learner.and_then(learner_has_room)).chain(replication)
+}
+
+/// The new quorum may need the learner at once. Its share of a long log stays high long after it has been cut off.
+fn replication(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Option<Check> {
+    let problem = if learner.leader.known() == Some(&None) {
+        "has no leader"
+    } else if cluster.leader_member().is_some_and(|leader| leader.cut_off_from(learner).is_some()) {
+        "has no connection to the leader"
+    } else if learner.has_missed_a_round() {
+        "is not applying new entries"
+    } else {
+        return None;
+    };
+    let found = format!("the learner {problem}: check its log and its network");
+    Some(Check::new("learner keeps up with the log", found, false, Verdict::Blocks))
 }
 
 /// Why the learner may hold wrong data. A learner cannot be hashed, so such a doubt can never be resolved.
@@ -102,11 +119,30 @@ pub(crate) fn ready_share(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::model::{Value, samples};
+    use crate::model::{Progress, Value, samples};
+    use std::time::Duration;
 
     fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
         let checks = plan.checks.iter().filter(|check| check.verdict == verdict);
         checks.map(|check| check.found.as_str()).collect()
+    }
+
+    #[test]
+    fn a_learner_that_is_cut_off_is_not_promoted() {
+        let is_blocked = |change: fn(&mut ClusterSnapshot)| {
+            let mut cluster = samples::healthy();
+            cluster.members[2].is_learner = true;
+            change(&mut cluster);
+            promote(&cluster, cluster.members[2].id).is_blocked()
+        };
+        assert!(!is_blocked(|_| {}));
+        assert!(is_blocked(|cluster| cluster.members[2].leader = Value::Known(None)));
+        assert!(is_blocked(|cluster| samples::cut_link(cluster, [0, 2], Duration::ZERO)));
+        assert!(is_blocked(|cluster| {
+            let apply_stalled = Duration::from_secs(1);
+            cluster.members[2].progress =
+                Value::Known(Progress { apply_stalled, ..Progress::default() });
+        }));
     }
 
     /// Promotion requires 90 % of the leader's log.

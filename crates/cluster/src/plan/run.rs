@@ -399,7 +399,8 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         error: StepError,
     ) -> (Outcome, String, Result<(), PlanError>) {
         let mut outcome = Outcome::NotDone;
-        if matches!(&error, StepError::Call(call) if call.is_outcome_unknown()) {
+        if matches!(&error, StepError::Call(call) if call.is_outcome_unknown() && !is_transient(call))
+        {
             let lost = Progress::Unknown { step: self.at, text: error.to_string() };
             self.listener.report_progress(lost).await;
             outcome = match lost_response::has_taken_effect(self.runner, &self.step.action).await {

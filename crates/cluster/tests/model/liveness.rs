@@ -111,9 +111,9 @@ async fn partition_from_client_does_not_mean_dead() {
             plan(snapshot, &Operation::Remove { member: named(snapshot, &leader).id })
         };
         let checks = removal(&snapshot).checks;
-        let is_warning =
-            |it: &Check| it.verdict == Verdict::Warns && it.found.contains("depends on");
-        assert!(checks.iter().any(is_warning), "{checks:#?}");
+        let is_unverified =
+            |it: &Check| it.verdict == Verdict::Blocks && it.found.contains("depends on");
+        assert!(checks.iter().any(is_unverified), "{checks:#?}");
         for at in &cut {
             ways.push(Forwarder::open(ports[*at], &cluster.endpoint(*at)).await);
         }
