@@ -11,6 +11,8 @@ use super::history::History;
 use super::load::Load;
 use super::{journal, linearizable, query};
 
+const EXTRA_ROUNDS_MAX: usize = 50;
+
 /// Every acknowledged write survives, exactly once and at its revision. Revisions have no gaps, members agree, client histories
 /// are linearizable, and a killed member restarts with its unchanged command line.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -21,8 +23,10 @@ async fn acknowledged_writes_survive_kills() {
     query::leader(&fixture.urls, Duration::from_secs(20)).await;
     let load = Load::start(&fixture.urls, &mut rng);
     let start = Instant::now();
-    let mut killed = 0;
-    for round in 0..rounds {
+    let (mut round, mut killed) = (0, 0);
+    // Whether a restarted member needs a snapshot depends on the victims, so continue until one has.
+    while round < rounds || snapshots(&fixture) == 0 {
+        assert!(round < rounds + EXTRA_ROUNDS_MAX, "the short log should have forced a snapshot");
         load.next_epoch();
         load.more_writes(rng.random_range(20..80)).await;
         let victims = victims(&fixture, &mut rng).await;
@@ -40,16 +44,19 @@ async fn acknowledged_writes_survive_kills() {
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..400))).await;
         }
         fixture.start_again(&victims);
+        round += 1;
     }
     load.more_writes(100).await;
     let history = load.stop().await;
-    println!("{rounds} rounds, {killed} kills in {:.0?}", start.elapsed());
+    println!("{round} rounds, {killed} kills in {:.0?}", start.elapsed());
     verify_members(&fixture, &history).await;
-    let snapshots = fixture.cluster.members.iter();
-    let snapshots = snapshots.map(|member| std::fs::read_to_string(&member.process.log).unwrap());
-    let snapshots: usize = snapshots.map(|log| log.matches("applying snapshot").count()).sum();
-    println!("{snapshots} snapshots were sent to restarted members");
-    assert!(snapshots > 0, "the short log should have forced a snapshot");
+    println!("{} snapshots were sent to restarted members", snapshots(&fixture));
+}
+
+fn snapshots(fixture: &Fixture) -> usize {
+    let members = fixture.cluster.members.iter();
+    let logs = members.map(|member| std::fs::read_to_string(&member.process.log).unwrap());
+    logs.map(|log| log.matches("applying snapshot").count()).sum()
 }
 
 /// Picks the leader half of the time, and otherwise one, two or all members.
