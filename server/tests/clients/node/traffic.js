@@ -35,6 +35,8 @@ async function cancelledRequests(suite) {
   await client.put('after').value(value);
   let count = 0;
   const end = (call) => call.catch((why) => {
+    // etcd sometimes refuses a stream while others are being cancelled. The library then closes its channel.
+    if (/Stream refused by server|Channel closed before call started/.test(why.message)) return;
     if (!isTimeout(why)) throw why;
     count++;
   });

@@ -71,7 +71,7 @@ async function hundred(suite) {
 // The watch fails with a compaction error. The caller reads again and watches from the new revision.
 async function compacted(suite) {
   // Use one member, because another may not have applied the compaction yet.
-  const client = suite.at(suite.endpoints[0]);
+  const client = suite.connect({ hosts: [suite.endpoints[0]] });
   await client.put('wc').value('1');
   await client.put('wc').value('2');
   const now = await suite.revision();
