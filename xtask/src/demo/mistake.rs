@@ -65,11 +65,13 @@ impl Mistake {
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         };
-        let number = |field: &str| deletion[field].as_u64().context("the deletion lacks a field");
-        let before = format!("--revision={}", number("first_revision")? - 1);
+        // Only the printed command knows whether the earlier state is in the deltas or in a full backup.
+        let undo = deletion["undo"].as_str().and_then(shlex::split);
+        let undo = undo.context("the deletion has no undo command")?;
         let undo_file = format!("--undo-file={}", env.work_dir().join("orders.undo").display());
-        env.run_agent(&["restore-keys", ORDERS, &before, &undo_file, "--yes"]).await?;
-        number("keys")
+        let arguments = undo.iter().skip(1).map(String::as_str).chain([&*undo_file, "--yes"]);
+        env.run_agent(&arguments.collect::<Vec<_>>()).await?;
+        deletion["keys"].as_u64().context("the deletion has no key count")
     }
 }
 
