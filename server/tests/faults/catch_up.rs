@@ -16,6 +16,17 @@ const TXNS: usize = 50;
 const KEYS_PER_TXN: usize = 5_000;
 const TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Writes until the leader has purged the entries that the stopped member needs. Until then, it would catch up from the log.
+async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
+    let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
+    query::until("the purge", TIMEOUT, async || {
+        kv.put(PutRequest { key: "purge".into(), ..PutRequest::default() }).await.ok()?;
+        let mut logs = fixture.cluster.members.iter().map(|member| member.process.log_text());
+        logs.any(|log| log.contains("sending a snapshot")).then_some(())
+    })
+    .await;
+}
+
 /// The member shuts down cleanly without finishing, and has all data after its next start.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_interrupts_a_snapshot_install() {
@@ -35,6 +46,7 @@ async fn shutdown_interrupts_a_snapshot_install() {
         let request = TxnRequest { success, ..TxnRequest::default() };
         query::until("a txn", TIMEOUT, async || kv.txn(request.clone()).await.ok()).await;
     }
+    wait_for_the_purge(&fixture, leader).await;
     let process = &mut fixture.cluster.members[behind].process;
     process.start().unwrap();
     let has_begun = async || process.log_text().contains("applying snapshot").then_some(());
@@ -65,6 +77,7 @@ async fn a_member_without_room_for_the_snapshot_exits() {
         let put = PutRequest { key, value, ..PutRequest::default() };
         query::until("a put", TIMEOUT, async || kv.put(put.clone()).await.ok()).await;
     }
+    wait_for_the_purge(&fixture, leader).await;
     let process = &mut fixture.cluster.members[behind].process;
     let disk =
         Tmpfs::mount_with_contents(&process.log.with_extension("").join("member/snap"), "16m");
