@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use quorate_client::Config;
 
+use super::tolerance::POLL_SKEW;
 use super::{
     ClusterSnapshot, Collector, CollectorOptions, MemberId, MemberSnapshot, PeerContact,
     PeerReport, STALL_AFTER,
@@ -118,8 +119,7 @@ fn is_measured(member: &MemberSnapshot) -> bool {
 fn is_suspect(member: &MemberSnapshot) -> bool {
     let Some(progress) = member.progress.known() else { return false };
     let stalled = progress.apply_stalled.max(progress.proposals_stalled);
-    // Polls of one round are not simultaneous, so a busy member often appears stalled for a moment.
-    let is_undecided = (ONCE_INTERVAL / 2..STALL_AFTER).contains(&stalled);
+    let is_undecided = (POLL_SKEW..STALL_AFTER).contains(&stalled);
     let is_just_lost = |report: &PeerReport| matches!(report.says, PeerContact::HasLost { since } if since < STALL_AFTER);
     is_undecided
         || member.consensus_delay.is_pending()

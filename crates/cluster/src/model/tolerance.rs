@@ -10,6 +10,9 @@ use super::{
 /// Three default election timeouts. A shorter pause is a matter for the latency rules.
 pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
 
+/// A shorter stall means nothing. Polls of one round are not simultaneous, so a busy member often appears stalled for a moment.
+pub(super) const POLL_SKEW: Duration = Duration::from_millis(ONCE_INTERVAL.as_millis() as u64 / 2);
+
 /// Bounds the search through combinations of failures. Seven voters tolerate this many.
 const FAILURES_MAX: usize = 3;
 
@@ -26,10 +29,9 @@ impl MemberSnapshot {
         Some(lost(self, other)?.min(lost(other, self)?))
     }
 
-    /// Whether it has applied nothing since an earlier round of polling saw newer entries. Within one round, polls are
-    /// not simultaneous, so a busy member often appears stalled for a moment.
+    /// Whether it has applied nothing since an earlier round of polling saw newer entries.
     pub(crate) fn has_missed_a_round(&self) -> bool {
-        self.progress.known().is_some_and(|it| it.apply_stalled >= ONCE_INTERVAL / 2)
+        self.progress.known().is_some_and(|it| it.apply_stalled >= POLL_SKEW)
     }
 
     /// Whether it reports a stalled disk, or is a voter that applies nothing although it believes it has a leader.

@@ -243,12 +243,12 @@ pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String
 }
 
 #[cfg(test)]
-mod tests {
+pub(super) mod tests {
     use super::*;
     use crate::model::{Value, samples};
     use std::time::Duration;
 
-    fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
+    pub(in crate::plan) fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
         let checks = plan.checks.iter().filter(|check| check.verdict == verdict);
         checks.map(|check| check.found.as_str()).collect()
     }

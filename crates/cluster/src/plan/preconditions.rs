@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::{Action, Check, Verdict, checks, nospace, promote, space};
+use super::{Action, Check, Verdict, checks, members, nospace, promote, space};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
 
 /// The checks for one step. Empty for a step that verifies its own condition.
@@ -26,17 +26,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             checks::new_peer_urls(cluster, peer_urls),
             checks::one_change_at_a_time(cluster),
         ],
-        Action::RemoveMember { id } => {
-            let member = cluster.member(*id);
-            let mut found = vec![
-                checks::serving(cluster),
-                checks::known(member, id),
-                checks::majority_without(cluster, member),
-            ];
-            found.extend(checks::unverified_majority(cluster, member));
-            found.extend(member.and_then(|member| checks::confirmed_down(cluster, member)));
-            found
-        }
+        Action::RemoveMember { id } => members::remove_checks(cluster, *id),
         Action::PromoteMember { id } => {
             let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
             found.into_iter().chain(promote::fitness(cluster, *id)).collect()

@@ -120,12 +120,8 @@ pub(crate) fn ready_share(
 mod tests {
     use super::*;
     use crate::model::{Progress, Value, samples};
+    use crate::plan::members::tests::found;
     use std::time::Duration;
-
-    fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
-        let checks = plan.checks.iter().filter(|check| check.verdict == verdict);
-        checks.map(|check| check.found.as_str()).collect()
-    }
 
     #[test]
     fn a_learner_that_is_cut_off_is_not_promoted() {
