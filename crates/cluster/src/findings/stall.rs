@@ -14,15 +14,16 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         };
     };
     // Followers' proposals wait for the leader, so only pending proposals on the leader indicate a cause.
-    if findings.is_empty() && !cluster.is_quorum_lost() && !is_only_abandoned(cluster, leader) {
+    if findings.is_empty() && !cluster.is_quorum_lost() && !is_probably_abandoned(cluster, leader) {
         findings.extend(not_committing(leader));
     }
     Verdict::Checked(findings)
 }
 
-/// Whether a proposal that is pending on the leader can only be one that it forwarded to its predecessor, and that now
-/// waits for its timeout. A hung WAL would block etcd's reads too, and Quorate reports one itself.
-fn is_only_abandoned(cluster: &ClusterSnapshot, leader: &MemberSnapshot) -> bool {
+/// Whether a proposal that is pending on the leader is probably one that it forwarded to its predecessor, and that now
+/// waits for its timeout. A hung WAL would block etcd's reads too, and Quorate reports one itself. Release f015747 does
+/// not, so its hung WAL can be missed.
+fn is_probably_abandoned(cluster: &ClusterSnapshot, leader: &MemberSnapshot) -> bool {
     leader.linearizable_read.known().is_some()
         && !cluster.members.iter().any(|member| cluster.is_left_behind(member))
 }
