@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::future::BoxFuture;
 use jiff::Timestamp;
 
 use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
@@ -48,6 +49,31 @@ impl MultiStore {
 
     fn stores(&self) -> impl Iterator<Item = &Arc<dyn SnapshotStore>> {
         self.replicas.iter().map(|replica| &replica.store)
+    }
+
+    /// The responses of the stores that are available. Fails only if none is.
+    async fn collect_available<'a, T>(
+        &'a self,
+        request: impl Fn(&'a dyn SnapshotStore) -> BoxFuture<'a, Result<T>>,
+    ) -> Result<Vec<T>> {
+        let (mut responses, mut last) = (Vec::new(), None);
+        for (number, Replica { store, .. }) in self.by_health() {
+            if !responses.is_empty() && self.is_in_cooldown(number) {
+                continue;
+            }
+            match request(store.as_ref()).await {
+                Ok(response) => responses.push(response),
+                Err(error) => {
+                    tracing::warn!(store = %store.describe(), %error, "cannot list the store");
+                    self.note_failure(number, &error);
+                    last = Some(error);
+                }
+            }
+        }
+        match last {
+            Some(error) if responses.is_empty() => Err(error),
+            _ => Ok(responses),
+        }
     }
 }
 
@@ -136,33 +162,18 @@ impl SnapshotStore for MultiStore {
 
     /// Lists the union of all stores. If sizes differ, the smaller copy is assumed to be truncated.
     async fn list(&self) -> Result<Vec<StoredObject>> {
-        let (mut all, mut last) = (BTreeMap::new(), None);
-        let mut n_answers = 0;
-        for (number, Replica { store, .. }) in self.by_health() {
-            if n_answers > 0 && self.is_in_cooldown(number) {
-                continue;
-            }
-            match store.list().await {
-                Ok(objects) => {
-                    n_answers += 1;
-                    for object in objects {
-                        let known = all.entry(object.name.clone()).or_insert(object.clone());
-                        if known.size < object.size {
-                            *known = object;
-                        }
-                    }
-                }
-                Err(error) => {
-                    tracing::warn!(store = %store.describe(), %error, "cannot list the store");
-                    self.note_failure(number, &error);
-                    last = Some(error);
-                }
+        let mut all = BTreeMap::new();
+        for object in self.collect_available(|store| store.list()).await?.into_iter().flatten() {
+            let known = all.entry(object.name.clone()).or_insert(object.clone());
+            if known.size < object.size {
+                *known = object;
             }
         }
-        match last {
-            Some(error) if n_answers == 0 => Err(error),
-            _ => Ok(all.into_values().collect()),
-        }
+        Ok(all.into_values().collect())
+    }
+
+    async fn is_listed(&self, name: &str) -> Result<bool> {
+        Ok(self.collect_available(|store| store.is_listed(name)).await?.contains(&true))
     }
 
     async fn delete(&self, name: &str) -> Result<()> {

@@ -132,11 +132,16 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         self.put_bytes(name, bytes).await.map(|()| true)
     }
 
-    /// Returns `None` if the object does not exist.
+    /// Returns `None` if the object does not exist. With several stores, that requires a response from all of them.
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>>;
 
-    /// Lists all objects, sorted by name.
+    /// Lists all objects, sorted by name. With several stores, those that fail are skipped.
     async fn list(&self) -> Result<Vec<StoredObject>>;
+
+    /// Whether [`SnapshotStore::list`] would return the object, without the cost of a listing.
+    async fn is_listed(&self, name: &str) -> Result<bool> {
+        Ok(self.stat(name).await?.is_some())
+    }
 
     /// Removes an object. A missing object is not an error.
     async fn delete(&self, name: &str) -> Result<()>;

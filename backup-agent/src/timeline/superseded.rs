@@ -27,9 +27,10 @@ pub async fn mark_superseded(store: &dyn SnapshotStore, backup: &Manifest) {
     }
 }
 
-/// Call after storing a delta, and before reporting it as recorded.
+/// Call after storing a delta, and before reporting it as recorded. Like a restore, this ignores an unavailable store if
+/// another one responds.
 pub async fn is_superseded(store: &dyn SnapshotStore, timeline: &str) -> Result<bool> {
-    if store.stat(&marker_object(timeline)).await?.is_none() {
+    if !store.is_listed(&marker_object(timeline)).await? {
         return Ok(false);
     }
     // The marker alone is not enough, because it remains after the next timeline has been deleted.

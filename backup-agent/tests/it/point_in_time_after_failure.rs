@@ -96,11 +96,11 @@ async fn every_revision_restores_despite_a_failing_store() {
     put_many(&member, "k", 5, 10).await;
     let dir = tempfile::tempdir().expect("a temporary directory");
     let (good, bad) = (dir.path().join("good"), dir.path().join("bad"));
-    std::fs::write(&bad, "no folder").expect("written");
+    std::fs::write(&bad, "not a directory").expect("written");
     let both = format!("file://{},file://{}", text(&bad), text(&good));
     let take = Agent::default().with("--store", &both).with("--stores-needed", "1");
     let store = Agent::with_directory(&good);
-    let recorder =
+    let mut recorder =
         Running::recorder(&take.clone().with("--endpoints", &cluster.endpoints()), "200ms");
     store.wait_for_backups(1).await;
     let middle = put_many(&member, "a", 5, 10).await;
@@ -108,7 +108,7 @@ async fn every_revision_restores_despite_a_failing_store() {
     store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
     let last = put_many(&member, "b", 5, 10).await;
     store.wait_recorded(last).await;
-    drop(recorder);
+    recorder.terminate();
 
     let listed = store.run(&["list", "--output", "json"]).await.ok().json();
     let newest = listed["backups"].as_array().expect("backups").last().expect("two").clone();
@@ -127,4 +127,32 @@ async fn every_revision_restores_despite_a_failing_store() {
     let checked = wanted.run(&["check"]).await.fails(9);
     assert!(checked.stderr.contains(text(&bad)), "{}", checked.stderr);
     take.run(&["check"]).await.ok();
+}
+
+/// Each round of this recorder has changes to store, so it never confirms its position while idle.
+#[tokio::test(flavor = "multi_thread")]
+async fn recording_of_a_busy_cluster_is_confirmed_despite_a_failing_store() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let member = client(&cluster.endpoints()).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let (good, bad) = (dir.path().join("good"), dir.path().join("bad"));
+    std::fs::write(&bad, "not a directory").expect("written");
+    let both = format!("file://{},file://{}", text(&bad), text(&good));
+    let agent = Agent::default().with("--store", &both).with("--stores-needed", "1");
+    let connected = agent.clone().with("--endpoints", &cluster.endpoints());
+    connected.run(&["backup", "now"]).await.ok();
+    put_many(&member, "k", 5, 10).await;
+
+    let _recorder = Running::recorder(&connected, "200ms");
+    let load = async {
+        loop {
+            put_many(&member, "k", 5, 10).await;
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! {
+        () = agent.wait_recording() => {}
+        () = load => {}
+    }
+    agent.run(&["check"]).await.ok();
 }
