@@ -8,6 +8,7 @@ mod balancer;
 mod cluster;
 mod corrupt;
 mod data;
+mod lost_response;
 mod membership;
 mod space;
 
