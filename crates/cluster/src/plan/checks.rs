@@ -156,9 +156,18 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
 
 /// While the voters' data differs, removing one of those that agree can cost the majority that shows which data is right.
 pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
+    let wanted = "remaining voters hold the same data";
     let is_voter = voters(cluster).any(|voter| voter.id == id && voter.state.is_reached());
     let differ_without = |id| Agreement::of(cluster, &[id]) == Agreement::Different;
-    if !is_voter || !differ_without(id) {
+    if !is_voter {
+        return None;
+    }
+    if Agreement::of(cluster, &[]) == Agreement::Unknown {
+        let found = "the voters' data was not fully compared. To compare it first, run `quoratectl doctor \
+                     --force-hashes`, which pauses each etcd member in turn";
+        return Some(Check::new(wanted, found, false, Verdict::Warns));
+    }
+    if !differ_without(id) {
         return None;
     }
     let odd = voters(cluster).find(|voter| !differ_without(voter.id));
@@ -169,7 +178,7 @@ pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Opt
         })
     );
     let verdict = if odd.is_some() { Verdict::Blocks } else { Verdict::Warns };
-    Some(Check::new("remaining voters hold the same data", found, false, verdict))
+    Some(Check::new(wanted, found, false, verdict))
 }
 
 /// An unresponsive member may only be removed on evidence that it is down.

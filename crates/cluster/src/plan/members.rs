@@ -16,20 +16,32 @@ pub fn add(
     peer_urls: Vec<String>,
     is_learner: bool,
 ) -> Plan {
-    let before = quorum(cluster);
-    let mut checks = vec![
-        serving(cluster),
-        no_voter_down(cluster),
-        new_peer_urls(cluster, &peer_urls),
-        one_change_at_a_time(cluster),
-    ];
+    let mut checks = add_checks(cluster, &peer_urls, is_learner);
     checks.extend(same_data(cluster, &[]));
     if !is_learner {
         let found = "the member votes immediately: it is safer to add a learner and promote it once it has caught up";
         checks.push(Check::new("member joins as a learner", found, false, Verdict::Warns));
     }
-    let after = Quorum { voters: before.voters + usize::from(!is_learner), up: before.up };
-    if after.margin().is_none() {
+    let effect = majorities(quorum(cluster), with_unstarted(cluster, is_learner));
+    let step = add_step(&Etcdctl::of(cluster), name, peer_urls, is_learner);
+    single_step_plan(cluster, step, checks, &[&effect], "Remove the new member by its ID.")
+}
+
+/// The checks for any addition. The runner repeats them.
+pub(super) fn add_checks(
+    cluster: &ClusterSnapshot,
+    peer_urls: &[String],
+    is_learner: bool,
+) -> Vec<Check> {
+    let mut checks = vec![
+        serving(cluster),
+        no_voter_down(cluster),
+        new_peer_urls(cluster, peer_urls),
+        one_change_at_a_time(cluster),
+    ];
+    let (before, after) = (quorum(cluster), with_unstarted(cluster, is_learner));
+    // A voter that is down has its own check, with different advice.
+    if !is_learner && after.margin().is_none() && no_voter_down(cluster).verdict == Verdict::Holds {
         // Growing a single voter to two cannot avoid the outage.
         let (advice, verdict) = match before.up == before.voters {
             true => ("have it ready to start", Verdict::Warns),
@@ -43,18 +55,15 @@ pub fn add(
             after.voters,
             after.needed()
         );
-        let check = Check::new("quorum is kept while the member starts", found, false, verdict);
-        // A voter that is down has its own check, with different advice.
-        checks.extend(Some(check).filter(|_| no_voter_down(cluster).verdict == Verdict::Holds));
+        checks.push(Check::new("quorum is kept while the member starts", found, false, verdict));
     }
-    let step = add_step(&Etcdctl::of(cluster), name, peer_urls, is_learner);
-    single_step_plan(
-        cluster,
-        step,
-        checks,
-        &[&majorities(before, after)],
-        "Remove the new member by its ID.",
-    )
+    checks
+}
+
+/// The voter counts between adding a member and starting it.
+fn with_unstarted(cluster: &ClusterSnapshot, is_learner: bool) -> Quorum {
+    let before = quorum(cluster);
+    Quorum { voters: before.voters + usize::from(!is_learner), up: before.up }
 }
 
 pub(super) fn add_step(
@@ -246,6 +255,7 @@ pub(super) fn majorities_at(before: Quorum, after: Quorum, when: &str) -> String
 pub(super) mod tests {
     use super::*;
     use crate::model::{Value, samples};
+    use crate::plan::preconditions::blocking;
     use std::time::Duration;
 
     pub(in crate::plan) fn found(plan: &Plan, verdict: Verdict) -> Vec<&str> {
@@ -289,8 +299,22 @@ pub(super) mod tests {
         let urls = || vec!["http://10.0.0.9:2380".to_owned()];
         assert!(add(&cluster, "n9", urls(), false).is_blocked());
         assert!(!add(&cluster, "n9", urls(), true).is_blocked());
+        let planned_earlier = add(&samples::healthy(), "n9", urls(), false);
+        assert!(blocking(&planned_earlier.steps[0].action, &cluster).is_some());
         assert!(move_leader(&cluster, cluster.members[2].id).is_blocked());
         assert_eq!(all_healthy(&cluster).found, "unhealthy members: n3");
+    }
+
+    #[test]
+    fn removing_a_working_voter_warns_if_the_data_was_not_compared() {
+        let mut cluster = samples::healthy();
+        cluster.audit.revisions = None;
+        let id = cluster.members[1].id;
+        let plan = remove(&cluster, id);
+        let [warning] = found(&plan, Verdict::Warns)[..] else { panic!("{plan:#?}") };
+        assert!(warning.contains("--force-hashes"), "{warning}");
+        samples::mark_dead(&mut cluster.members[1], Duration::from_secs(9));
+        assert_eq!(found(&remove(&cluster, id), Verdict::Warns), [""; 0]);
     }
 
     #[test]

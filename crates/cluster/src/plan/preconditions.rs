@@ -20,21 +20,21 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             checks::leads(cluster, leader.id()),
             checks::can_lead(cluster, cluster.member(*to)),
         ],
-        Action::AddMember { peer_urls, .. } => vec![
-            checks::serving(cluster),
-            checks::no_voter_down(cluster),
-            checks::new_peer_urls(cluster, peer_urls),
-            checks::one_change_at_a_time(cluster),
-        ],
+        Action::AddMember { peer_urls, is_learner } => {
+            members::add_checks(cluster, peer_urls, *is_learner)
+        }
         Action::RemoveMember { id } => members::remove_checks(cluster, *id),
         Action::PromoteMember { id } => {
             let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
             found.into_iter().chain(promote::fitness(cluster, *id)).collect()
         }
-        Action::PromoteAdded { peer_urls } => vec![
-            checks::serving(cluster),
-            checks::known(added(cluster, peer_urls), "the new member"),
-        ],
+        Action::PromoteAdded { peer_urls } => {
+            let member = added(cluster, peer_urls);
+            let mut found = vec![checks::serving(cluster), checks::known(member, "the new member")];
+            let learner = member.filter(|member| member.is_learner);
+            found.extend(learner.into_iter().flat_map(|it| promote::fitness_of_added(cluster, it)));
+            found
+        }
         Action::UpdatePeerUrls { id, .. } => {
             vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
         }
@@ -62,14 +62,19 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
     }
 }
 
+/// Why the step must not run now.
+pub(super) fn blocking(action: &Action, cluster: &ClusterSnapshot) -> Option<String> {
+    let mut checks = conditions(action, cluster).into_iter();
+    checks.find(|check| check.verdict == Verdict::Blocks).map(|check| check.found)
+}
+
 /// How long to wait for a failing check to pass. For example, a member that was just defragmented or added needs a
 /// moment to catch up.
 pub(super) fn retry_timeout(action: &Action) -> Duration {
     match action {
-        Action::Defragment { .. } => Duration::from_secs(60),
+        Action::Defragment { .. } | Action::PromoteAdded { .. } => Duration::from_secs(60),
         // etcd rejects membership changes until all members have been connected for five seconds.
-        Action::PromoteAdded { .. }
-        | Action::Disarm { .. }
+        Action::Disarm { .. }
         | Action::DisarmCorrupt
         | Action::MoveLeader { .. }
         | Action::AddMember { .. }

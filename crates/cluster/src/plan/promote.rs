@@ -4,7 +4,7 @@
 use super::checks::{known, quorum, same_data, serving};
 use super::command::Etcdctl;
 use super::members::{majorities, single_step_plan};
-use super::nospace::learner_has_room;
+use super::nospace::{below_quota, learner_has_room};
 use super::space::set;
 use super::{Action, Check, Plan, Step, Verdict};
 use crate::findings::{Agreement, differs_from_a_voter};
@@ -48,6 +48,15 @@ pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<
     let learner = cluster.member(id);
     let replication = learner.and_then(|learner| replication(cluster, learner));
     data.into_iter().chain(learner.and_then(learner_has_room)).chain(replication)
+}
+
+/// The conditions on a learner that the running plan has added. It started empty and copied the leader, so its data is
+/// no more in doubt than the voters', and a repair promotes it while the CORRUPT alarm is still active.
+pub(super) fn fitness_of_added(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Vec<Check> {
+    // A nearly full cluster must still be able to replace a member.
+    let voters_have_room = below_quota(cluster).verdict == Verdict::Holds;
+    let room = learner_has_room(learner).filter(|_| voters_have_room);
+    room.into_iter().chain(replication(cluster, learner)).collect()
 }
 
 /// The new quorum may need the learner at once. Its share of a long log stays high long after it has been cut off.
@@ -121,7 +130,27 @@ mod tests {
     use super::*;
     use crate::model::{Progress, Value, samples};
     use crate::plan::members::tests::found;
+    use crate::plan::preconditions::blocking;
     use std::time::Duration;
+
+    /// Whether a plan that has added `n3` refuses to promote it.
+    fn is_added_blocked(cluster: &ClusterSnapshot) -> bool {
+        let peer_urls = cluster.members[2].peer_urls.clone();
+        blocking(&Action::PromoteAdded { peer_urls }, cluster).is_some()
+    }
+
+    #[test]
+    fn an_added_learner_needs_room_unless_the_voters_are_full_too() {
+        let fill = |member: &mut MemberSnapshot| {
+            (member.db_size, member.db_quota) = (Value::Known(95), Value::Known(100));
+        };
+        let mut cluster = samples::healthy();
+        cluster.members[2].is_learner = true;
+        fill(&mut cluster.members[2]);
+        assert!(is_added_blocked(&cluster));
+        cluster.members.iter_mut().for_each(fill);
+        assert!(!is_added_blocked(&cluster));
+    }
 
     #[test]
     fn a_learner_that_is_cut_off_is_not_promoted() {
@@ -129,7 +158,9 @@ mod tests {
             let mut cluster = samples::healthy();
             cluster.members[2].is_learner = true;
             change(&mut cluster);
-            promote(&cluster, cluster.members[2].id).is_blocked()
+            let is_blocked = promote(&cluster, cluster.members[2].id).is_blocked();
+            assert_eq!(is_added_blocked(&cluster), is_blocked);
+            is_blocked
         };
         assert!(!is_blocked(|_| {}));
         assert!(is_blocked(|cluster| cluster.members[2].leader = Value::Known(None)));

@@ -1,11 +1,9 @@
 //! Plans that add or replace a member. The new member always joins as a learner, so it does not count toward quorum
 //! until it has caught up.
 
-use super::checks::{
-    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data, serving, without,
-};
+use super::checks::{no_voter_down, quorum, same_data, serving, without};
 use super::command::Etcdctl;
-use super::members::{add_step, majorities, majorities_at, remove_checks, remove_step};
+use super::members::{add_checks, add_step, majorities, majorities_at, remove_checks, remove_step};
 use super::promote::promote;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
@@ -15,13 +13,8 @@ use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 pub(super) fn join(cluster: &ClusterSnapshot, name: &str, peer_urls: &[String]) -> Plan {
     let before = quorum(cluster);
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
-    let mut checks = vec![
-        serving(cluster),
-        no_voter_down(cluster),
-        new_peer_urls(cluster, peer_urls),
-        one_change_at_a_time(cluster),
-        is_named(name, peer_urls),
-    ];
+    let mut checks = add_checks(cluster, peer_urls, true);
+    checks.push(is_named(name, peer_urls));
     checks.extend(same_data(cluster, &[]));
     let new = NewMember { cluster, replaces: None, name, peer_urls };
     Plan {

@@ -10,9 +10,9 @@ use tokio::sync::{mpsc, watch};
 
 use super::checks::{is_dependable, voters};
 use super::execute::{StepError, StepOutput, execute};
-use super::preconditions::{conditions, retry_timeout};
+use super::preconditions::{blocking, conditions, retry_timeout};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
-use super::{Action, Plan, Step, Verdict, lost_response, wait};
+use super::{Action, Plan, Step, lost_response, wait};
 use crate::model::{ClusterSnapshot, Collector, MemberId};
 
 /// The first step skips the repeated checks if the plan's snapshot is younger than this.
@@ -342,10 +342,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         let is_fresh = self.at == 0 && age.unsigned_abs() <= FRESH;
         let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
         if needs_snapshot && !is_fresh {
-            let cluster = self.runner.poll().await;
-            let found = conditions(&self.step.action, &cluster);
-            let blocking = found.into_iter().find(|check| check.verdict == Verdict::Blocks);
-            return Ok(blocking.map(|check| check.found));
+            return Ok(blocking(&self.step.action, &*self.runner.poll().await));
         }
         if !self.step.action.changes_cluster() {
             return Ok(None);

@@ -7,7 +7,7 @@ use tokio::sync::watch;
 use super::checks::voters;
 use super::execute::{StepError, StepOutput, promote as promote_learner};
 use super::nospace::{below_quota, full_learner_check};
-use super::preconditions::{added, has_started};
+use super::preconditions::{added, blocking, has_started};
 use super::progress::Progress;
 use super::promote::{READY_SHARE, ready_share};
 use super::run::{PAUSE, Runner};
@@ -44,9 +44,15 @@ pub(super) async fn run(
         if stop.as_ref().is_some_and(|stop| *stop.borrow()) {
             return Err(StepError::Refused("stopped by the operator".into()));
         }
+        let cluster = runner.poll().await;
         let state = match action {
-            Action::PromoteAdded { peer_urls } => promote(runner, peer_urls, start).await?,
-            _ => check_state(&*runner.poll().await, action, start.elapsed())?,
+            // The promotion can be retried for minutes, so each attempt repeats the checks.
+            Action::PromoteAdded { peer_urls } => match blocking(action, &cluster) {
+                None => promote(runner, peer_urls, start).await?,
+                Some(reason) if start.elapsed() < PROMOTION_TIMEOUT => State::Doing(reason),
+                Some(reason) => return Err(StepError::Refused(reason)),
+            },
+            _ => check_state(&cluster, action, start.elapsed())?,
         };
         match state {
             State::Done(made) => return Ok(made),
