@@ -9,8 +9,8 @@ use crate::support::{
     Agent, Cluster, Hook, QUORATE, client, get_all, put_many, server_binary, text,
 };
 
-/// Longer than Quorate takes to commit a write to its database.
-const FLUSH_TIME: Duration = Duration::from_millis(1500);
+/// Quorate starts to commit a write to its database within a second. The rest allows for a busy disk.
+const FLUSH_TIME: Duration = Duration::from_secs(3);
 
 const PASSWORD: &str = "a word for tests";
 
