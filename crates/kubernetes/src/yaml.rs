@@ -126,8 +126,9 @@ fn resembles_other_type(text: &str) -> bool {
     );
     RESERVED.contains(&lower.as_str())
         || (!unsigned.starts_with(char::is_alphabetic) && unsigned.parse::<f64>().is_ok())
-        || after_radix
-            .any(|digits| digits.chars().all(|c| c.is_ascii_hexdigit() || "+-".contains(c)))
+        || after_radix.any(|digits| {
+            digits.trim_start_matches(['+', '-']).chars().all(|c| c.is_ascii_hexdigit())
+        })
         || is_sexagesimal
         || is_date
 }
@@ -167,6 +168,8 @@ mod tests {
         for text in ["100m", "10.96.0.1", "10.0.0.1:80", "--flag=a", "nginx:1.27", "größe", "."] {
             assert_eq!(scalar(text), text);
         }
+        let uid = "0b08e6af-7ee0-458b-abaf-5f39df8383f9";
+        assert_eq!(scalar(uid), uid);
         assert_eq!(scalar("\x1b[2J\u{202e}"), r#""\u001B[2J\u202E""#);
     }
 
