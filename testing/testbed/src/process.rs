@@ -17,6 +17,8 @@ const READY: &str = "ready to serve client requests";
 const READY_3_4: [&str; 2] = ["embed/serve.go", "serving client traffic"];
 /// The poll interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// How long to wait for SIGSTOP to take effect.
+const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A process that can be started repeatedly. Its output goes to a log file.
 pub struct Process {
@@ -157,11 +159,26 @@ impl Process {
         Ok(start.elapsed())
     }
 
-    /// Sends a signal; an error when the process is not running.
+    /// Sends a signal; an error when the process is not running. For SIGSTOP, also waits until every thread has stopped,
+    /// because on a busy host the others go on serving until one of them has handled the signal.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.pid()?)?).context("PID is zero")?;
-        Ok(kill_process(pid, signal)?)
+        kill_process(pid, signal)?;
+        let deadline = Instant::now() + STOP_TIMEOUT;
+        while signal == Signal::STOP && has_active_thread(pid) && Instant::now() < deadline {
+            std::thread::sleep(Duration::from_millis(1));
+        }
+        Ok(())
     }
+}
+
+/// Whether a thread is running or can be woken. One that waits for the disk stops before it returns to the program.
+fn has_active_thread(pid: Pid) -> bool {
+    let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero()));
+    threads.into_iter().flatten().flatten().any(|thread| {
+        let stat = fs::read_to_string(thread.path().join("stat")).unwrap_or_default();
+        stat.rsplit_once(") ").is_some_and(|(_, fields)| fields.starts_with(['R', 'S']))
+    })
 }
 
 fn is_ready(line: &str) -> bool {
