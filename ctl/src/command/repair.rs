@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome};
 use crate::print::Output;
 use crate::terminal::{print_error, print_line};
 use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
-use quorate_cluster::plan::{self, Operation, Progress, Runner, Step};
+use quorate_cluster::plan::{self, Action, Operation, Progress, Runner, Step};
 use tokio::sync::{mpsc, watch};
 
 /// Capacity of the queue of progress reports.
@@ -62,10 +62,33 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let runner = Runner::new(&session.client).with_metrics_urls(session.flags.metrics_urls.clone());
     let ((record, result), ()) =
         tokio::join!(runner.run(confirmed, progress_tx, stop), report(progress, &plan.steps, say));
-    result.map_err(guard::failure)?;
+    if let Err(error) = result {
+        let n_done = record.steps.iter().filter(|step| step.outcome == plan::Outcome::Done).count();
+        let hint = how_to_resume(&plan.steps[..n_done]).to_owned();
+        return Err(Failure { hint, ..guard::failure(error) });
+    }
     let done: Vec<String> = record.steps.into_iter().map(|step| step.what).collect();
     let lines = vec!["The repair is complete.".to_owned()];
     session.printer.print(&Output::Plain { lines, fields: vec![("done", done.into())] })
+}
+
+/// What to do about a repair that stopped after the steps in `done`. Empty if they left the membership unchanged.
+fn how_to_resume(done: &[Step]) -> &'static str {
+    let hint = |step: &Step| match step.action {
+        Action::RemoveMember { .. } => Some(
+            "The member was removed, and any CORRUPT alarm is still active. To resume, see `quoratectl repair --help`.",
+        ),
+        Action::AddMember { .. } | Action::WaitForStart { .. } => Some(
+            "The new member is a learner, and any CORRUPT alarm is still active. Find its ID with `quoratectl member \
+             list`, and resume with `quoratectl repair ID --name NAME --guarded`.",
+        ),
+        Action::PromoteAdded { .. } => Some(
+            "The new member is a voter, so do not repeat the repair. Any CORRUPT alarm is still active. Run `quoratectl \
+             doctor` on a host that reaches every member.",
+        ),
+        _ => None,
+    };
+    done.iter().rev().find_map(hint).unwrap_or_default()
 }
 
 fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
@@ -88,10 +111,15 @@ fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
     }
 }
 
-/// Prints each finished step, and the command for a step that the operator has to run.
+/// Prints each finished step, what a step is waiting for, and the command for a step that the operator has to run.
 async fn report(mut progress: mpsc::Receiver<Progress>, steps: &[Step], say: impl Fn(String)) {
+    let mut waiting_for = String::new();
     while let Some(progress) = progress.recv().await {
         match progress {
+            Progress::Doing { step, text } if text != waiting_for => {
+                say(format!("In progress: {}: {text}", steps[step].what));
+                waiting_for = text;
+            }
             Progress::Begun { step } if steps[step].action.is_manual() => {
                 say(format!("Waiting for the {}:\n  {}", steps[step].what, steps[step].command));
             }
