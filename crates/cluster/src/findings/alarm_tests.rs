@@ -6,7 +6,7 @@ use super::tests::report;
 use super::*;
 use crate::model::samples::{self, IDS};
 use crate::model::{
-    Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Value,
+    Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Value,
 };
 use crate::plan::{self, Operation};
 
@@ -191,4 +191,36 @@ fn a_database_that_has_room_again_is_not_defragmented() {
     let finding = no_space(568 << 10, 489 << 10);
     assert!(finding.evidence.contains("has room again (database 568 KiB"), "{finding:#?}");
     assert_eq!(offered(&finding), [DISARM]);
+}
+
+#[test]
+fn a_full_learner_is_not_said_to_have_room() {
+    let finding = finding("alarm", |s| {
+        add_learner(s, 4);
+        s.members[3].db_quota = s.members[3].db_size.clone();
+        s.alarms = Value::Known(vec![Alarm { member: MemberId(4), kind: AlarmKind::Nospace }]);
+    });
+    assert!(finding.evidence.starts_with("the serving voters have room"), "{finding:#?}");
+}
+
+#[test]
+fn nospace_can_be_recovered_without_a_partitioned_voter() {
+    let mut cluster = samples::nospace();
+    cluster.members[2].state = MemberState::Impaired { fault: Fault::NoLeader };
+    let alarm = finding_in(&cluster, "alarm");
+    assert!(alarm.advice.starts_with("Reconnect n3 "), "{alarm:#?}");
+    let reclaim = alarm.remedies.last().expect("a remedy");
+    let n_defragmented = reclaim.commands.iter().filter(|it| it.ends_with(" defrag")).count();
+    assert_eq!(n_defragmented, 2, "{reclaim:#?}");
+    cluster.members[..2].iter_mut().for_each(|voter| voter.db_size = Value::Known(1 << 20));
+    assert_eq!(offered(&finding_in(&cluster, "alarm")), [DISARM]);
+}
+
+#[test]
+fn a_cluster_without_a_leader_is_not_said_to_have_quorum() {
+    let finding = finding("quorum", |s| {
+        *s = samples::one_down();
+        (s.leader, s.is_serving) = (Value::Known(None), Value::Known(false));
+    });
+    assert!(finding.title.starts_with("no quorum"), "{finding:#?}");
 }

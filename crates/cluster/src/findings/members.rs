@@ -31,7 +31,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if let Some(finding) = locked_out(snapshot, member) {
             return Some(finding);
         }
-        let (severity, title, advice) = describe_state(member, is_quorum_lost)?;
+        let (severity, title, advice) = describe_state(snapshot, member)?;
         let finding = Finding::new("member-up", severity, title)
             .about([member.id])
             .evidence(peer_reports(snapshot, member))
@@ -77,12 +77,12 @@ fn broken_links(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<F
 
 /// The severity, title and advice for a member that does not respond.
 fn describe_state(
+    snapshot: &ClusterSnapshot,
     member: &MemberSnapshot,
-    is_quorum_lost: bool,
 ) -> Option<(Severity, String, &'static str)> {
     let name = member.label();
     Some(match &member.state {
-        MemberState::Dead { .. } if is_quorum_lost => (
+        MemberState::Dead { .. } if snapshot.is_quorum_lost() => (
             Severity::Warning,
             format!("{name} is dead: connection refused"),
             "Restart it with its existing data directory. Members cannot be removed or replaced without quorum.",
@@ -91,6 +91,13 @@ fn describe_state(
             Severity::Warning,
             format!("{name} is dead: connection refused"),
             "Restart it with its existing data directory. If the disk is lost, replace the member.",
+        ),
+        // Every request starts with a login, which a member cannot serve without a leader.
+        MemberState::Hung { .. } if snapshot.access.has_user() => (
+            Severity::Warning,
+            format!("{name} is hung or partitioned: it accepts connections but does not respond"),
+            "With password authentication, both look the same. Check the network between it and its peers first. Then read \
+             its log, and check its process, its disk and its free space.",
         ),
         MemberState::Hung { .. } => (
             Severity::Warning,

@@ -100,6 +100,12 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "no fault tolerance: the cluster has a single voter",
             "Grow the cluster to three members. Until then, take regular backups.",
         ),
+        Some(0) if snapshot.leader.known() == Some(&None) && !is_serving => finding(
+            Severity::Warning,
+            "no quorum: the running voters have not elected a leader",
+            "An election needs every one of them. If it takes more than a few seconds, check the network between them \
+             and their logs, and start any voter that is down.",
+        ),
         Some(0) if quorum.voters == 2 && quorum.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",

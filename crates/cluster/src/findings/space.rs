@@ -6,7 +6,7 @@ use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknow
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
 use crate::plan::{
     Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners, down_members,
-    is_quorate, reclaim_without_down_voters, reclaimable_space, returning_members, voters,
+    is_down, is_quorate, reclaim_without_down_voters, reclaimable_space, returning_members, voters,
 };
 use crate::text::bytes;
 
@@ -30,7 +30,13 @@ fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) 
                 finding.chart(Measure::DbSize).location(Location::Keys { prefix: String::new() });
             let sizes = member.map_or_else(String::new, sizes);
             if has_room_again(snapshot, thresholds) {
-                return only_disarm(snapshot, finding, &sizes);
+                let state = match member.filter(|member| !has_room(member, thresholds)) {
+                    Some(_) => format!(
+                        "the serving voters have room again, although this member may not{sizes}"
+                    ),
+                    None => format!("the database was full earlier and has room again{sizes}"),
+                };
+                return only_disarm(snapshot, finding, &state);
             }
             let evidence =
                 format!("the database exceeded its quota, so all members reject writes{sizes}");
@@ -57,23 +63,22 @@ fn sizes(member: &MemberSnapshot) -> String {
 /// Whether the database of every voter that is not down is known to be well below its quota. Reclaiming space again
 /// would not shrink the other members' databases.
 fn has_room_again(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
-    let limit = thresholds.quota_warning.min(QUOTA_HEADROOM_LIMIT);
-    voters(snapshot).filter(|voter| !voter.state.is_removable()).all(|member| {
-        let sizes = member.db_size.known().zip(member.db_quota.last());
-        sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
-    })
+    voters(snapshot).all(|voter| is_down(snapshot, voter) || has_room(voter, thresholds))
 }
 
-fn only_disarm(snapshot: &ClusterSnapshot, finding: Finding, sizes: &str) -> Finding {
+fn has_room(member: &MemberSnapshot, thresholds: &Thresholds) -> bool {
+    let limit = thresholds.quota_warning.min(QUOTA_HEADROOM_LIMIT);
+    let sizes = member.db_size.known().zip(member.db_quota.last());
+    sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
+}
+
+fn only_disarm(snapshot: &ClusterSnapshot, finding: Finding, state: &str) -> Finding {
     let advice = match returning_members(snapshot) {
         Some(caution) => format!("Disarm the alarm. Note that {}.", caution.found),
         None => "Disarm the alarm. No compaction or defragmentation is needed.".to_owned(),
     };
     let finding = finding
-        .evidence(format!(
-            "the database was full earlier and has room again{sizes}, but all members reject writes until the alarm is \
-             disarmed"
-        ))
+        .evidence(format!("{state}, but all members reject writes until the alarm is disarmed"))
         .advice(advice)
         .remedy(Remedy::by_plan(snapshot, "disarm the alarm", Operation::Disarm { member: None }));
     let why = "A full learner raises the alarm again on the next write, and cannot be defragmented while it runs.";
@@ -122,9 +127,13 @@ fn voters_down(
     down: &[&MemberSnapshot],
 ) -> Finding {
     let who = names(down.iter().copied());
+    let bring_back = match down.iter().any(|voter| voter.state.is_reached()) {
+        true => format!("Reconnect {who} to the leader"),
+        false => format!("Restart {who} with the existing data"),
+    };
     let mut advice = format!(
-        "Restart {who} with the existing data while the alarm is still active, and run `quoratectl doctor` again for \
-         the commands that reclaim the space."
+        "{bring_back} while the alarm is still active, and run `quoratectl doctor` again for the commands that \
+         reclaim the space."
     );
     let Some(commands) = reclaim_without_down_voters(snapshot) else {
         return finding.advice(advice);
@@ -143,7 +152,7 @@ fn voters_down(
     }
     let title = format!(
         "if you cannot wait for {who}: reclaim space on the other voters only. The whole cluster can stall while an \
-         etcd member is defragmented, and {who} can raise the alarm again after a restart"
+         etcd member is defragmented, and {who} can raise the alarm again when it returns"
     );
     finding.advice(advice).remedy(Remedy { commands, ..Remedy::manual(&title, &[]) })
 }

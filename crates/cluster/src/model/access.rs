@@ -29,6 +29,11 @@ impl Access {
         let variables = variables.filter(|name| name.starts_with("ETCDCTL_")).collect();
         Self { endpoints, flags, variables }
     }
+
+    /// Whether requests authenticate with a password.
+    pub(crate) fn has_user(&self) -> bool {
+        self.flags.iter().any(|flag| flag.starts_with("--user="))
+    }
 }
 
 /// Strips any `user:password@` from an endpoint.

@@ -5,8 +5,9 @@ use quorate_proto::etcdserverpb as pb;
 
 use super::checks::voters;
 use super::operation::{AccountChange, KeyScope, Permission};
+use super::promotion::{self, Promotion};
 use super::{Action, Runner, Target, consistency, files};
-use crate::model::{AlarmKind, MemberId};
+use crate::model::{AlarmKind, ClusterSnapshot, MemberId};
 
 /// The result of a successful step.
 #[derive(Debug)]
@@ -102,10 +103,16 @@ pub(super) async fn execute(
         }
         Action::RemoveMember { id } => {
             // Send the request to another member, because a member that removes itself stops before it can respond.
-            let other = leader_or_voter(runner, Some(*id)).await?;
+            let snapshot = runner.poll_except(Some(*id)).await;
+            let other = leader_or_voter(runner, &snapshot, Some(*id)).await?;
             Ok(StepOutput::Removed(other.cluster().member_remove(id.0).await?))
         }
-        Action::PromoteMember { id } => Ok(StepOutput::Promoted(promote(runner, id.0).await?)),
+        Action::PromoteMember { id } => {
+            match promotion::attempt(runner, &*runner.poll().await, *id).await? {
+                Promotion::Done(response) => Ok(StepOutput::Promoted(response)),
+                Promotion::NotReady(reason) => Err(StepError::Refused(reason)),
+            }
+        }
         Action::UpdatePeerUrls { id, peer_urls } => {
             cluster.member_update(id.0, peer_urls.clone()).await?;
             other("peer URLs updated")
@@ -206,26 +213,17 @@ async fn disarm(
 /// the revocation fails.
 const PROOF_TTL_S: i64 = 10;
 
-/// Promotes a learner. The request must go to the leader, because an etcd follower drops the credentials when it
-/// forwards it.
-pub(super) async fn promote(
-    runner: &Runner,
-    id: u64,
-) -> Result<pb::MemberPromoteResponse, StepError> {
-    Ok(leader_or_voter(runner, None).await?.cluster().member_promote(id).await?)
-}
-
 /// Connects to the leader, or to another voter if the leader is excluded or cannot be reached from here.
-async fn leader_or_voter(
+pub(super) async fn leader_or_voter(
     runner: &Runner,
+    cluster: &ClusterSnapshot,
     except: Option<MemberId>,
 ) -> Result<MemberClient, StepError> {
-    let cluster = runner.poll_except(except).await;
     let leader = cluster.leader_member().map(|leader| leader.id);
     let usable =
-        voters(&cluster).filter(|voter| voter.state.is_reached() && Some(voter.id) != except);
+        voters(cluster).filter(|voter| voter.state.is_reached() && Some(voter.id) != except);
     match usable.min_by_key(|voter| Some(voter.id) != leader) {
-        Some(voter) => Target::of(&cluster, voter).connect(runner.client()).await,
+        Some(voter) => Target::of(cluster, voter).connect(runner.client()).await,
         None => Err(StepError::Refused(
             "no other voter can be reached from here. Add one to the endpoints".into(),
         )),

@@ -23,6 +23,7 @@ mod operation;
 mod preconditions;
 mod progress;
 mod promote;
+mod promotion;
 mod repair;
 mod replace;
 mod run;
@@ -43,7 +44,7 @@ pub use execute::{StepError, StepOutput};
 pub use keys::{REGISTRY, write_checks};
 pub use members::{add as member_add, move_leader, remove as member_remove};
 pub(crate) use nospace::{
-    SHRINK_A_LEARNER, blocking_learners, down_members, reclaim_without_down_voters,
+    SHRINK_A_LEARNER, blocking_learners, down_members, is_down, reclaim_without_down_voters,
     reclaimable_space, returning_members,
 };
 pub use operation::{AccountChange, KeyScope, Operation, Permission, commands, plan};

@@ -8,7 +8,8 @@ use super::members::remove_step;
 use super::preconditions::has_started;
 use super::space::{compact_step, disarm_steps, set};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict, defragment};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberSnapshot};
+use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState};
+use crate::text::bytes;
 
 /// The quota of a member without `--quota-backend-bytes`.
 const DEFAULT_QUOTA: u64 = 2 << 30;
@@ -85,15 +86,21 @@ fn reclaim_steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<
 /// while another is down can stall the cluster. `None` if anything else blocks the recovery.
 pub(crate) fn reclaim_without_down_voters(cluster: &ClusterSnapshot) -> Option<Vec<String>> {
     let mut running = cluster.clone();
-    running.members.retain(|member| !member.state.is_removable());
+    running.members.retain(|member| !is_down(cluster, member));
     let steps =
         reclaim_steps(&running, &defragment::rolling_order(running.members.iter().collect()));
     (!recover(&running).is_blocked()).then(|| steps.into_iter().map(|step| step.command).collect())
 }
 
-/// The members that have data but are down, so that their databases cannot be measured or shrunk.
+/// Whether the member misses a compaction: it has failed, or is cut off from a cluster that serves without it.
+pub(crate) fn is_down(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
+    let is_leaderless = member.state == MemberState::Impaired { fault: Fault::NoLeader };
+    member.state.is_removable() || (is_leaderless && cluster.is_left_behind(member))
+}
+
+/// The members that have data but are down, so that their databases cannot be shrunk.
 pub(crate) fn down_members(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    cluster.members.iter().filter(|member| member.state.is_removable() && has_started(member))
+    cluster.members.iter().filter(|member| is_down(cluster, member) && has_started(member))
 }
 
 fn is_a_voter_down(cluster: &ClusterSnapshot) -> bool {
@@ -103,7 +110,8 @@ fn is_a_voter_down(cluster: &ClusterSnapshot) -> bool {
 fn voters_healthy(cluster: &ClusterSnapshot) -> Check {
     let mut check = all_healthy(cluster);
     if is_a_voter_down(cluster) {
-        check.found += "; restart each voter that is down, or remove it if it is lost";
+        check.found +=
+            "; bring back each voter that is down or cut off, or remove it if it is lost";
     }
     check
 }
@@ -224,9 +232,12 @@ fn is_full(member: &MemberSnapshot, bytes: Option<&u64>) -> bool {
 /// The voters' databases are small enough that a disarmed alarm would not return immediately.
 pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
     let wanted = "every voter's database is below 90% of its quota";
-    let share = |voter: &MemberSnapshot| quota_share(voter, voter.db_size.known());
+    // A voter that is cut off reports its size, but cannot raise the alarm until it returns.
+    let share = |voter: &MemberSnapshot| {
+        quota_share(voter, voter.db_size.known()).filter(|_| !is_down(cluster, voter))
+    };
     let full: Vec<_> =
-        voters(cluster).filter(|voter| is_full(voter, voter.db_size.known())).collect();
+        voters(cluster).filter(|voter| share(voter) >= Some(QUOTA_HEADROOM_LIMIT)).collect();
     if full.is_empty() {
         return match voters(cluster).find(|voter| share(voter).is_none()) {
             Some(voter) => {
@@ -294,16 +305,26 @@ pub(super) fn full_learner_check(cluster: &ClusterSnapshot) -> Option<Check> {
     (!names.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
 }
 
-/// The learner would not raise the alarm as a voter. `None` if its size or quota is unknown.
-pub(super) fn learner_has_room(learner: &MemberSnapshot) -> Option<Check> {
+/// The learner would not raise the alarm. `None` if its size or quota is unknown.
+pub(super) fn learner_has_room(
+    cluster: &ClusterSnapshot,
+    learner: &MemberSnapshot,
+) -> Option<Check> {
     let percent = quota_share(learner, learner.db_size.known())? * 100.0;
     let has_room = !is_full(learner, learner.db_size.known());
     let mut found = format!("the learner has used {percent:.0}% of its quota");
     if !has_room {
-        found += &format!(
-            ", and can raise the NOSPACE alarm as a voter: remove it, or {SHRINK_A_LEARNER}. If live data fills it, \
-             raise its --quota-backend-bytes"
-        );
+        let theirs = voters(cluster).filter_map(|voter| voter.db_quota.last()).min();
+        let advice = match learner.db_quota.last().zip(theirs) {
+            Some((own, theirs)) if own < theirs => format!(
+                "its quota is only {}, so restart it with the voters' --quota-backend-bytes={theirs}",
+                bytes(*own)
+            ),
+            _ => format!(
+                "remove it, or {SHRINK_A_LEARNER}. If live data fills it, raise its --quota-backend-bytes"
+            ),
+        };
+        found += &format!(", and can raise the NOSPACE alarm: {advice}");
     }
     Some(Check::new(
         "learner's database is below 90% of its quota",

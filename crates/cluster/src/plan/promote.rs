@@ -47,7 +47,7 @@ pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<
     });
     let learner = cluster.member(id);
     let replication = learner.and_then(|learner| replication(cluster, learner));
-    data.into_iter().chain(learner.and_then(learner_has_room)).chain(replication)
+    data.into_iter().chain(learner.and_then(|it| learner_has_room(cluster, it))).chain(replication)
 }
 
 /// The conditions on a learner that the running plan has added. It started empty and copied the leader, so its data is
@@ -55,7 +55,7 @@ pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<
 pub(super) fn fitness_of_added(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Vec<Check> {
     // A nearly full cluster must still be able to replace a member.
     let voters_have_room = below_quota(cluster).verdict == Verdict::Holds;
-    let room = learner_has_room(learner).filter(|_| voters_have_room);
+    let room = learner_has_room(cluster, learner).filter(|_| voters_have_room);
     room.into_iter().chain(replication(cluster, learner)).collect()
 }
 
@@ -148,6 +148,12 @@ mod tests {
         cluster.members[2].is_learner = true;
         fill(&mut cluster.members[2]);
         assert!(is_added_blocked(&cluster));
+        let quota = cluster.members[0].db_quota.last().expect("a quota");
+        let reason = found(&promote(&cluster, cluster.members[2].id), Verdict::Blocks).join("");
+        assert!(
+            reason.ends_with(&format!("the voters' --quota-backend-bytes={quota}")),
+            "{reason}"
+        );
         cluster.members.iter_mut().for_each(fill);
         assert!(!is_added_blocked(&cluster));
     }

@@ -107,10 +107,11 @@ pub(super) fn learners_not_corrupt(cluster: &ClusterSnapshot) -> impl Iterator<I
 fn voters_respond(cluster: &ClusterSnapshot) -> Check {
     let silent = voters(cluster).find(|voter| !voter.state.is_reached());
     let found = silent.map_or_else(String::new, |voter| {
-        format!(
-            "{} is not responding, so its data cannot be compared: bring it back, or remove it if it is lost",
-            voter.label()
-        )
+        let fix = match voter.state.is_alive() {
+            true => "run this on a host that reaches every member",
+            false => "bring it back, or remove it if it is lost",
+        };
+        format!("{} is not responding, so its data cannot be compared: {fix}", voter.label())
     });
     Check::new("all voters are responding", found, silent.is_none(), Verdict::Blocks)
 }

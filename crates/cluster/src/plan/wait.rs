@@ -5,11 +5,12 @@ use std::time::{Duration, Instant};
 use tokio::sync::watch;
 
 use super::checks::voters;
-use super::execute::{StepError, StepOutput, promote as promote_learner};
+use super::execute::{StepError, StepOutput};
 use super::nospace::{below_quota, full_learner_check};
 use super::preconditions::{added, blocking, has_started};
 use super::progress::Progress;
 use super::promote::{READY_SHARE, ready_share};
+use super::promotion::{self, Promotion};
 use super::run::{PAUSE, Runner};
 use super::{Action, Check, Verdict};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
@@ -46,12 +47,14 @@ pub(super) async fn run(
         }
         let cluster = runner.poll().await;
         let state = match action {
-            // The promotion can be retried for minutes, so each attempt repeats the checks.
-            Action::PromoteAdded { peer_urls } => match blocking(action, &cluster) {
-                None => promote(runner, peer_urls, start).await?,
-                Some(reason) if start.elapsed() < PROMOTION_TIMEOUT => State::Doing(reason),
-                Some(reason) => return Err(StepError::Refused(reason)),
-            },
+            Action::PromoteAdded { peer_urls } => {
+                match promote(runner, &cluster, action, peer_urls).await? {
+                    State::Doing(reason) if start.elapsed() >= PROMOTION_TIMEOUT => {
+                        return Err(StepError::Refused(reason));
+                    }
+                    state => state,
+                }
+            }
             _ => check_state(&cluster, action, start.elapsed())?,
         };
         match state {
@@ -97,7 +100,9 @@ fn check_state(
                 // The member is running, but its progress cannot be read from here. It is safe to continue, because the
                 // leader rejects the promotion until the member has caught up.
                 None if member.is_some_and(|member: &MemberSnapshot| member.state.is_running()) => {
-                    done("running; the leader checks its progress on promotion")
+                    done(
+                        "running, but it cannot be queried from here: its quota is not checked, and the leader checks its progress",
+                    )
                 }
                 None => Ok(State::Doing("not responding yet".into())),
             }
@@ -119,27 +124,25 @@ fn check_state(
     }
 }
 
-/// Requests the promotion, which is retried until the leader considers the learner ready.
+/// One attempt at the promotion. Attempts can go on for minutes, so each repeats the checks.
 async fn promote(
     runner: &Runner,
+    cluster: &ClusterSnapshot,
+    action: &Action,
     peer_urls: &[String],
-    start: Instant,
 ) -> Result<State, StepError> {
     use quorate_client::EtcdError as E;
-    let client = runner.client();
-    let list = client.cluster().member_list().await?;
-    let is_added = |url: &String| peer_urls.contains(url);
-    let Some(member) = list.members.iter().find(|m| m.peer_ur_ls.iter().any(is_added)) else {
-        return Err(StepError::Refused("the new member was removed by another client".into()));
-    };
-    if !member.is_learner {
-        return Ok(State::Done(StepOutput::Other("promoted".into())));
+    if let Some(reason) = blocking(action, cluster) {
+        return Ok(State::Doing(reason));
     }
-    match promote_learner(runner, member.id).await {
-        Ok(answer) => Ok(State::Done(StepOutput::Promoted(answer))),
+    let Some(learner) = added(cluster, peer_urls).filter(|member| member.is_learner) else {
+        return Ok(State::Done(StepOutput::Other("promoted".into())));
+    };
+    match promotion::attempt(runner, cluster, learner.id).await {
+        Ok(Promotion::Done(response)) => Ok(State::Done(StepOutput::Promoted(response))),
+        Ok(Promotion::NotReady(reason)) => Ok(State::Doing(reason)),
         Err(StepError::Call(error))
-            if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster))
-                && start.elapsed() < PROMOTION_TIMEOUT =>
+            if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster)) =>
         {
             Ok(State::Doing(error.message()))
         }

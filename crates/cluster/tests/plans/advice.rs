@@ -174,3 +174,23 @@ async fn a_learner_that_corrupt_names_is_removed_before_the_disarm() {
         writes_succeed(&client).await;
     }
 }
+
+/// With one voter, the new quorum needs the learner. etcd itself would promote it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_learner_that_fails_after_planning_is_not_promoted() {
+    for server in both() {
+        for fail in [|it: &mut Cluster| it.pause(1), |it: &mut Cluster| it.kill(1)] {
+            let (mut cluster, client, member) = with_learner(&server, 1).await;
+            let promote = Operation::Promote { member };
+            let snapshot = until_allowed(&client, &promote).await;
+            fail(&mut cluster);
+            let error =
+                run_on(&client, &snapshot, &promote).await.1.expect_err("the learner failed");
+            assert!(
+                error.changed_nothing() && error.reason().starts_with("the learner"),
+                "{error}"
+            );
+            put(&client, "k", b"v".to_vec()).await.expect("the voter still has quorum");
+        }
+    }
+}
