@@ -55,8 +55,16 @@ async fn permissions_arrive_with_a_snapshot() {
     let mut fixture = Fixture::start(&ours(), 3, &flags);
     fixture.cluster.members[2].process.kill().unwrap();
     let (root, _) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
-    for n in 0..200 {
-        root.put("filler", &n.to_string()).await.unwrap();
+    // Until the leader has purged its log, the member would catch up from it.
+    let deadline = Instant::now() + TIMEOUT;
+    while !fixture
+        .cluster
+        .members
+        .iter()
+        .any(|it| it.process.log_text().contains("sending a snapshot"))
+    {
+        assert!(Instant::now() < deadline, "the leader never purged its log");
+        root.put("filler", "x").await.unwrap();
     }
     let process = &mut fixture.cluster.members[2].process;
     process.start().unwrap();
