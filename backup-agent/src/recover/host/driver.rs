@@ -31,7 +31,7 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
             if current != static_pod::location(manifest) {
                 files::move_file(&current, &static_pod::parked(manifest))?;
             }
-            static_pod::stop(std::slice::from_ref(manifest))?;
+            static_pod::stop_member(manifest)?;
         }
         Control::Systemd { unit } => systemd::stop(unit)?,
         Control::Container { .. } => container(member).iter().try_for_each(|it| it.stop(id))?,

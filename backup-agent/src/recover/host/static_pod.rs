@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::files;
+use super::{files, systemd};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::Pod;
 
@@ -46,6 +46,17 @@ pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     }
     active.into_iter().try_for_each(|manifest| files::move_file(manifest, &parked(manifest)))?;
     end_processes(manifests)
+}
+
+/// Like [`stop`], and also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API server, can
+/// restart the container seconds after its manifest is gone. If the member's data has been moved by then, it founds a new cluster.
+pub fn stop_member(manifest: &Path) -> Result<()> {
+    let manifests = [manifest.to_owned()];
+    stop(&manifests)?;
+    if let Err(error) = systemd::systemctl(&["try-restart"], KUBELET) {
+        tracing::warn!(%error, "cannot restart the kubelet: check that it does not start the old pod again");
+    }
+    end_processes(&manifests)
 }
 
 pub fn start(manifest: &Path) -> Result<()> {
