@@ -27,6 +27,8 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
     let fact = match age {
         Some(age) => format!("the last backup is {} old", short_duration(age)),
+        // An agent that has just started, or cannot read its store, reports none either.
+        None if is_agent_healthy.is_some() => "the backup agent knows of no backup".to_owned(),
         None => "there is no backup".to_owned(),
     };
     let (severity, title) = match (age.map(|age| age <= thresholds.backup_age), is_agent_healthy) {

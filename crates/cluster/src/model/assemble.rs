@@ -180,14 +180,17 @@ fn leader_commit_index(
         .or_else(|| fresh().map(|status| status.commit_index).max())
 }
 
-/// The union of the reported alarms. Each member reports the alarms of the whole cluster.
+/// The union of the reported alarms. Each member reports the alarms of the whole cluster. A member without a leader
+/// may have missed a disarm, so it counts only if no member has one.
 fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
     let fresh: Vec<_> = statuses.iter().filter_map(|value| value.known()).collect();
     if fresh.is_empty() {
         return newest(statuses).map(|status| status.alarms.clone());
     }
     let mut all: Vec<Alarm> = Vec::new();
-    for alarm in fresh.iter().flat_map(|status| &status.alarms) {
+    let has_leader = fresh.iter().any(|status| status.leader.is_some());
+    let current = fresh.iter().filter(|status| status.leader.is_some() == has_leader);
+    for alarm in current.flat_map(|status| &status.alarms) {
         if !all.contains(alarm) {
             all.push(alarm.clone());
         }

@@ -8,8 +8,8 @@ use super::observation::{
     ListedMember, MemberListReply, Observation, ProbeError, ProbeKind, ProbeResponse, StatusReply,
 };
 use super::{
-    Access, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId, Origin, Quorum,
-    Refusal, Scrape, UnmatchedState, Value, samples,
+    Access, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId,
+    Origin, Quorum, Refusal, Scrape, UnmatchedState, Value, samples,
 };
 
 const DENIED: Failure = Failure::Refused(Refusal::LoginNeeded);
@@ -125,6 +125,16 @@ fn values_become_stale() {
     assert!(snapshot.members[1].db_size.is_stale());
     assert_eq!(snapshot.members[1].lag.known(), None);
     assert_eq!(snapshot.term, Value::Known(3), "others' fresh answers count");
+}
+
+#[test]
+fn a_partitioned_member_does_not_keep_a_disarmed_alarm_active() {
+    let alarms = vec![Alarm { member: MemberId(1), kind: AlarmKind::Nospace }];
+    let mut scene = Scene::of(&["127.0.0.1:1", "127.0.0.1:2"]);
+    scene.answers(1, 0, StatusReply { leader: None, alarms: alarms.clone(), ..status(2) }, &[1, 2]);
+    assert_eq!(scene.snapshot(0).alarms, Value::Known(alarms));
+    scene.answers(0, 0, status(1), &[1, 2]);
+    assert_eq!(scene.snapshot(0).alarms, Value::Known(Vec::new()));
 }
 
 /// A partitioned former leader does not override the members in a newer term.

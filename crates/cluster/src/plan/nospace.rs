@@ -122,8 +122,8 @@ pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
     let can_raise = |member: &&MemberSnapshot| !(member.is_learner && is_quorate(member));
     let down: Vec<_> = down_members(cluster).filter(can_raise).map(MemberSnapshot::label).collect();
     let found = format!(
-        "a member that is down ({}) may still be full, and can raise the alarm again when it returns. To prevent that, \
-         start it with a larger --quota-backend-bytes, defragment it once it has caught up, and restore the flag. \
+        "a member that is down or cut off ({}) may still be full, and can raise the alarm again when it returns. To prevent that, \
+         restart it with a larger --quota-backend-bytes, defragment it once it has caught up, and restore the flag. \
          Defragmenting its data directory before it starts does not free the history, because it has not applied the compaction",
         down.join(", ")
     );
