@@ -50,7 +50,7 @@ pub async fn store_summaries(
     let mut all = Vec::new();
     for (number, replica) in replicas.iter().enumerate().filter(|_| replicas.len() > 1) {
         let name = replica.store.describe();
-        let read = match store.is_in_cooldown(number) {
+        let read = match store.is_unavailable(number) {
             false => Catalogue::read(replica.store.as_ref()).await,
             true => Err(AgentError::Cluster { what: "the last request to it failed".into() }),
         };

@@ -10,10 +10,8 @@ use futures::stream::FuturesUnordered;
 
 use crate::error::{AgentError, Result};
 use crate::format::delta::DELTA_SIZE_MAX;
-use crate::store::{Replica, SnapshotStore, replicas};
+use crate::store::{RESPONSE_TIMEOUT, Replica, SnapshotStore, replicas, while_responsive};
 
-/// Once one store has accepted a write, the other stores get this long to finish theirs.
-const OTHERS_WAIT: Duration = Duration::from_secs(5);
 /// The maximum backlog of objects per store. Further objects are not queued, so that store has a gap until the next
 /// full backup.
 const BACKLOG_MAX: usize = 10_000;
@@ -57,12 +55,16 @@ impl DeltaWriter {
             let (store, bytes) = (Arc::clone(&replica.store), bytes.clone());
             async move { (at, store.put_bytes(name, bytes).await) }
         };
-        let mut writing: FuturesUnordered<_> =
-            self.replicas.iter().enumerate().map(write).collect();
+        // An unavailable store is only tried if there is no other.
+        let is_available = |at: usize| !self.all.is_unavailable(at);
+        let has_choice = (0..self.replicas.len()).any(is_available);
+        let chosen =
+            self.replicas.iter().enumerate().filter(|(at, _)| !has_choice || is_available(*at));
+        let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
         let mut outcomes: Vec<Option<Result<()>>> = self.replicas.iter().map(|_| None).collect();
         loop {
             let has_one = outcomes.iter().flatten().any(Result::is_ok);
-            let wait_limit = if has_one { OTHERS_WAIT } else { Duration::MAX };
+            let wait_limit = if has_one { RESPONSE_TIMEOUT } else { Duration::MAX };
             match tokio::time::timeout(wait_limit, writing.next()).await {
                 Ok(Some((at, outcome))) => outcomes[at] = Some(outcome),
                 Ok(None) | Err(_) => break,
@@ -75,13 +77,15 @@ impl DeltaWriter {
             match outcome {
                 Some(Ok(())) => self.catch_up(at).await,
                 Some(Err(error)) => {
+                    self.note_failure(at, &error);
                     failures.push(error.to_string());
                     last = Some(error);
                     self.add_to_backlog(at, name, has_one && is_final);
                 }
                 None => {
                     let store = self.replicas[at].store.describe();
-                    failures.push(format!("{store}: slower than the others"));
+                    failures.push(format!("{store}: unreachable or too slow"));
+                    self.all.mark_unavailable(at);
                     self.add_to_backlog(at, name, has_one && is_final);
                 }
             }
@@ -89,6 +93,12 @@ impl DeltaWriter {
         match has_one {
             true => Ok((!failures.is_empty()).then(|| failures.join("; "))),
             false => Err(last.unwrap_or(AgentError::Cancelled)),
+        }
+    }
+
+    fn note_failure(&self, at: usize, error: &AgentError) {
+        if error.is_retryable() {
+            self.all.mark_unavailable(at);
         }
     }
 
@@ -105,12 +115,17 @@ impl DeltaWriter {
     async fn catch_up(&mut self, at: usize) {
         for _ in 0..CATCH_UP_MAX {
             let Some(name) = self.backlog[at].front() else { return };
-            // Skip an object that cannot be read: it was merged or pruned. That happens only after a newer full backup,
-            // which covers its changes.
-            if let Ok(bytes) = self.all.get_bytes(name, DELTA_SIZE_MAX).await
-                && self.replicas[at].store.put_bytes(name, bytes).await.is_err()
-            {
-                return;
+            let store = self.replicas[at].store.as_ref();
+            let copy = async {
+                // Skip an object that cannot be read: it was merged or pruned. That happens only after a newer full
+                // backup, which covers its changes.
+                let Ok(bytes) = self.all.get_bytes(name, DELTA_SIZE_MAX).await else {
+                    return Ok(());
+                };
+                store.put_bytes(name, bytes).await
+            };
+            if let Err(error) = while_responsive(store, copy).await {
+                return self.note_failure(at, &error);
             }
             self.backlog[at].pop_front();
         }

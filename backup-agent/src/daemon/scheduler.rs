@@ -29,7 +29,7 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
-use crate::store::{PinsAcrossStores, SnapshotStore};
+use crate::store::{PinsAcrossStores, SnapshotStore, mark_unresponsive};
 
 /// Initial retry delay. It doubles after each failure.
 const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
@@ -146,6 +146,7 @@ impl Daemon {
         (self.cluster_id, self.last_run_at, self.partial_upload) = (None, None, None);
         (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
         self.adopt_reload(term).await;
+        term.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
         self.start_recorder(term);
         let result = loop {
             let now = Timestamp::now();
@@ -332,9 +333,6 @@ impl Daemon {
             }
         }
         self.last_run_at = catalogue.last_success(self.cluster_id.as_deref());
-        if let Some(newest) = self.cluster_id.as_deref().and_then(|id| catalogue.newest_of(id)) {
-            self.empty_store_guard.note(&self.store, newest).await;
-        }
         let last_success_at = self.last_run_at;
         let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
         let proved = timeline.and_then(|timeline| catalogue.notes(timeline).proved.as_ref());
@@ -343,6 +341,10 @@ impl Daemon {
             status.last_proved_at = proved.map(|proved| proved.at);
         });
         self.report_timeline(&catalogue);
+        // This comes last, because it waits for every store.
+        if let Some(newest) = self.cluster_id.as_deref().and_then(|id| catalogue.newest_of(id)) {
+            self.empty_store_guard.note(&self.store, newest).await;
+        }
         Ok(())
     }
 }

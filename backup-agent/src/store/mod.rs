@@ -1,5 +1,6 @@
 //! The store interface and its backends: a directory and S3.
 
+mod availability;
 mod directory;
 mod directory_write;
 mod location;
@@ -14,6 +15,7 @@ mod shared_pins;
 mod snapshot_store;
 mod spec;
 
+pub use availability::{RESPONSE_TIMEOUT, mark_unresponsive, while_responsive};
 pub use directory::{DirectoryStore, unreadable_directory};
 pub use location::{S3Checksum, S3Options, STORE_TIMEOUT, StoreLocation, open_store};
 pub use multi_store::MultiStore;

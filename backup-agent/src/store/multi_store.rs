@@ -3,47 +3,45 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
+use std::sync::Arc;
 
 use async_trait::async_trait;
 use bytes::Bytes;
+use futures::FutureExt;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
+use super::availability::{Availability, while_responsive};
 use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
 use crate::error::{AgentError, Result};
-
-/// A failed store is tried last for this long, because each request to it may take the full timeout.
-const COOLDOWN: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub struct MultiStore {
     replicas: Vec<Replica>,
     n_needed: usize,
-    /// When each store last failed.
-    failed_at: Mutex<Vec<Option<Instant>>>,
+    /// One for each store.
+    availability: Vec<Arc<Availability>>,
 }
 
 impl MultiStore {
     /// A backup succeeds once `n_needed` of the stores have it.
     pub fn new(replicas: Vec<Replica>, n_needed: usize) -> Self {
-        let failed_at = Mutex::new(vec![None; replicas.len()]);
-        Self { replicas, n_needed, failed_at }
+        let availability =
+            replicas.iter().map(|it| Availability::new(Arc::clone(&it.store))).collect();
+        Self { replicas, n_needed, availability }
     }
 
     /// The stores with their indexes, healthy ones first.
     fn by_health(&self) -> Vec<(usize, &Replica)> {
         let mut replicas: Vec<_> = self.replicas.iter().enumerate().collect();
-        replicas.sort_by_key(|(number, _)| self.is_in_cooldown(*number));
+        replicas.sort_by_key(|(number, _)| self.is_unavailable(*number));
         replicas
     }
 
     fn note_failure(&self, number: usize, error: &AgentError) {
         // A missing or damaged object does not make the store unhealthy.
         if matches!(error, AgentError::Store { retryable: true, .. }) {
-            let mut failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
-            failed_at[number] = Some(Instant::now());
+            self.mark_unavailable(number);
         }
     }
 
@@ -58,7 +56,7 @@ impl MultiStore {
     ) -> Result<Vec<T>> {
         let (mut responses, mut last) = (Vec::new(), None);
         for (number, Replica { store, .. }) in self.by_health() {
-            if !responses.is_empty() && self.is_in_cooldown(number) {
+            if !responses.is_empty() && self.is_unavailable(number) {
                 continue;
             }
             match request(store.as_ref()).await {
@@ -123,9 +121,12 @@ impl SnapshotStore for MultiStore {
         self.by_health().into_iter().map(|(_, replica)| replica.clone()).collect()
     }
 
-    fn is_in_cooldown(&self, number: usize) -> bool {
-        let failed_at = self.failed_at.lock().unwrap_or_else(PoisonError::into_inner);
-        failed_at.get(number).is_some_and(|at| at.is_some_and(|at| at.elapsed() < COOLDOWN))
+    fn is_unavailable(&self, number: usize) -> bool {
+        self.availability[number].is_unavailable()
+    }
+
+    fn mark_unavailable(&self, number: usize) {
+        self.availability[number].mark_unavailable();
     }
 
     fn n_needed(&self) -> usize {
@@ -150,7 +151,7 @@ impl SnapshotStore for MultiStore {
 
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
         let mut last = None;
-        for store in self.stores() {
+        for (_, Replica { store, .. }) in self.by_health() {
             match store.stat(name).await {
                 Ok(Some(object)) => return Ok(Some(object)),
                 Ok(None) => {}
@@ -173,7 +174,9 @@ impl SnapshotStore for MultiStore {
     }
 
     async fn is_listed(&self, name: &str) -> Result<bool> {
-        Ok(self.collect_available(|store| store.is_listed(name)).await?.contains(&true))
+        let responses =
+            self.collect_available(|store| while_responsive(store, store.is_listed(name)).boxed());
+        Ok(responses.await?.contains(&true))
     }
 
     async fn delete(&self, name: &str) -> Result<()> {

@@ -81,15 +81,18 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         &[]
     }
 
-    /// The underlying stores, with recently failed ones last.
+    /// The underlying stores, with unavailable ones last.
     fn healthy_first(&self) -> Vec<Replica> {
         self.replicas().to_vec()
     }
 
-    /// Whether this underlying store failed recently, so that retrying now would waste time.
-    fn is_in_cooldown(&self, _number: usize) -> bool {
+    /// Whether this underlying store has failed and not responded since, so that a request would waste time.
+    fn is_unavailable(&self, _number: usize) -> bool {
         false
     }
+
+    /// Reports a failure of this underlying store that its caller has noticed.
+    fn mark_unavailable(&self, _number: usize) {}
 
     /// How many stores must have a backup for it to succeed.
     fn n_needed(&self) -> usize {

@@ -4,13 +4,21 @@ use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Config, Credentials};
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{
-    Agent, Cluster, Hook, QUORATE, Running, client, put_many, server_binary, text,
+    Agent, BUCKET, Cluster, Hook, QUORATE, Running, StrictS3, client, put_many, server_binary, text,
 };
 
 const PASSWORD: &str = "a word for tests";
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+
+async fn keep_writing(member: &Client) {
+    loop {
+        put_many(member, "k", 5, 10).await;
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
+}
 
 /// Waits for a backup of the cluster that replaced the first one.
 async fn wait_for_second_cluster(store: &Agent) {
@@ -144,15 +152,43 @@ async fn recording_of_a_busy_cluster_is_confirmed_despite_a_failing_store() {
     put_many(&member, "k", 5, 10).await;
 
     let _recorder = Running::recorder(&connected, "200ms");
-    let load = async {
-        loop {
-            put_many(&member, "k", 5, 10).await;
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    };
     tokio::select! {
         () = agent.wait_recording() => {}
-        () = load => {}
+        () = keep_writing(&member) => {}
     }
     agent.run(&["check"]).await.ok();
+}
+
+/// With this `--store-timeout`, a single wait for the hung store would stop the recording for the rest of the test.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_hung_store_does_not_hold_up_the_other() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let member = client(&cluster.endpoints()).await;
+    let (dir, s3) = (tempfile::tempdir().expect("a temporary directory"), StrictS3::start().await);
+    let pid = Pid::from_raw(s3.pid().cast_signed()).expect("a process ID");
+    let (local, remote) = (Agent::with_directory(dir.path()), Agent::with_s3_at(&s3.url, "p"));
+    let both = format!("s3://{BUCKET}/p?endpoint={},file://{}", s3.url, text(dir.path()));
+    let agent = remote.clone().without_store().with("--store", &both).with("--stores-needed", "1");
+    let agent = agent.with("--store-timeout", "3600").with("--endpoints", &cluster.endpoints());
+    agent.run(&["backup", "now"]).await.ok();
+    let mut recorder = Running::recorder(&agent, "200ms");
+    remote.wait_recorded(put_many(&member, "before", 3, 10).await).await;
+
+    kill_process(pid, Signal::STOP).expect("paused");
+    let mut missed = 0;
+    for _ in 0..3 {
+        missed = put_many(&member, "meanwhile", 3, 10).await;
+        local.wait_recorded(missed).await;
+    }
+    kill_process(pid, Signal::CONT).expect("resumed");
+    tokio::select! {
+        () = remote.wait_recorded(missed) => {}
+        () = keep_writing(&member) => {}
+    }
+
+    kill_process(pid, Signal::STOP).expect("paused");
+    local.wait_recorded(put_many(&member, "again", 3, 10).await).await;
+    recorder.terminate();
+    let _restarted = Running::recorder(&agent, "200ms");
+    local.wait_recorded(put_many(&member, "after", 3, 10).await).await;
 }

@@ -1,0 +1,92 @@
+//! Remembers that one of several stores has failed, because each further request to it may take the full timeout. A
+//! background probe notices when it responds again.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+
+use super::snapshot_store::SnapshotStore;
+use crate::error::{AgentError, Result};
+
+/// How long the agent waits for one store before it continues with the others.
+pub const RESPONSE_TIMEOUT: Duration = Duration::from_secs(5);
+const PROBE_PAUSE: Duration = Duration::from_secs(5);
+/// How long a request runs before its store is probed.
+const SLOW_REQUEST: Duration = Duration::from_secs(1);
+/// The object that a probe asks for. It need not exist.
+const PROBE_OBJECT: &str = "probe";
+
+#[derive(Debug)]
+pub(super) struct Availability {
+    store: Arc<dyn SnapshotStore>,
+    is_unavailable: AtomicBool,
+}
+
+impl Availability {
+    pub(super) fn new(store: Arc<dyn SnapshotStore>) -> Arc<Self> {
+        Arc::new(Self { store, is_unavailable: AtomicBool::new(false) })
+    }
+
+    pub(super) fn is_unavailable(&self) -> bool {
+        self.is_unavailable.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn mark_unavailable(self: &Arc<Self>) {
+        if !self.is_unavailable.swap(true, Ordering::Relaxed) {
+            tokio::spawn(probe_until_available(Arc::downgrade(self)));
+        }
+    }
+}
+
+/// Also ends once the store is no longer in use, as after a reload.
+async fn probe_until_available(availability: Weak<Availability>) {
+    loop {
+        tokio::time::sleep(PROBE_PAUSE).await;
+        let Some(availability) = availability.upgrade() else { return };
+        if responds(availability.store.as_ref()).await {
+            return availability.is_unavailable.store(false, Ordering::Relaxed);
+        }
+    }
+}
+
+/// A rejection is a response too: requests that fail like that delay nothing.
+async fn responds(store: &dyn SnapshotStore) -> bool {
+    !store.stat(PROBE_OBJECT).await.is_err_and(|error| error.is_retryable())
+}
+
+async fn responds_in_time(store: &dyn SnapshotStore) -> bool {
+    tokio::time::timeout(RESPONSE_TIMEOUT, responds(store)).await == Ok(true)
+}
+
+/// Marks the underlying stores that do not respond within [`RESPONSE_TIMEOUT`].
+pub async fn mark_unresponsive(store: &dyn SnapshotStore) {
+    let probes = store.replicas().iter().enumerate().map(async |(number, replica)| {
+        if !responds_in_time(replica.store.as_ref()).await {
+            tracing::warn!(store = %replica.store.describe(), "the store does not respond");
+            store.mark_unavailable(number);
+        }
+    });
+    join_all(probes).await;
+}
+
+/// Runs `request` for as long as the store responds to probes. A timeout could not tell a hung store from a large object.
+pub async fn while_responsive<T>(
+    store: &dyn SnapshotStore,
+    request: impl Future<Output = Result<T>>,
+) -> Result<T> {
+    let unresponsive = async {
+        loop {
+            tokio::time::sleep(SLOW_REQUEST).await;
+            if !responds_in_time(store).await {
+                let what = format!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
+                return AgentError::Store { store: store.describe(), what, retryable: true };
+            }
+        }
+    };
+    tokio::select! {
+        result = request => result,
+        error = unresponsive => Err(error),
+    }
+}
