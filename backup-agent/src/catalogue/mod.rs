@@ -1,6 +1,7 @@
 //! The catalogue: what a store holds. It is read once and then queried without I/O.
 
 mod contents;
+mod coverage;
 mod delta_parts;
 mod index;
 pub mod notes;

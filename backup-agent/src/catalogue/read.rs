@@ -1,8 +1,10 @@
 //! Builds the catalogue from a store's listing. An unreadable object is reported, and does not prevent the
 //! others from being read.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use futures::future::join_all;
 use futures::{StreamExt, stream};
 use jiff::Timestamp;
 
@@ -12,7 +14,7 @@ use crate::catalogue::notes::{Notes, notes_object};
 use crate::catalogue::quarantine::{delta_marker, quarantine_object, read_quarantine};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
-use crate::format::checkpoint::checkpoint_object;
+use crate::format::checkpoint::{Checkpoint, checkpoint_object};
 use crate::format::delta::DeltaName;
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
@@ -178,10 +180,24 @@ impl Timeline {
         }
         let checkpoint = checkpoint_object(name);
         if sizes.contains_key(checkpoint.as_str()) {
-            let bytes = store.get_bytes(&checkpoint, CHECKPOINT_SIZE_MAX).await;
-            self.checkpoint = bytes.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+            self.checkpoint = newest_checkpoint(store, &checkpoint).await;
         }
     }
+}
+
+/// Reads every store's copy, because a store that rejects writes keeps an old one.
+async fn newest_checkpoint(store: &dyn SnapshotStore, object: &str) -> Option<Checkpoint> {
+    let replicas = store.replicas().iter().enumerate();
+    let available = replicas.filter(|(number, _)| !store.is_unavailable(*number));
+    let mut stores: Vec<_> = available.map(|(_, replica)| replica.store.as_ref()).collect();
+    if stores.is_empty() {
+        stores.push(store);
+    }
+    let reads = stores.into_iter().map(|store| store.get_bytes(object, CHECKPOINT_SIZE_MAX));
+    let copies = join_all(reads).await.into_iter().flatten();
+    let copies = copies.filter_map(|bytes| serde_json::from_slice::<Checkpoint>(&bytes).ok());
+    copies
+        .min_by_key(|it| Reverse(it.confirmed.map(|confirmed| (confirmed.revision, confirmed.at))))
 }
 
 /// Detects a missing or truncated snapshot from the store listing.

@@ -72,8 +72,10 @@ impl CheckCommand {
         let manifest =
             &find_backup(&catalogue, Some(&selector(timeline)), &BackupSelector::Latest)?;
         let (key_loss, recording) = (catalogue.key_loss(timeline), recording(&catalogue, timeline));
-        if recording.is_some() && !self.ignore_recording {
-            check_completeness(store.as_ref(), &catalogue, timeline).await?;
+        let recorded = confirmed(&catalogue, timeline).filter(|_| recording.is_some());
+        let required = recorded.filter(|_| !self.ignore_recording).map(|it| it.revision);
+        if let Some(revision) = required {
+            check_completeness(store.as_ref(), &catalogue, timeline, revision).await?;
         }
         let cluster_id = Some(manifest.cluster_id.as_str());
         let from_future: Vec<_> = catalogue.from_future(cluster_id).map(|it| &it.id).collect();
@@ -87,7 +89,8 @@ impl CheckCommand {
         };
         let notes = catalogue.notes(timeline);
         let age = Timestamp::now().duration_since(taken_at);
-        let stores = store_summaries(&store, cluster_id).await;
+        let stores =
+            store_summaries(&store, &catalogue, Some(&selector(&manifest.cluster_id))).await;
         let checked = Checked {
             id: &manifest.id,
             cluster_id: &manifest.cluster_id,
@@ -98,9 +101,7 @@ impl CheckCommand {
             pruning_fails: notes.pruning_fails.as_ref(),
             proved: notes.proved.as_ref(),
             stores: &stores,
-            recorded_at: confirmed(&catalogue, timeline)
-                .filter(|_| recording.is_some())
-                .map(|confirmed| confirmed.at),
+            recorded_at: recorded.map(|confirmed| confirmed.at),
             key_loss: key_loss.as_ref(),
         };
         let text = format!(
@@ -122,6 +123,7 @@ impl CheckCommand {
         }
         check_stores(&stores, store.n_needed(), self.max_age)?;
         self.check_recording(&catalogue, recording)?;
+        required.map_or(Ok(()), |it| check_recorded_in_stores(&stores, store.n_needed(), it))?;
         self.check_drill(notes.proved.as_ref())?;
         let Some(Failure { since, error }) = &notes.pruning_fails else { return Ok(()) };
         Err(AgentError::Store {
@@ -182,8 +184,8 @@ async fn check_completeness(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     timeline: &str,
+    recorded: i64,
 ) -> Result<()> {
-    let recorded = confirmed(catalogue, timeline).map_or(0, |confirmed| confirmed.revision);
     if restorable_revision(catalogue, timeline) >= recorded {
         return Ok(());
     }
@@ -194,7 +196,7 @@ async fn check_completeness(
     }
     Err(AgentError::Integrity {
         what: format!("changes were recorded up to revision {recorded}, but the store can restore only revision {restorable}"),
-        hint: "Deltas are missing or damaged. A running agent records them again within a minute. If none is running, take a full backup.".into(),
+        hint: "Deltas are missing or damaged. A running agent replaces them within two minutes. Otherwise take a full backup, or run `copy` with a store that has them.".into(),
     })
 }
 
@@ -211,17 +213,30 @@ fn print_checked(text: &str, checked: &Checked<'_>) {
 
 /// Requires a recent backup in `--stores-needed` stores.
 fn check_stores(stores: &[StoreSummary], n_needed: usize, max_age: SignedDuration) -> Result<()> {
-    let (recent, old): (Vec<_>, Vec<_>) =
-        stores.iter().partition(|summary| summary.is_recent(max_age));
-    if stores.is_empty() || recent.len() >= n_needed {
+    require(stores, n_needed, "have a recent backup", |store| store.is_recent(max_age))
+}
+
+/// Requires the recorded changes in `--stores-needed` stores. The combined catalogue hides a gap in one of them.
+fn check_recorded_in_stores(stores: &[StoreSummary], n_needed: usize, recorded: i64) -> Result<()> {
+    let property = format!("can restore the recorded revision {recorded}");
+    require(stores, n_needed, &property, |store| store.restorable_revision >= Some(recorded))
+}
+
+fn require(
+    stores: &[StoreSummary],
+    n_needed: usize,
+    property: &str,
+    has_it: impl Fn(&StoreSummary) -> bool,
+) -> Result<()> {
+    let lacking: Vec<_> = stores.iter().filter(|it| !has_it(it)).map(ToString::to_string).collect();
+    let (n_good, n_stores) = (stores.len() - lacking.len(), stores.len());
+    if stores.is_empty() || n_good >= n_needed {
         return Ok(());
     }
-    let (n_recent, n_stores) = (recent.len(), stores.len());
-    let old: Vec<_> = old.into_iter().map(ToString::to_string).collect();
     Err(AgentError::TooOld {
         what: format!(
-            "{n_recent} of {n_stores} stores have a recent backup, but --stores-needed is {n_needed}: {}",
-            old.join("; ")
+            "{n_good} of {n_stores} stores {property}, but --stores-needed is {n_needed}: {}",
+            lacking.join("; ")
         ),
     })
 }

@@ -111,10 +111,10 @@ impl CopyCommand {
     ) -> Result<usize> {
         let requested = self.cluster_id.as_deref();
         let mut n_copied = 0;
-        for delta in catalogue.deltas() {
-            let is_selected = requested.is_none_or(|requested| is_of(delta.timeline(), requested));
-            let mut known = other.deltas_of(delta.timeline());
-            if is_selected && !known.any(|it| it.after <= delta.after && it.last >= delta.last) {
+        let is_selected = |timeline: &&str| requested.is_none_or(|it| is_of(timeline, it));
+        for timeline in catalogue.timelines().filter(is_selected) {
+            let coverage = other.coverage(timeline);
+            for delta in catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
                 to.put_bytes(&delta.object, bytes).await?;
                 n_copied += 1;

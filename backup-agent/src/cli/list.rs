@@ -68,7 +68,7 @@ impl ListCommand {
         let pinned: Vec<_> = pinned.filter(|id| catalogue.pins(id).next().is_some()).collect();
         let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_selected(timeline));
         let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
-        let stores = store_summaries(&store, self.cluster_id.as_deref()).await;
+        let stores = store_summaries(&store, &catalogue, self.cluster_id.as_deref()).await;
         match output {
             Output::Json => print::json(&Listing {
                 undone: undone(&backups, &catalogue),

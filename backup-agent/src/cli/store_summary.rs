@@ -9,6 +9,8 @@ use serde::Serialize;
 use super::print;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
+use crate::format::timeline_name::is_of;
+use crate::resolve::{restorable_revision, select_timeline};
 use crate::store::{SnapshotStore, replicas};
 
 #[derive(Clone, Debug, Serialize)]
@@ -18,6 +20,8 @@ pub struct StoreSummary {
     pub n_backups: usize,
     /// Start of its newest valid backup.
     pub newest_at: Option<Timestamp>,
+    /// The newest revision that it can restore by itself.
+    pub restorable_revision: Option<i64>,
     /// Why it could not be read.
     pub error: Option<String>,
 }
@@ -35,39 +39,46 @@ impl fmt::Display for StoreSummary {
             (Some(error), _) => write!(f, "{}: cannot be read: {error}", self.store),
             (None, None) => write!(f, "{}: no backup", self.store),
             (None, Some(at)) => {
-                write!(f, "{}: {} backups, newest {}", self.store, self.n_backups, print::time(at))
+                write!(
+                    f,
+                    "{}: {} backups, newest {}",
+                    self.store,
+                    self.n_backups,
+                    print::time(at)
+                )?;
+                self.restorable_revision
+                    .map_or(Ok(()), |revision| write!(f, "; restores up to revision {revision}"))
             }
         }
     }
 }
 
-/// Summarizes each store. Returns nothing if there is only one.
+/// Summarizes the backups in `scope`, a `--cluster-id` value, for each store. Returns nothing if there is only one
+/// store. `all` is their combined catalogue.
 pub async fn store_summaries(
     store: &Arc<dyn SnapshotStore>,
-    cluster_id: Option<&str>,
+    all: &Catalogue,
+    scope: Option<&str>,
 ) -> Vec<StoreSummary> {
-    let replicas = replicas(store);
-    let mut all = Vec::new();
+    let (replicas, current) = (replicas(store), select_timeline(all, scope).ok());
+    let mut summaries = Vec::new();
     for (number, replica) in replicas.iter().enumerate().filter(|_| replicas.len() > 1) {
-        let name = replica.store.describe();
         let read = match store.is_unavailable(number) {
             false => Catalogue::read(replica.store.as_ref()).await,
             true => Err(AgentError::Cluster { what: "the last request to it failed".into() }),
         };
-        all.push(match read {
-            Ok(catalogue) => StoreSummary {
-                store: name,
-                n_backups: catalogue.of_timeline(cluster_id).count(),
-                newest_at: catalogue.last_success(cluster_id),
-                error: None,
-            },
-            Err(error) => StoreSummary {
-                store: name,
-                n_backups: 0,
-                newest_at: None,
-                error: Some(error.to_string()),
-            },
+        let error = read.as_ref().err().map(AgentError::to_string);
+        let catalogue = read.unwrap_or_default();
+        let timelines =
+            || catalogue.timelines().filter(|it| scope.is_none_or(|scope| is_of(it, scope)));
+        let restorable = current.map(|timeline| restorable_revision(&catalogue, timeline));
+        summaries.push(StoreSummary {
+            store: replica.store.describe(),
+            n_backups: timelines().flat_map(|it| catalogue.of_timeline(Some(it))).count(),
+            newest_at: timelines().filter_map(|it| catalogue.last_success(Some(it))).max(),
+            restorable_revision: restorable.filter(|revision| *revision > 0),
+            error,
         });
     }
-    all
+    summaries
 }

@@ -1,6 +1,5 @@
-//! Writes deltas to all stores concurrently. A failing store does not block the others, and catches up when it recovers.
+//! Writes deltas to all stores concurrently. A failing store does not block the others; `backfill` copies what it has missed.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,160 +8,84 @@ use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 
 use crate::error::{AgentError, Result};
-use crate::format::delta::DELTA_SIZE_MAX;
-use crate::store::{RESPONSE_TIMEOUT, Replica, SnapshotStore, replicas, while_responsive};
+use crate::store::{RESPONSE_TIMEOUT, SnapshotStore, replicas};
 
-/// The maximum backlog of objects per store. Further objects are not queued, so that store has a gap until the next
-/// full backup.
-const BACKLOG_MAX: usize = 10_000;
+/// The reason given for a store that is marked as unavailable.
+pub(super) const UNAVAILABLE: &str = "unreachable or too slow";
 
-/// The maximum number of backlog objects copied after each write, so that new deltas are not delayed.
-const CATCH_UP_MAX: usize = 50;
-
-pub struct DeltaWriter {
-    all: Arc<dyn SnapshotStore>,
-    replicas: Vec<Replica>,
-    /// Each store's backlog, oldest first.
-    backlog: Vec<VecDeque<String>>,
-}
-
-impl DeltaWriter {
-    pub fn new(all: Arc<dyn SnapshotStore>) -> Self {
-        let replicas = replicas(&all);
-        Self { all, backlog: vec![VecDeque::new(); replicas.len()], replicas }
-    }
-
-    pub fn store(&self) -> &dyn SnapshotStore {
-        self.all.as_ref()
-    }
-
-    /// Writes an object that is overwritten regularly. If a store misses this write, the object is not added to its
-    /// backlog, because the next write replaces it.
-    pub async fn overwrite(&mut self, name: &str, bytes: &Bytes) -> Result<()> {
-        self.write(name, bytes, false).await.map(drop)
-    }
-
-    /// Writes an object, and returns the errors of the stores that did not accept it.
-    ///
-    /// # Errors
-    /// No store accepted it.
-    pub async fn put(&mut self, name: &str, bytes: &Bytes) -> Result<Option<String>> {
-        self.write(name, bytes, true).await
-    }
-
-    async fn write(&mut self, name: &str, bytes: &Bytes, is_final: bool) -> Result<Option<String>> {
-        let write = |(at, replica): (usize, &Replica)| {
-            let (store, bytes) = (Arc::clone(&replica.store), bytes.clone());
-            async move { (at, store.put_bytes(name, bytes).await) }
+/// Writes an object, and returns the errors of the stores that did not accept it.
+///
+/// # Errors
+/// No store accepted it.
+pub(super) async fn put_to_each(
+    all: &Arc<dyn SnapshotStore>,
+    name: &str,
+    bytes: &Bytes,
+) -> Result<Option<String>> {
+    let replicas = replicas(all);
+    let write = async |at: usize| (at, replicas[at].store.put_bytes(name, bytes.clone()).await);
+    // An unavailable store is only tried if there is no other.
+    let has_choice = (0..replicas.len()).any(|at| !all.is_unavailable(at));
+    let chosen = (0..replicas.len()).filter(|at| !has_choice || !all.is_unavailable(*at));
+    let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
+    let mut outcomes: Vec<Option<Result<()>>> = replicas.iter().map(|_| None).collect();
+    let mut has_one = false;
+    loop {
+        let wait_limit = if has_one { RESPONSE_TIMEOUT } else { Duration::MAX };
+        let Ok(Some((at, outcome))) = tokio::time::timeout(wait_limit, writing.next()).await else {
+            break;
         };
-        // An unavailable store is only tried if there is no other.
-        let is_available = |at: usize| !self.all.is_unavailable(at);
-        let has_choice = (0..self.replicas.len()).any(is_available);
-        let chosen =
-            self.replicas.iter().enumerate().filter(|(at, _)| !has_choice || is_available(*at));
-        let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
-        let mut outcomes: Vec<Option<Result<()>>> = self.replicas.iter().map(|_| None).collect();
-        loop {
-            let has_one = outcomes.iter().flatten().any(Result::is_ok);
-            let wait_limit = if has_one { RESPONSE_TIMEOUT } else { Duration::MAX };
-            match tokio::time::timeout(wait_limit, writing.next()).await {
-                Ok(Some((at, outcome))) => outcomes[at] = Some(outcome),
-                Ok(None) | Err(_) => break,
-            }
-        }
-        drop(writing);
-        let (mut failures, mut last) = (Vec::new(), None);
-        let has_one = outcomes.iter().flatten().any(Result::is_ok);
-        for (at, outcome) in outcomes.into_iter().enumerate() {
-            match outcome {
-                Some(Ok(())) => self.catch_up(at).await,
-                Some(Err(error)) => {
-                    self.note_failure(at, &error);
-                    failures.push(error.to_string());
-                    last = Some(error);
-                    self.add_to_backlog(at, name, has_one && is_final);
+        has_one |= outcome.is_ok();
+        outcomes[at] = Some(outcome);
+    }
+    let (mut failures, mut last) = (Vec::new(), None);
+    for (at, outcome) in outcomes.into_iter().enumerate() {
+        match outcome {
+            Some(Ok(())) => {}
+            Some(Err(error)) => {
+                if error.is_retryable() {
+                    all.mark_unavailable(at);
                 }
-                None => {
-                    let store = self.replicas[at].store.describe();
-                    failures.push(format!("{store}: unreachable or too slow"));
-                    self.all.mark_unavailable(at);
-                    self.add_to_backlog(at, name, has_one && is_final);
-                }
+                failures.push(error.to_string());
+                last = Some(error);
+            }
+            None => {
+                all.mark_unavailable(at);
+                failures.push(format!("{}: {UNAVAILABLE}", replicas[at].store.describe()));
             }
         }
-        match has_one {
-            true => Ok((!failures.is_empty()).then(|| failures.join("; "))),
-            false => Err(last.unwrap_or(AgentError::Cancelled)),
-        }
     }
-
-    fn note_failure(&self, at: usize, error: &AgentError) {
-        if error.is_retryable() {
-            self.all.mark_unavailable(at);
-        }
-    }
-
-    /// Queues an object for a store that missed it. An object that no store accepted is not queued, because the caller
-    /// retries the write.
-    fn add_to_backlog(&mut self, at: usize, name: &str, has_one: bool) {
-        let backlog = &mut self.backlog[at];
-        if has_one && backlog.len() < BACKLOG_MAX {
-            backlog.push_back(name.to_owned());
-        }
-    }
-
-    /// Copies part of a store's backlog from another store. Stops at the first failed write.
-    async fn catch_up(&mut self, at: usize) {
-        for _ in 0..CATCH_UP_MAX {
-            let Some(name) = self.backlog[at].front() else { return };
-            let store = self.replicas[at].store.as_ref();
-            let copy = async {
-                // Skip an object that cannot be read: it was merged or pruned. That happens only after a newer full
-                // backup, which covers its changes.
-                let Ok(bytes) = self.all.get_bytes(name, DELTA_SIZE_MAX).await else {
-                    return Ok(());
-                };
-                store.put_bytes(name, bytes).await
-            };
-            if let Err(error) = while_responsive(store, copy).await {
-                return self.note_failure(at, &error);
-            }
-            self.backlog[at].pop_front();
-        }
+    match has_one {
+        true => Ok((!failures.is_empty()).then(|| failures.join("; "))),
+        false => Err(last.unwrap_or(AgentError::Cancelled)),
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::store::{DirectoryStore, MultiStore};
+    use crate::store::{DirectoryStore, MultiStore, Replica};
 
-    /// A failing store does not block the other, and catches up when it recovers.
     #[tokio::test]
-    async fn a_failing_store_catches_up() {
+    async fn one_store_is_enough() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let at = |name: &str| dir.path().join(name);
         let replica = |name: &str| {
             let store: Arc<dyn SnapshotStore> = Arc::new(DirectoryStore::new(at(name)));
             Replica { store, keep: None }
         };
-        let both = MultiStore::new(vec![replica("bad"), replica("good")], 2);
-        let mut writer = DeltaWriter::new(Arc::new(both));
+        let both: Arc<dyn SnapshotStore> =
+            Arc::new(MultiStore::new(vec![replica("bad"), replica("good")], 2));
+        let put = async |name| put_to_each(&both, name, &Bytes::from_static(b"delta")).await;
         // A file where the directory should be.
         std::fs::write(at("bad"), "").expect("written");
-        for name in ["c/1", "c/2"] {
-            let warning =
-                writer.put(name, &Bytes::from(name.to_owned())).await.expect("one is enough");
-            assert!(warning.expect("the other").contains("bad"));
-        }
+        assert!(put("c/1").await.expect("one is enough").expect("the other").contains("bad"));
+        assert_eq!(std::fs::read(at("good/c/1")).expect("there"), b"delta");
         std::fs::remove_file(at("bad")).expect("removed");
-        assert_eq!(writer.put("c/3", &Bytes::from_static(b"c/3")).await.expect("both"), None);
-        for name in ["c/1", "c/2", "c/3"] {
-            assert_eq!(std::fs::read(at("bad").join(name)).expect("there"), name.as_bytes());
-        }
+        assert_eq!(put("c/2").await.expect("both"), None);
         std::fs::remove_dir_all(dir.path()).expect("removed");
         std::fs::write(dir.path(), "").expect("written");
-        assert!(writer.put("c/4", &Bytes::new()).await.is_err());
+        assert!(put("c/3").await.is_err());
         std::fs::remove_file(dir.path()).expect("removed");
     }
 }

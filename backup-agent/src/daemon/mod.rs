@@ -1,5 +1,6 @@
 //! The long-running agent: takes backups on a schedule, records deltas, prunes and reports its status.
 
+mod backfill;
 mod backup_requests;
 mod backup_run;
 mod clock;

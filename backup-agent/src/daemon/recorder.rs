@@ -1,17 +1,20 @@
 //! Records every change between full backups. This file keeps the recorder connected and reports its state; `session` does the work on
 //! one member, and `timeline::Recording` decides what may be stored.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::Client;
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::backfill::{Progress, keep_stores_complete};
 use super::backup_requests::BackupRequests;
-use super::delta_writer::DeltaWriter;
 use super::session::{Interruption, Session, SessionState};
 use super::status_file::StatusFile;
 use crate::format::encryption::Keys;
+use crate::store::SnapshotStore;
 use crate::timeline::NeedsBackup;
 
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
@@ -26,7 +29,8 @@ const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 pub struct Recorder {
     pub client: Client,
-    pub writer: DeltaWriter,
+    pub store: Arc<dyn SnapshotStore>,
+    pub progress: watch::Sender<Progress>,
     pub status: StatusFile,
     pub keys: Keys,
     /// How often a delta is written while there are changes.
@@ -38,8 +42,11 @@ impl Recorder {
     /// Records until `stop` is cancelled, and then stores what it has received.
     pub async fn run(mut self, stop: CancellationToken) {
         let watchdog = watchdog(self.status.clone(), self.every + SILENCE_MAX);
+        let (store, status) = (Arc::clone(&self.store), self.status.clone());
+        let backfill = keep_stores_complete(store, self.progress.subscribe(), status);
         tokio::select! {
             () = Box::pin(self.record(&stop)) => {}
+            () = Box::pin(backfill) => {}
             () = watchdog => {}
         }
     }

@@ -14,7 +14,6 @@ use tokio_util::sync::CancellationToken;
 
 use super::backup_requests::BackupRequests;
 use super::clock::{WakeReason, wait_until};
-use super::delta_writer::DeltaWriter;
 use super::election::Decision;
 use super::empty_store_guard::EmptyStoreGuard;
 use super::notifications::Notifications;
@@ -167,7 +166,7 @@ impl Daemon {
                 }
             };
             self.has_started = true;
-            self.status.update(|status| status.next_run_at = Some(due_at));
+            self.status.update(|it| (it.next_run_at, it.is_reading_store) = (Some(due_at), false));
             self.set_watchdog_deadline(
                 due_at.max(Timestamp::now()),
                 format!("the backup due at {due_at:.0} has not started"),
@@ -271,7 +270,8 @@ impl Daemon {
         let Some(every) = self.options.delta_every else { return };
         let recorder = Recorder {
             client: self.connections.client.clone(),
-            writer: DeltaWriter::new(Arc::clone(&self.store)),
+            store: Arc::clone(&self.store),
+            progress: watch::Sender::default(),
             status: self.status.clone(),
             keys: self.connections.take.packing.keys.clone(),
             every,
@@ -337,7 +337,7 @@ impl Daemon {
         let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
         let proved = timeline.and_then(|timeline| catalogue.notes(timeline).proved.as_ref());
         self.status.update(|status| {
-            status.last_success_at = last_success_at;
+            (status.last_success_at, status.is_reading_store) = (last_success_at, false);
             status.last_proved_at = proved.map(|proved| proved.at);
         });
         self.report_timeline(&catalogue);

@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
+use super::delta_writer::put_to_each;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
 use crate::backup::linearizable_read;
@@ -104,6 +105,7 @@ impl<'a> Session<'a> {
         };
         let mut session =
             Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
+        session.report_progress(false);
         let Err(interruption) = session.follow().await;
         // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
@@ -154,7 +156,7 @@ impl<'a> Session<'a> {
     /// damaged after they were written. If the check fails, the next session records the missing changes again, or
     /// requests a full backup.
     async fn audit(&self) -> Result<(), Interruption> {
-        let catalogue = Catalogue::read(self.recorder.writer.store()).await.map_err(broken)?;
+        let catalogue = Catalogue::read(self.recorder.store.as_ref()).await.map_err(broken)?;
         let restorable = restorable_revision(&catalogue, self.recording.timeline());
         let stored = self.recording.stored_revision();
         if restorable >= stored {
@@ -232,7 +234,7 @@ impl<'a> Session<'a> {
             let pause = tokio::time::sleep(STORE_RETRY_PAUSE);
             self.stop.run_until_cancelled(pause).await.ok_or(Interruption::Stopped)?;
         }
-        let (store, timeline) = (self.recorder.writer.store(), self.recording.timeline());
+        let (store, timeline) = (self.recorder.store.as_ref(), self.recording.timeline());
         if is_superseded(store, timeline).await.map_err(broken)? {
             return Err(Interruption::Outdated);
         }
@@ -246,23 +248,30 @@ impl<'a> Session<'a> {
         let timeline = self.recording.timeline().to_owned();
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         let (name, bytes) = delta.encode(&timeline, Timestamp::now(), &self.recorder.keys)?;
-        let trouble = self.recorder.writer.put(&name.object, &bytes.into()).await?;
+        let trouble = put_to_each(&self.recorder.store, &name.object, &bytes.into()).await?;
         if let Some(trouble) = &trouble {
             tracing::warn!(%trouble, "changes are stored, but not in every store");
         }
         tracing::debug!(after = name.after, last = name.last, "changes stored");
         self.recording.stored();
-        self.recorder.status.update(|status| {
-            (status.recorded_revision, status.recording_lacks) = (Some(name.last), trouble);
-        });
+        self.report_progress(trouble.is_some());
+        self.recorder.status.update(|status| status.recorded_revision = Some(name.last));
         Ok(())
+    }
+
+    fn report_progress(&self, has_missed_a_store: bool) {
+        self.recorder.progress.send_modify(|progress| {
+            self.recording.timeline().clone_into(&mut progress.timeline);
+            progress.revision = self.recording.stored_revision();
+            progress.n_missed += u64::from(has_missed_a_store);
+        });
     }
 
     async fn write_checkpoint(&mut self) -> Result<(), AgentError> {
         let checkpoint =
             self.recording.checkpoint(SignedDuration::try_from(self.recorder.every).ok());
         let name = checkpoint_object(self.recording.timeline());
-        self.recorder.writer.overwrite(&name, &checkpoint.encode()).await?;
+        put_to_each(&self.recorder.store, &name, &checkpoint.encode()).await?;
         // Write a checkpoint the first time `recorded_at` advances, without waiting for the periodic one.
         self.checkpointed_at = self.recording.confirmed().map(|_| Instant::now());
         Ok(())
@@ -323,7 +332,7 @@ async fn connect(
 }
 
 async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Interruption> {
-    let store = recorder.writer.store();
+    let store = recorder.store.as_ref();
     let catalogue = Catalogue::read(store).await.map_err(broken)?;
     let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
     let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;

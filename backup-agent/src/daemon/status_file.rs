@@ -10,6 +10,8 @@ use tokio::sync::watch;
 
 use crate::system::durable::write_atomic;
 
+const STARTING: &str = "the agent is starting";
+
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DaemonState {
@@ -123,8 +125,14 @@ pub struct Status {
     pub recorded_at: Option<Timestamp>,
     /// The error, while no store accepts deltas.
     pub recording_error: Option<String>,
-    /// Stores that lack the newest changes, and why.
+    /// The stores that cannot restore all recorded changes, and why.
     pub recording_lacks: Option<String>,
+    /// Set once that has left fewer than `--stores-needed` stores for some time.
+    #[serde(skip)]
+    pub store_shortfall: Option<String>,
+    /// Set until the agent knows whether a backup exists.
+    #[serde(skip)]
+    pub is_reading_store: bool,
     /// When the next run is due.
     pub next_run_at: Option<Timestamp>,
     /// When this was written. A probe compares `last_success_at` and `next_run_at` with its own clock.
@@ -135,14 +143,15 @@ impl Status {
     fn update_health(&mut self) {
         let by_state = match (self.state, self.role) {
             (DaemonState::Stopped, _) => Some("the agent has stopped"),
-            (_, Role::Starting) => Some("the agent is starting"),
+            (_, Role::Starting) => Some(STARTING),
             (_, Role::Standby) => self.standby_problem.as_deref(),
             // A retry that is still running does not clear the failure.
             _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
             _ => None,
         };
-        let others = [&self.overdue, &self.recording_error, &self.key_loss];
+        let others = [&self.overdue, &self.recording_error, &self.key_loss, &self.store_shortfall];
         let problem = by_state.or_else(|| others.into_iter().find_map(Option::as_deref));
+        let problem = problem.or(self.is_reading_store.then_some(STARTING));
         self.problem = problem.map(str::to_owned);
         self.healthy = self.problem.is_none();
     }

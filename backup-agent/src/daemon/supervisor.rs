@@ -114,6 +114,7 @@ impl Daemon {
                     // trigger alerts.
                     (status.recorded_at, status.recorded_revision) = (None, None);
                     status.last_proved_at = None;
+                    status.is_reading_store = status.last_success_at.is_none();
                 });
             }
             if decision.role == Role::Standby {

@@ -7,7 +7,8 @@ use quorate_client::{Client, Config, Credentials};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::support::{
-    Agent, BUCKET, Cluster, Hook, QUORATE, Running, StrictS3, client, put_many, server_binary, text,
+    Agent, BUCKET, Cluster, Fault, Hook, Observed, QUORATE, Running, S3Server, StrictS3, YEARLY,
+    client, put_many, server_binary, text,
 };
 
 const PASSWORD: &str = "a word for tests";
@@ -191,4 +192,40 @@ async fn a_hung_store_does_not_hold_up_the_other() {
     recorder.terminate();
     let _restarted = Running::recorder(&agent, "200ms");
     local.wait_recorded(put_many(&member, "after", 3, 10).await).await;
+}
+
+/// The agent that saw the store miss the deltas is gone by the time the store returns.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_gap_in_one_store_is_reported_and_closed_after_a_restart() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let member = client(&cluster.endpoints()).await;
+    let (dir, s3) = (tempfile::tempdir().expect("a temporary directory"), S3Server::start().await);
+    let (local, remote) = (Agent::with_directory(dir.path()), Agent::with_s3(&s3, "p"));
+    let stores = format!("s3://{BUCKET}/p?endpoint={},file://{}", s3.url, text(dir.path()));
+    let both = remote.clone().without_store().with("--store", &stores);
+    let agent = both.clone().with("--endpoints", &cluster.endpoints());
+    // With this lease, an agent that does not recognize its predecessor would stand by for the rest of the test.
+    let flags = [&YEARLY[..], &["--delta-every", "200ms", "--lease-duration", "10m"]].concat();
+    let mut first = Running::start(&agent, &flags);
+    remote.wait_for_backups(1).await;
+    remote.wait_recorded(put_many(&member, "before", 3, 10).await).await;
+
+    s3.set_fault(Fault::AllWritesRefused);
+    let missed = put_many(&member, "meanwhile", 3, 10).await;
+    local.wait_recorded(missed).await;
+    first.terminate();
+    let second = Observed::start(&agent, &flags);
+    local.wait_recording().await;
+    let checked = both.run(&["check"]).await.fails(9);
+    let expected = format!("1 of 2 stores can restore the recorded revision {missed}");
+    assert!(checked.stderr.contains(&expected), "{}", checked.stderr);
+    both.run(&["check", "--stores-needed", "1"]).await.ok();
+    let is_short = |it: &str| it.starts_with("1 of 2 stores have all recorded changes");
+    let status = second.until(|it| it["problem"].as_str().is_some_and(is_short)).await;
+    assert!(status["recording_lacks"].as_str().is_some_and(|it| it.contains(BUCKET)), "{status}");
+
+    s3.set_fault(Fault::None);
+    remote.wait_recorded(missed).await;
+    assert!(second.until_healthy("active").await["recording_lacks"].is_null());
+    both.run(&["check"]).await.ok();
 }

@@ -31,6 +31,8 @@ pub enum Fault {
     WritesRefused = 1,
     /// Every third request is answered by 503 once, as an overloaded store does.
     Flaky = 2,
+    /// Every write is answered by 403.
+    AllWritesRefused = 3,
 }
 
 struct Faults {
@@ -127,6 +129,9 @@ fn fault(faults: &Faults, request: &hyper::Request<hyper::body::Incoming>) -> Op
     if mode == Fault::WritesRefused as u8 && is_write {
         let n_earlier = faults.n_requests.fetch_add(1, Ordering::SeqCst);
         return (n_earlier >= 1).then_some(StatusCode::FORBIDDEN);
+    }
+    if mode == Fault::AllWritesRefused as u8 && is_write {
+        return Some(StatusCode::FORBIDDEN);
     }
     if mode == Fault::Flaky as u8 {
         let n_earlier = faults.n_requests.fetch_add(1, Ordering::SeqCst);

@@ -1,0 +1,147 @@
+//! Copies to each store the deltas that it has missed, and reports the stores that cannot restore everything that was recorded.
+//!
+//! What a store lacks is derived from its listing, so a gap is also closed after a restart or a takeover. Full backups
+//! are not copied, because an empty store may be the mount point of an unmounted disk.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::delta_writer::UNAVAILABLE;
+use super::status_file::StatusFile;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::delta::{DELTA_SIZE_MAX, DeltaName};
+use crate::format::timeline_name::cluster_of;
+use crate::resolve::restorable_revision;
+use crate::store::{SnapshotStore, while_responsive};
+
+/// How often the stores are compared while none has missed a delta.
+const COMPARE_EVERY: Duration = Duration::from_secs(60);
+/// The pause between attempts while a store is behind. It doubles up to the maximum.
+const RETRY_PAUSE: Duration = Duration::from_secs(1);
+const RETRY_PAUSE_MAX: Duration = Duration::from_secs(16);
+/// How long fewer than `--stores-needed` stores may be complete before the agent is unhealthy.
+const SHORTFALL_MAX: Duration = Duration::from_secs(30);
+
+/// What the recorder has stored in at least one store.
+#[derive(Clone, Debug, Default)]
+pub struct Progress {
+    /// Empty until the recorder has connected.
+    pub(super) timeline: String,
+    pub(super) revision: i64,
+    /// The number of deltas that some store did not accept.
+    pub(super) n_missed: u64,
+}
+
+/// Runs until it is dropped.
+pub(super) async fn keep_stores_complete(
+    all: Arc<dyn SnapshotStore>,
+    mut progress: watch::Receiver<Progress>,
+    status: StatusFile,
+) {
+    if all.replicas().len() < 2 {
+        return std::future::pending().await;
+    }
+    let _ = progress.wait_for(|it| !it.timeline.is_empty()).await;
+    let (mut pause, mut short_since) = (RETRY_PAUSE, None);
+    loop {
+        let (stored, started) = (progress.borrow().clone(), Instant::now());
+        let behind = backfill(all.as_ref(), &stored).await;
+        let (n_stores, n_needed) = (all.replicas().len(), all.n_needed());
+        let n_complete = n_stores - behind.len();
+        short_since = (n_complete < n_needed).then(|| short_since.unwrap_or(started));
+        let lacks = (!behind.is_empty()).then(|| behind.join("; "));
+        let shortfall = short_since.filter(|since| since.elapsed() >= SHORTFALL_MAX).map(|_| {
+            format!(
+                "{n_complete} of {n_stores} stores have all recorded changes, but --stores-needed is {n_needed}: {}",
+                behind.join("; ")
+            )
+        });
+        status
+            .update_if_changed(|it| (it.recording_lacks, it.store_shortfall) = (lacks, shortfall));
+        if behind.is_empty() {
+            pause = RETRY_PAUSE;
+            let has_missed = progress.wait_for(|now| now.n_missed != stored.n_missed);
+            let _ = tokio::time::timeout(COMPARE_EVERY, has_missed).await;
+        }
+        tokio::time::sleep(pause).await;
+        pause = RETRY_PAUSE_MAX.min(2 * pause);
+    }
+}
+
+/// Returns a description of each store that still cannot restore `stored`.
+async fn backfill(all: &dyn SnapshotStore, stored: &Progress) -> Vec<String> {
+    let (mut readable, mut behind) = (Vec::new(), Vec::new());
+    for (number, replica) in all.replicas().iter().enumerate() {
+        let store = replica.store.as_ref();
+        if all.is_unavailable(number) {
+            behind.push(format!("{}: {UNAVAILABLE}", store.describe()));
+            continue;
+        }
+        match while_responsive(store, Catalogue::read(store)).await {
+            Ok(catalogue) => readable.push((store, catalogue)),
+            Err(error) => behind.push(error.to_string()),
+        }
+    }
+    for (store, catalogue) in &readable {
+        match complete(*store, catalogue, &readable, stored).await {
+            Ok(revision) if revision >= stored.revision => {}
+            Ok(revision) => {
+                let problem = match revision {
+                    0 => "has no backup to apply the changes to".to_owned(),
+                    _ => format!("can restore only revision {revision}"),
+                };
+                let fix = "run `quorate-backup-agent copy` with all stores";
+                behind.push(format!("{} {problem} ({fix})", store.describe()));
+            }
+            Err(error) => behind.push(error.to_string()),
+        }
+    }
+    behind
+}
+
+/// Copies the deltas that `store` lacks, and returns the newest revision that it can then restore.
+async fn complete(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    sources: &[(&dyn SnapshotStore, Catalogue)],
+    stored: &Progress,
+) -> Result<i64> {
+    let mut n_copied = 0;
+    for timeline in catalogue.timelines_of(cluster_of(&stored.timeline)) {
+        for (source, offered) in sources {
+            for delta in missing(catalogue, offered, timeline) {
+                let read = source.get_bytes(&delta.object, DELTA_SIZE_MAX);
+                match while_responsive(*source, read).await {
+                    Ok(bytes) => {
+                        while_responsive(store, store.put_bytes(&delta.object, bytes)).await?;
+                        n_copied += 1;
+                    }
+                    Err(AgentError::Store { retryable: true, .. }) => break,
+                    // It was merged or pruned since the listing.
+                    Err(error) => tracing::debug!(%error, "cannot read a delta to copy it"),
+                }
+            }
+        }
+    }
+    if n_copied == 0 {
+        return Ok(restorable_revision(catalogue, &stored.timeline));
+    }
+    tracing::info!(store = %store.describe(), deltas = n_copied, "copied missing deltas");
+    let catalogue = while_responsive(store, Catalogue::read(store)).await?;
+    Ok(restorable_revision(&catalogue, &stored.timeline))
+}
+
+/// The deltas in `offered` that fill a gap in `own`. What precedes all of its deltas is no gap: it has expired there, or
+/// predates the store.
+fn missing<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&'a DeltaName> {
+    let Some(newest) = own.newest_of(timeline) else { return Vec::new() };
+    let coverage = own.coverage(timeline);
+    let start = coverage.start().unwrap_or(i64::MAX).min(newest.snapshot.revision);
+    let is_marked_damaged = |it: &DeltaName| own.damaged.iter().any(|(name, _)| *name == it.object);
+    let lacking = offered.deltas_of(timeline).filter(|it| !coverage.includes(it));
+    lacking.filter(|it| it.last > start && !is_marked_damaged(it)).collect()
+}
