@@ -5,9 +5,6 @@ use quorate_client::{Client, MemberClient, MemberError};
 
 use super::survey::{MemberState, Survey};
 
-/// Attempts per member. This many are enough to reach a given member through a balancer that picks one at random.
-const TRIES_PER_MEMBER: usize = 8;
-
 /// If the endpoint leads to another member, tries the member's advertised URLs, and then the endpoint again.
 pub async fn connect(
     client: &Client,
@@ -17,13 +14,12 @@ pub async fn connect(
     let first = client.member(state.member_id, &state.endpoint).await;
     if matches!(first, Err(MemberError::OtherMember { .. })) {
         let advertised = survey.member(state.member_id).into_iter().flat_map(|it| &it.client_urls);
-        let rotation =
-            std::iter::repeat_n(&state.endpoint, TRIES_PER_MEMBER * survey.members.len());
-        for url in advertised.chain(rotation).collect::<Vec<_>>() {
+        for url in advertised.collect::<Vec<_>>() {
             if let Ok(member) = client.member(state.member_id, url).await {
                 return Ok(member);
             }
         }
+        return client.find_member(state.member_id, &state.endpoint).await;
     }
     first
 }

@@ -13,12 +13,22 @@ use crate::error::ClientError;
 use crate::kv::KvClient;
 use crate::maintenance::MaintenanceClient;
 use crate::pool::{Pool, subchannel_with};
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 /// How many Status responses must name the expected member. A gRPC proxy picks a member for each
 /// request, so a single match could be luck.
 const CONFIRMATIONS: usize = 6;
+/// The most connections that a search opens. If a balancer picks one of five members at random, one
+/// search in a thousand fails.
+const SEARCH_CONNECTIONS_MAX: usize = 32;
+/// How many of them are opened at a time, so that a hung member does not stall the search.
+const SEARCH_BATCH: usize = 8;
+/// How long a single connection is tried before the search starts.
+const HEAD_START: Duration = Duration::from_millis(500);
 
 /// Sends requests to one member and to no other. If its connection breaks, every later request
 /// fails with [`ClientError::Connect`]. Created by [`Client::member`].
@@ -72,6 +82,37 @@ impl Client {
             }
         }
         Ok(MemberClient(client))
+    }
+
+    /// Like [`Client::member`], but if `endpoint` leads to another member or is slow to respond,
+    /// opens more connections in case it is a load balancer.
+    ///
+    /// # Errors
+    /// No connection leads to the member.
+    pub async fn find_member(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
+        match tokio::time::timeout(HEAD_START, self.member(id, endpoint)).await {
+            Ok(Err(MemberError::OtherMember { .. })) | Err(_) => {}
+            Ok(outcome) => return outcome,
+        }
+        let mut attempts: FuturesUnordered<_> =
+            (0..SEARCH_BATCH).map(|_| self.member(id, endpoint)).collect();
+        let (mut seen, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
+        loop {
+            let Some(attempt) = attempts.next().await else { unreachable!("the last one returns") };
+            let Err(error) = attempt else { return attempt };
+            seen.insert(match error {
+                MemberError::OtherMember { found, .. } => Some(found),
+                MemberError::Unconfirmed(_) => None,
+            });
+            // Only an endpoint whose connections differ can be a balancer.
+            if seen.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
+                attempts.push(self.member(id, endpoint));
+                n_opened += 1;
+            }
+            if attempts.is_empty() {
+                return Err(error);
+            }
+        }
     }
 }
 

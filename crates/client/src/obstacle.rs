@@ -49,6 +49,8 @@ pub(crate) fn of_io(error: &io::Error) -> Obstacle {
     match error.kind() {
         io::ErrorKind::ConnectionRefused => Obstacle::ConnectionRefused,
         io::ErrorKind::TimedOut
+        // A local firewall or route forbids the connection.
+        | io::ErrorKind::PermissionDenied
         | io::ErrorKind::HostUnreachable
         | io::ErrorKind::NetworkUnreachable => Obstacle::NoConnection,
         // The server closed the connection during the TLS handshake.

@@ -65,6 +65,9 @@ catalogue! {
     four_voters: |lab| lab.cluster(4, &[]),
         finds "quorum" "4 voters tolerate no more failures than 3" on [],
         fix ByHand("Use an odd number of voters", members::add_voter);
+    crashed_behind_a_balancer: members::crash_behind_balancer,
+        finds "member-up" "is lost" on ["m3"],
+        fix ByHand("Check whether its host is down", Lab::start_all);
     split_cluster: members::split,
         finds "one-cluster" "belongs to another cluster" on ["m3"],
         fix ByHand("stop that server", members::stop_stray);

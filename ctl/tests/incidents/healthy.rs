@@ -50,6 +50,12 @@ fn behind_a_balancer() {
     });
 }
 
+#[test]
+fn only_through_a_balancer() {
+    let stage = crate::lab::Lab::cluster_advertising_a_balancer;
+    assert_no_warning("only_through_a_balancer", 0, &Server::ALL, stage);
+}
+
 /// etcd 3.5.1 has no `--listen-client-http-urls`.
 #[test]
 fn k3s_port_layout() {

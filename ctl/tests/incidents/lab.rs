@@ -288,10 +288,29 @@ impl Lab {
 
     /// Makes `etcd gateway` the operator's only endpoint.
     pub fn use_balancer(&mut self) {
+        self.start_balancer(free_url("http"));
+    }
+
+    /// Starts three members that all advertise one load balancer, so that the tools have no other way to reach them.
+    pub fn cluster_advertising_a_balancer(&mut self) {
         let url = free_url("http");
+        self.lay_out(3, "http", &[]);
+        self.members.iter_mut().for_each(|member| member.set("advertise-client-urls", &url));
+        self.start_all();
+        self.start_balancer(url);
+    }
+
+    fn start_balancer(&mut self, url: String) {
         let members = self.client_urls().join(",");
-        let arguments =
-            ["gateway", "start", "--endpoints", &members, "--listen-addr", address(&url)];
+        let arguments = [
+            "gateway",
+            "start",
+            "--endpoints",
+            &members,
+            "--listen-addr",
+            address(&url),
+            "--retry-delay=1s",
+        ];
         self.bystanders.push(self.spawn("gateway", &Server::Etcd37.program(), &arguments));
         eventually(|| {
             std::net::TcpStream::connect(address(&url)).map_err(|error| error.to_string())

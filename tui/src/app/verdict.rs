@@ -48,7 +48,8 @@ pub fn votes(cluster: &ClusterSnapshot) -> Option<String> {
     let quorum = cluster.quorum.last()?;
     let up = format!("{} of {} {}", quorum.up, quorum.voters, cluster.votes_word());
     Some(match cluster.fault_tolerance() {
-        None => format!("{up}, {} needed", quorum.needed()),
-        Some(margin) => format!("{up}, can lose {margin}"),
+        // Without a leader, there is no quorum to lose.
+        Some(margin) if cluster.leader.known() != Some(&None) => format!("{up}, can lose {margin}"),
+        _ => format!("{up}, {} needed", quorum.needed()),
     })
 }

@@ -42,6 +42,7 @@ pub(super) async fn inspect(
         chains.push(in_file(path, Role::Client).await);
     }
     let mut result = Certificates::default();
+    result.gaps.extend(behind_balancer(config, cluster));
     let mut trusted = Vec::new();
     if let Some(path) = &ca {
         match in_file(path, Role::Ca).await {
@@ -98,6 +99,9 @@ fn client_url(
         true => endpoint.to_owned(),
         false => format!("https://{endpoint}"),
     };
+    if cluster.is_behind_balancer(member) {
+        return cluster.own_addresses(member).into_iter().next();
+    }
     let polled = with_scheme(member.endpoint.as_deref()?);
     let is_shared = |url: &String| {
         cluster.members.iter().any(|it| it.id != member.id && it.client_urls.contains(url))
@@ -109,6 +113,25 @@ fn client_url(
     // A loopback endpoint may be a tunnel without which the member is unreachable. `Target` recognises those.
     let advertised = own.find(|url| !is_loopback(url)).filter(|_| !is_loopback(&polled));
     Some(advertised.cloned().unwrap_or_else(|| with_scheme(Target::of(cluster, member).url())))
+}
+
+/// The gap for the members whose server certificate can only be read through a load balancer.
+fn behind_balancer(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
+    let is_hidden = |member: &&MemberSnapshot| {
+        member.client_urls.iter().any(|url| url.starts_with("https://"))
+            && cluster.is_behind_balancer(member)
+            && client_url(config, cluster, member).is_none()
+    };
+    let names: Vec<_> =
+        cluster.members.iter().filter(is_hidden).map(MemberSnapshot::label).collect();
+    names.first()?;
+    Some(Gap::new(
+        format!(
+            "cannot tell the server certificates of {} apart behind a load balancer",
+            names.join(", ")
+        ),
+        "Pass each member's own URL in --endpoints.",
+    ))
 }
 
 async fn presented(

@@ -62,7 +62,8 @@ pub(super) fn compaction(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 
 pub(super) fn slow_applies(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let advice = "Each took more than 100 ms by default. Search the member's log for \"apply request took too long\", which \
-                  names the request. The usual causes are large range reads, a slow disk and too little CPU.";
+                  names the request. The usual causes are large range reads, a slow disk and too little CPU. etcd also \
+                  counts reads that timed out without a leader.";
     let count = |member: &MemberSnapshot| member.slow_applies.known().copied();
     frequent(cluster, "slow-applies", "slow applies", count, |_| false, advice)
 }

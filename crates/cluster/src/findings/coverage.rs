@@ -44,7 +44,13 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
         responding.into_iter().partition(|member| member.metrics_url.known().is_none());
     let mut gaps = Vec::new();
     if !silent.is_empty() {
-        gaps.push(Gap::new(format!("no status from {}", names(silent)), FIX_FINDINGS));
+        let is_out_of_reach =
+            |it: &&MemberSnapshot| matches!(it.state, MemberState::Unreachable { .. });
+        let remedy = match silent.iter().all(is_out_of_reach) {
+            true => "Check again from a host that reaches every member.",
+            false => FIX_FINDINGS,
+        };
+        gaps.push(Gap::new(format!("no status from {}", names(silent)), remedy));
     }
     if !blind.is_empty() {
         gaps.push(no_metrics(&blind));

@@ -3,7 +3,7 @@
 use super::coverage::names;
 use super::learners::remove_first;
 use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown, corruption};
-use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot};
+use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 use crate::plan::{
     Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners, down_members,
     is_down, is_quorate, reclaim_without_down_voters, reclaimable_space, returning_members, voters,
@@ -127,9 +127,13 @@ fn voters_down(
     down: &[&MemberSnapshot],
 ) -> Finding {
     let who = names(down.iter().copied());
-    let bring_back = match down.iter().any(|voter| voter.state.is_reached()) {
-        true => format!("Reconnect {who} to the leader"),
-        false => format!("Restart {who} with the existing data"),
+    let is_dead = |voter: &&MemberSnapshot| matches!(voter.state, MemberState::Dead { .. });
+    let bring_back = if down.iter().all(is_dead) {
+        format!("Restart {who} with the existing data")
+    } else if down.iter().all(|voter| voter.state.is_reached()) {
+        format!("Reconnect {who} to the leader")
+    } else {
+        format!("Bring {who} back with the existing data, as the other findings describe,")
     };
     let mut advice = format!(
         "{bring_back} while the alarm is still active, and run `quoratectl doctor` again for the commands that \

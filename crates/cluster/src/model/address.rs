@@ -2,7 +2,7 @@
 
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::observation::ListedMember;
-use super::{Address, Contact, Origin};
+use super::{Address, ClusterSnapshot, Contact, MemberSnapshot, Origin};
 
 /// All candidate addresses of a member: its advertised client URLs, then its peer hosts combined with the client ports.
 /// Client URLs are often unreachable from here (`localhost`, an internal network), while peer hosts are usually
@@ -27,6 +27,29 @@ pub(crate) fn of(client_urls: &[String], peer_urls: &[String]) -> Vec<(String, O
         }
     }
     known
+}
+
+impl ClusterSnapshot {
+    /// The member's addresses, advertised ones first. An address that is shared with another member is left out, because
+    /// it could lead to either.
+    pub(crate) fn own_addresses(&self, member: &MemberSnapshot) -> Vec<String> {
+        let addresses = |member: &MemberSnapshot| {
+            of(&member.client_urls, &member.peer_urls).into_iter().map(|(url, _)| url)
+        };
+        let others = self.members.iter().filter(|other| other.id != member.id);
+        let claimed: Vec<String> = others.flat_map(addresses).collect();
+        addresses(member).filter(|url| !claimed.iter().any(|other| is_same(url, other))).collect()
+    }
+
+    /// Whether other members respond at the member's endpoint too.
+    pub(crate) fn is_behind_balancer(&self, member: &MemberSnapshot) -> bool {
+        let shares = |other: &MemberSnapshot| {
+            other.id != member.id
+                && other.endpoint == member.endpoint
+                && other.term.last().is_some()
+        };
+        member.endpoint.is_some() && self.members.iter().any(shares)
+    }
 }
 
 fn of_listed(member: &ListedMember) -> Vec<(String, Origin)> {
@@ -57,8 +80,8 @@ fn bare(url: &str) -> String {
 
 /// Whether the endpoint belongs to the member: by the ID it last reported, or by address if it never responded.
 pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool {
-    match endpoint.last_status() {
-        Some(status) => status.member_id == member.id,
+    match endpoint.pinned_to.or(endpoint.last_status().map(|status| status.member_id)) {
+        Some(id) => id == member.id,
         None => of_listed(member).iter().any(|(url, _)| is_same(url, &endpoint.endpoint)),
     }
 }

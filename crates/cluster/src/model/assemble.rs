@@ -272,7 +272,7 @@ fn owners(
         Some(status) if status.cluster_id != cluster_id || status.member_id != member.id => None,
         Some(_) if endpoint.status.value(moment).known().is_some() => Some(0),
         Some(_) => Some(1),
-        None => leads_to(endpoint, member).then_some(2),
+        None => (leads_to(endpoint, member) && !endpoint.is_speculative()).then_some(2),
     };
     listed
         .iter()
@@ -307,6 +307,7 @@ fn unmatched_endpoints(
         endpoints.iter().enumerate().filter(|(at, _)| !owners.values().any(|used| used == at));
     unused
         .filter_map(|(_, endpoint)| match endpoint.last_status() {
+            _ if endpoint.pinned_to.is_some() => None,
             None if listed.iter().any(|member| leads_to(endpoint, member)) => None,
             None => silent(endpoint, moment),
             Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {

@@ -19,6 +19,7 @@ use super::assemble::assemble;
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::history::LeaderHistory;
 use super::observation::{Observation, ProbeError, ProbeKind};
+use super::pinned;
 use super::probe::Probe;
 use super::recording::Recorder;
 use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, Origin};
@@ -251,8 +252,7 @@ impl Running {
 
     fn note(&mut self, observation: Observation) {
         let is_current = observation.round == self.rounds.borrow().number;
-        if let Some(memory) = self.endpoints.iter_mut().find(|e| e.endpoint == observation.endpoint)
-        {
+        if let Some(memory) = self.endpoints.iter_mut().find(|e| e.name == observation.endpoint) {
             self.recorder.answer(&observation);
             memory.note(observation);
         }
@@ -287,22 +287,26 @@ impl Running {
 
     /// Polls a responding member at one address, and an unresponsive one at every known address.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
-        let is_given = |endpoint: &EndpointCache| endpoint.origin == Origin::Given;
+        let is_given = |it: &EndpointCache| it.origin == Origin::Given && it.pinned_to.is_none();
         if self.endpoints.iter().any(|e| is_given(e) && !e.status.was_polled()) {
             return false;
         }
         let discovered_urls: Vec<(String, Origin)> =
             snapshot.members.iter().flat_map(endpoints).collect();
+        let needed = |member| pinned::needed(snapshot, member, &self.endpoints);
+        let pinned: Vec<String> = snapshot.members.iter().flat_map(needed).collect();
         if !snapshot.members.is_empty() {
-            self.keep(|e| {
-                is_given(e) || discovered_urls.iter().any(|(url, _)| is_same(url, &e.endpoint))
+            self.keep(|e| match e.pinned_to {
+                Some(_) => pinned.contains(&e.name),
+                None => is_given(e) || discovered_urls.iter().any(|(url, _)| is_same(url, &e.name)),
             });
         }
         let mut found_more = false;
-        for (url, origin) in discovered_urls {
+        let pinned = pinned.into_iter().map(|name| (name, Origin::Given));
+        for (url, origin) in discovered_urls.into_iter().chain(pinned) {
             let is_room =
                 self.endpoints.len() < self.options.config.endpoints.len() + DISCOVERED_MAX;
-            if is_room && !self.endpoints.iter().any(|e| is_same(&e.endpoint, &url)) {
+            if is_room && !self.endpoints.iter().any(|e| is_same(&e.name, &url)) {
                 self.add(&url, origin);
                 found_more = true;
             }
@@ -316,7 +320,7 @@ impl Running {
     fn keep(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
         let keep: Vec<bool> = self.endpoints.iter().map(&is_wanted).collect();
         for gone in self.endpoints.iter().filter(|endpoint| !is_wanted(endpoint)) {
-            self.recorder.endpoint_gone(&gone.endpoint);
+            self.recorder.endpoint_gone(&gone.name);
         }
         let mut kept = keep.iter();
         self.endpoints.retain(|_| *kept.next().unwrap_or(&true));
@@ -325,7 +329,7 @@ impl Running {
     }
 
     fn add(&mut self, endpoint: &str, origin: Origin) {
-        if self.endpoints.iter().any(|e| e.endpoint == endpoint) {
+        if self.endpoints.iter().any(|e| e.name == endpoint) {
             return;
         }
         let probe = match &self.login {

@@ -110,7 +110,10 @@ pub(super) struct PollTime {
 
 #[derive(Debug)]
 pub(super) struct EndpointCache {
+    /// Identifies the connection in observations and recordings. Unless it is [pinned](super::pinned), this is `endpoint`.
+    pub name: String,
     pub endpoint: String,
+    pub pinned_to: Option<MemberId>,
     pub origin: Origin,
     pub status: ProbeState<(StatusReply, Duration)>,
     pub members: ProbeState<MemberListReply>,
@@ -135,9 +138,12 @@ pub(super) struct EndpointCache {
 }
 
 impl EndpointCache {
-    pub(super) fn new(endpoint: &str, origin: Origin) -> Self {
+    pub(super) fn new(name: &str, origin: Origin) -> Self {
+        let (endpoint, pinned_to) = super::pinned::parse_name(name);
         Self {
+            name: name.to_owned(),
             endpoint: endpoint.to_owned(),
+            pinned_to,
             origin,
             status: ProbeState::default(),
             members: ProbeState::default(),
@@ -182,7 +188,7 @@ impl EndpointCache {
             && before.member_id != answer.member_id
         {
             // A different member now responds at this URL, so its predecessor's counters are meaningless.
-            *self = Self::new(&self.endpoint, self.origin);
+            *self = Self::new(&self.name, self.origin);
         }
         self.applied.correct(&mut answer);
         self.progress.note_status(at, &answer);
@@ -233,6 +239,16 @@ impl EndpointCache {
     /// serve metrics on this endpoint.
     pub(super) fn is_healthy(&self) -> bool {
         self.status.answers() && self.members.answers() && self.read.answers()
+    }
+
+    /// The member that responded to the newest Status request.
+    pub(super) fn responding_member(&self) -> Option<MemberId> {
+        self.last_status().filter(|_| self.status.answers()).map(|status| status.member_id)
+    }
+
+    /// Whether this is a pinned connection that has never reached its member. The endpoint may not be a balancer at all.
+    pub(super) fn is_speculative(&self) -> bool {
+        self.pinned_to.is_some() && self.status.never_succeeded()
     }
 
     /// The last successful Status response.

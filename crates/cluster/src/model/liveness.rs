@@ -25,6 +25,10 @@ pub(super) fn member_liveness(
 ) -> Liveness {
     let moment = frame.moment;
     let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
+    let is_searching = endpoints.clone().any(|it| it.is_speculative() && !it.status.was_polled());
+    // A search that failed is worth mentioning only if nothing else could be tried.
+    let has_others = endpoints.clone().any(|it| !it.is_speculative());
+    let endpoints = endpoints.filter(|it| !(has_others && it.is_speculative()));
     let mut addresses: Vec<Address> =
         endpoints.clone().map(|endpoint| address::evidence(endpoint, entry, moment)).collect();
     addresses.sort_by_key(|address| address.contact != Contact::Answers);
@@ -61,6 +65,7 @@ pub(super) fn member_liveness(
     let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled);
     let is_heard = reports.iter().any(|report| report.says == PeerContact::Hears);
     let state = match is_asked {
+        _ if is_searching => MemberState::Silent { since },
         true => classify(&FailureEvidence {
             addresses: &addresses,
             peers: &peers,

@@ -25,6 +25,7 @@ mod metrics;
 mod observation;
 mod once;
 mod peer_report;
+mod pinned;
 mod probe;
 mod progress;
 mod recording;
@@ -64,7 +65,7 @@ pub use totals::Totals;
 pub use value::Value;
 
 pub(crate) use access::without_user;
-pub(crate) use address::{host_and_port, is_same, of as member_addresses};
+pub(crate) use address::{host_and_port, is_same};
 pub(crate) use health::is_loopback;
 use histogram::{Histogram, HistogramWindow};
 use metrics::Scrape;

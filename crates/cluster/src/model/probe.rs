@@ -5,12 +5,16 @@
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, ClientError, Code, Config, Obstacle, diagnose, knock};
+use quorate_client::{
+    Client, ClientError, ClusterClient, Code, Config, KvClient, MaintenanceClient, Obstacle,
+    diagnose, knock,
+};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 use tokio::sync::watch;
 
 use super::observation::{ProbeError, ProbeKind, ProbeResponse};
+use super::pinned::{self, PinnedConnection};
 use super::scraper::{ScrapeError, Scraper};
 use super::value::NO_RESPONSE_YET;
 use super::{Failure, MemberId, Refusal};
@@ -30,6 +34,7 @@ pub(super) struct Probe {
     config: Config,
     timeout: Duration,
     client: Result<Client, ProbeError>,
+    pinned: Option<PinnedConnection>,
     scraper: Scraper,
     /// The member ID in the last Status response. The outer `None` means that no attempt has finished.
     member: watch::Sender<Option<Option<MemberId>>>,
@@ -40,16 +45,18 @@ impl Probe {
     /// Does not connect yet. An invalid configuration becomes the error of every probe.
     pub(super) fn new(
         login: &Client,
-        endpoint: &str,
+        name: &str,
         metrics_urls: &[String],
         timeout: Duration,
     ) -> Self {
+        let (endpoint, pinned_to) = pinned::parse_name(name);
         let config = login.config().clone();
         // The probe has its own timeout. A second one in the client would only make the error ambiguous.
         let client = login.at(endpoint).map(|client| client.with_timeout(None));
         Self {
             endpoint: endpoint.to_owned(),
             client: client.map_err(|error| ProbeError::unusable(&error)),
+            pinned: pinned_to.map(PinnedConnection::new),
             scraper: Scraper::new(login, endpoint, metrics_urls, timeout),
             member: watch::Sender::new(None),
             config,
@@ -60,7 +67,10 @@ impl Probe {
 
     /// Runs one probe. Dropping the future cancels the request.
     pub(super) async fn run(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
-        let result = self.request(question).await;
+        let result = match &self.pinned {
+            Some(pinned) => self.request_pinned(pinned, question).await,
+            None => self.request_directly(question).await,
+        };
         if question == ProbeKind::Status {
             let known = self.member.borrow().flatten();
             self.member.send_replace(Some(match &result {
@@ -71,20 +81,58 @@ impl Probe {
         result
     }
 
-    async fn request(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
+    async fn request_directly(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
         let client = self.client.as_ref().map_err(ProbeError::clone)?;
+        self.request((client.maintenance(), client.cluster(), client.kv()), question).await
+    }
+
+    /// The Status probe maintains the connection, and the other probes share it.
+    async fn request_pinned(
+        &self,
+        pinned: &PinnedConnection,
+        question: ProbeKind,
+    ) -> Result<ProbeResponse, ProbeError> {
+        if question != ProbeKind::Status {
+            self.reported_member().await;
+            let client = pinned.client()?;
+            return self
+                .request((client.maintenance(), client.cluster(), client.kv()), question)
+                .await;
+        }
+        let login = self.client.as_ref().map_err(ProbeError::clone)?;
+        pinned.connect(login, &self.endpoint, self.timeout).await;
+        let client = pinned.client()?;
+        let start = Instant::now();
+        match tokio::time::timeout(self.timeout, client.maintenance().status()).await {
+            Err(_) => return Err(self.classify_timeout(question).await),
+            Ok(Ok(status)) if status.header.unwrap_or_default().member_id == pinned.member.0 => {
+                return Ok(ProbeResponse::Status(status.into(), start.elapsed()));
+            }
+            Ok(Err(error)) if refusal(&error).is_some() => {
+                return Err(self.explain(question, &error).await);
+            }
+            Ok(_) => pinned.disconnect(),
+        }
+        Err(pinned::not_found())
+    }
+
+    async fn request(
+        &self,
+        (maintenance, cluster, kv): (MaintenanceClient, ClusterClient, KvClient),
+        question: ProbeKind,
+    ) -> Result<ProbeResponse, ProbeError> {
         let answer = async {
             match question {
                 ProbeKind::Status => {
                     let start = Instant::now();
-                    let status = client.maintenance().status().await?;
+                    let status = maintenance.status().await?;
                     Ok(ProbeResponse::Status(status.into(), start.elapsed()))
                 }
                 ProbeKind::Members => {
-                    Ok(ProbeResponse::Members(client.cluster().member_list_local().await?.into()))
+                    Ok(ProbeResponse::Members(cluster.member_list_local().await?.into()))
                 }
                 ProbeKind::Metrics => self.scrape().await,
-                ProbeKind::Read => read(client).await,
+                ProbeKind::Read => read(kv).await,
             }
         };
         match tokio::time::timeout(self.timeout, answer).await {
@@ -95,11 +143,15 @@ impl Probe {
         }
     }
 
+    /// Waits until the first Status probe has finished.
+    async fn reported_member(&self) -> Option<MemberId> {
+        let mut member = self.member.subscribe();
+        member.wait_for(Option::is_some).await.ok().and_then(|id| id.flatten())
+    }
+
     async fn scrape(&self) -> Result<ProbeResponse, RequestError> {
         // A metrics page can only be matched to a member once Status has reported this endpoint's member ID.
-        let mut member = self.member.subscribe();
-        let member = member.wait_for(Option::is_some).await.ok().and_then(|id| id.flatten());
-        match self.scraper.scrape(member).await {
+        match self.scraper.scrape(self.reported_member().await).await {
             Ok(scrape) => Ok(ProbeResponse::Metrics(Box::new(scrape))),
             Err(ScrapeError::Request(error)) => Err(error.into()),
             Err(ScrapeError::Page(reason)) => {
@@ -180,7 +232,7 @@ impl From<ClientError> for RequestError {
 }
 
 /// A linearizable read. "Permission denied" counts as success, because it comes after the read index was confirmed.
-async fn read(client: &Client) -> Result<ProbeResponse, RequestError> {
+async fn read(kv: KvClient) -> Result<ProbeResponse, RequestError> {
     let request = pb::RangeRequest {
         key: HEALTH_KEY.into(),
         limit: 1,
@@ -188,7 +240,7 @@ async fn read(client: &Client) -> Result<ProbeResponse, RequestError> {
         ..Default::default()
     };
     let start = Instant::now();
-    match client.kv().range(request).await {
+    match kv.range(request).await {
         Ok(_) => Ok(ProbeResponse::Read(start.elapsed())),
         Err(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {
             Ok(ProbeResponse::Read(start.elapsed()))

@@ -168,11 +168,11 @@ impl Replay {
         match line {
             Line::Minute { .. } => {}
             Line::Endpoint { url, origin } => {
-                if !self.endpoints.iter().any(|known| known.endpoint == url) {
+                if !self.endpoints.iter().any(|known| known.name == url) {
                     self.endpoints.push(EndpointCache::new(&url, origin));
                 }
             }
-            Line::EndpointGone { url } => self.endpoints.retain(|known| known.endpoint != url),
+            Line::EndpointGone { url } => self.endpoints.retain(|known| known.name != url),
             Line::Answer { answer } => self.answer(answer),
             Line::Change { endpoint, question, patch } => {
                 match self.written.get(&(endpoint, question)).cloned() {
@@ -214,7 +214,7 @@ impl Replay {
             self.newest.insert(key, newest.unwrap_or_default());
             return;
         }
-        let known = self.endpoints.iter_mut().find(|known| known.endpoint == observation.endpoint);
+        let known = self.endpoints.iter_mut().find(|known| known.name == observation.endpoint);
         if let Some(known) = known {
             known.note(observation);
         }

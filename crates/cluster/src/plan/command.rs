@@ -26,7 +26,10 @@ impl<'a> Etcdctl<'a> {
         };
         let leader = cluster.leader_member().filter(answers);
         let asked = leader.or_else(|| cluster.members.iter().find(answers));
-        let endpoint = asked.map(|member| Target::of(cluster, member).url().to_owned());
+        let endpoint = asked.and_then(|member| match cluster.is_behind_balancer(member) {
+            true => member.endpoint.clone(),
+            false => Some(Target::of(cluster, member).url().to_owned()),
+        });
         let anywhere = endpoint.unwrap_or_else(|| cluster.access.endpoints.join(","));
         Self { access: &cluster.access, anywhere }
     }

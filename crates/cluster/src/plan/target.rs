@@ -6,7 +6,7 @@ use quorate_client::{Client, MemberClient};
 use serde::Serialize;
 
 use super::execute::StepError;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same, member_addresses};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 
 /// How long one address may take to identify itself.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
@@ -16,37 +16,44 @@ const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
 pub struct Target {
     member: MemberId,
-    /// The URL that is tried first, and printed in commands. Empty if the member has never started.
+    /// The URL for printed commands. Empty if the member has never started, and a placeholder if every known URL may lead
+    /// to another member.
     endpoint: String,
-    /// Tried if `endpoint` fails, for example because the member is only reachable through a tunnel.
+    /// The URLs to connect to, in order. They include load balancers and tunnels.
     #[serde(skip)]
-    fallbacks: Vec<String>,
+    routes: Vec<String>,
     #[serde(skip)]
     label: String,
 }
 
 impl Target {
     pub(crate) fn of(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Target {
-        let own = own_addresses(cluster, member);
-        let is_direct = |polled: &&String| {
-            own.iter().any(|url| is_same(url, polled)) || each_has_an_endpoint(cluster)
+        let (own, is_balanced) =
+            (cluster.own_addresses(member), cluster.is_behind_balancer(member));
+        // A member is polled through a balancer only after its own addresses have failed.
+        let is_preferred = |polled: &&String| {
+            is_balanced
+                || own.iter().any(|url| is_same(url, polled))
+                || each_has_an_endpoint(cluster)
         };
         let polled = member.endpoint.iter();
-        let mut urls: Vec<String> = Vec::new();
-        for url in polled.clone().filter(is_direct).chain(&own).chain(polled) {
-            if !urls.iter().any(|earlier| is_same(earlier, url)) {
-                urls.push(url.clone());
+        let mut routes: Vec<String> = Vec::new();
+        for url in polled.clone().filter(is_preferred).chain(&own).chain(polled) {
+            if !routes.iter().any(|earlier| is_same(earlier, url)) {
+                routes.push(url.clone());
             }
         }
-        let mut urls = urls.into_iter();
-        let endpoint = urls.next().unwrap_or_default();
-        Target { member: member.id, endpoint, fallbacks: urls.collect(), label: member.label() }
+        let endpoint = match is_balanced {
+            true => own.first().cloned().unwrap_or_else(|| format!("URL_OF_MEMBER_{}", member.id)),
+            false => routes.first().cloned().unwrap_or_default(),
+        };
+        Target { member: member.id, endpoint, routes, label: member.label() }
     }
 
     /// The target of a blocked plan that found no suitable member. It cannot be reached.
     pub(super) fn nobody() -> Target {
         let label = "(no member)".to_owned();
-        Target { member: MemberId(0), endpoint: String::new(), fallbacks: Vec::new(), label }
+        Target { member: MemberId(0), endpoint: String::new(), routes: Vec::new(), label }
     }
 
     pub fn id(&self) -> MemberId {
@@ -66,8 +73,8 @@ impl Target {
     pub(crate) async fn connect(&self, client: &Client) -> Result<MemberClient, StepError> {
         let mut failures = Vec::new();
         let impatient = client.with_timeout(Some(CONFIRM_TIMEOUT));
-        for url in [&self.endpoint].into_iter().chain(&self.fallbacks) {
-            match impatient.member(self.member.0, url).await {
+        for url in &self.routes {
+            match impatient.find_member(self.member.0, url).await {
                 Ok(member) => return Ok(member.with_timeout(client.config().request_timeout)),
                 Err(error) => failures.push(error.to_string()),
             }
@@ -79,17 +86,6 @@ impl Target {
             failures.join("; ")
         )))
     }
-}
-
-/// The member's addresses, advertised ones first. An address that is shared with another member is left out, because it
-/// could lead to either.
-fn own_addresses(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Vec<String> {
-    let addresses = |member: &MemberSnapshot| {
-        member_addresses(&member.client_urls, &member.peer_urls).into_iter().map(|(url, _)| url)
-    };
-    let others = cluster.members.iter().filter(|other| other.id != member.id);
-    let claimed: Vec<String> = others.flat_map(addresses).collect();
-    addresses(member).filter(|url| !claimed.iter().any(|other| is_same(url, other))).collect()
 }
 
 /// Whether the operator has listed one endpoint per member, as with tunnels or mapped ports.
@@ -114,7 +110,7 @@ mod tests {
         cluster.members[0].endpoint = Some("balancer:2379".into());
         let target = first_target(&cluster);
         assert_eq!(target.url(), "http://127.0.0.1:23790");
-        assert_eq!(target.fallbacks.last().unwrap(), "balancer:2379");
+        assert_eq!(target.routes.last().unwrap(), "balancer:2379");
     }
 
     #[test]
@@ -125,6 +121,21 @@ mod tests {
         }
         cluster.members[0].endpoint = Some("http://balancer:2379".into());
         assert_eq!(first_target(&cluster).url(), "http://10.0.0.1:2379");
+    }
+
+    #[test]
+    fn a_printed_command_never_names_a_balancer_that_is_the_only_route() {
+        let mut cluster = samples::healthy();
+        cluster.access.endpoints = vec!["balancer:2379".into()];
+        for member in &mut cluster.members {
+            member.endpoint = Some("balancer:2379".into());
+        }
+        let target = first_target(&cluster);
+        assert_eq!((target.url(), &*target.routes[0]), ("http://127.0.0.1:23790", "balancer:2379"));
+        for member in &mut cluster.members {
+            (member.client_urls, member.peer_urls) = (vec!["http://balancer:2379".into()], vec![]);
+        }
+        assert!(first_target(&cluster).url().starts_with("URL_OF_MEMBER_"));
     }
 
     #[test]

@@ -14,6 +14,12 @@ pub fn crash(lab: &mut Lab) {
     lab.member("m3").kill();
 }
 
+pub fn crash_behind_balancer(lab: &mut Lab) {
+    lab.cluster_advertising_a_balancer();
+    lab.elect(0);
+    lab.member("m3").kill();
+}
+
 pub fn lose_disk(lab: &mut Lab) {
     crash(lab);
     std::fs::remove_dir_all(&lab.member("m3").data_dir).unwrap();
