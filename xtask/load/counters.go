@@ -25,6 +25,7 @@ const (
 // the device. They are zero on a file system without a block device.
 type counters struct {
 	CPUSeconds    float64 `json:"cpu_seconds"`
+	ReadBytes     float64 `json:"read_bytes"`
 	WriteBytes    float64 `json:"write_bytes"`
 	DeviceBytes   float64 `json:"device_bytes"`
 	DeviceWrites  float64 `json:"device_writes"`
@@ -34,6 +35,7 @@ type counters struct {
 func (c counters) since(earlier counters) counters {
 	return counters{
 		CPUSeconds:    c.CPUSeconds - earlier.CPUSeconds,
+		ReadBytes:     c.ReadBytes - earlier.ReadBytes,
 		WriteBytes:    c.WriteBytes - earlier.WriteBytes,
 		DeviceBytes:   c.DeviceBytes - earlier.DeviceBytes,
 		DeviceWrites:  c.DeviceWrites - earlier.DeviceWrites,
@@ -71,8 +73,13 @@ func (c *counters) addProcess(pid int) error {
 	if err := unix.ClockGettime(clock, &cpu); err != nil {
 		return fmt.Errorf("cannot read the CPU time of process %d: %w", pid, err)
 	}
+	read, err := procField(pid, "io", "read_bytes:")
+	if err != nil {
+		return err
+	}
 	written, err := procField(pid, "io", "write_bytes:")
 	c.CPUSeconds += time.Duration(cpu.Nano()).Seconds()
+	c.ReadBytes += read
 	c.WriteBytes += written
 	return err
 }

@@ -13,6 +13,7 @@ pub enum Metric {
     P50,
     P99,
     Cpu,
+    Read,
     Written,
     Syncs,
     DeviceWritten,
@@ -36,10 +37,12 @@ impl Metric {
                 &[REQUESTS, DISK, &[DatabaseSize]]
             }
             Phase::SlowDisk | Phase::ApiCreate => &[REQUESTS, DISK],
-            Phase::List | Phase::KeysOnly | Phase::Scattered | Phase::ApiList => &[REQUESTS],
-            Phase::Compact => &[&[Seconds, SlowestGet, SlowestPut, Cpu], DISK],
+            Phase::List | Phase::KeysOnly | Phase::Scattered | Phase::ApiList => {
+                &[REQUESTS, &[Read]]
+            }
+            Phase::Compact => &[&[Seconds, SlowestGet, SlowestPut, Cpu, Read], DISK],
             Phase::Idle => &[&[Cpu], DISK],
-            Phase::Snapshot => &[&[Seconds, Cpu, DatabaseSize]],
+            Phase::Snapshot => &[&[Seconds, Cpu, Read, DatabaseSize]],
             Phase::Restart => &[&[Seconds, Cpu]],
         };
         [groups.concat(), vec![PeakRss]].concat()
@@ -53,6 +56,7 @@ impl Metric {
             P50 => ("p50", "ms"),
             P99 => ("p99", "ms"),
             Cpu => ("CPU", "µs/op"),
+            Read => ("read from disk", "kB/op"),
             Written => ("written", "kB/op"),
             Syncs => ("syncs", "per op"),
             DeviceWritten => ("device written", "kB/op"),
@@ -73,6 +77,7 @@ impl Metric {
             P50 => sample.p50_ms,
             P99 => sample.p99_ms,
             Cpu => per_operation(sample.cpu_seconds * 1e6),
+            Read => per_operation(sample.read_bytes / 1e3),
             Written => per_operation(sample.write_bytes / 1e3),
             Syncs => per_operation(sample.syncs),
             DeviceWritten => per_operation(sample.device_bytes / 1e3),

@@ -10,6 +10,8 @@ pub struct Sample {
     pub p50_ms: f64,
     pub p99_ms: f64,
     pub cpu_seconds: f64,
+    /// `read_bytes` in `/proc/PID/io`: what was not in the page cache.
+    pub read_bytes: f64,
     /// `write_bytes` in `/proc/PID/io`.
     pub write_bytes: f64,
     /// WAL syncs and backend commits, from the servers' metrics.
