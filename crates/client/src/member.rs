@@ -27,6 +27,8 @@ const CONFIRMATIONS: usize = 6;
 const SEARCH_CONNECTIONS_MAX: usize = 32;
 /// How many of them are opened at a time, so that a hung member does not stall the search.
 const SEARCH_BATCH: usize = 8;
+/// Ends the requests of a search if the client has no timeout.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a single connection is tried before the search starts.
 const HEAD_START: Duration = Duration::from_millis(500);
 
@@ -90,12 +92,12 @@ impl Client {
     /// # Errors
     /// No connection leads to the member.
     pub async fn find_member(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
-        match tokio::time::timeout(HEAD_START, self.member(id, endpoint)).await {
+        match tokio::time::timeout(HEAD_START, self.attempt(id, endpoint)).await {
             Ok(Err(MemberError::OtherMember { .. })) | Err(_) => {}
             Ok(outcome) => return outcome,
         }
         let mut attempts: FuturesUnordered<_> =
-            (0..SEARCH_BATCH).map(|_| self.member(id, endpoint)).collect();
+            (0..SEARCH_BATCH).map(|_| self.attempt(id, endpoint)).collect();
         let (mut seen, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
         loop {
             let Some(attempt) = attempts.next().await else { unreachable!("the last one returns") };
@@ -106,12 +108,28 @@ impl Client {
             });
             // Only an endpoint whose connections differ can be a balancer.
             if seen.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
-                attempts.push(self.member(id, endpoint));
+                attempts.push(self.attempt(id, endpoint));
                 n_opened += 1;
             }
             if attempts.is_empty() {
                 return Err(error);
             }
+        }
+    }
+
+    /// Runs [`Client::member`] to its end, even if the search no longer needs it. The member would
+    /// count a cancelled request as a failure, which can raise alerts.
+    async fn attempt(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
+        let timeout = self.config.request_timeout;
+        let client = self.with_timeout(timeout.or(Some(ATTEMPT_TIMEOUT)));
+        let endpoint = endpoint.to_owned();
+        match tokio::spawn(async move { client.member(id, &endpoint).await }).await {
+            Ok(outcome) => outcome.map(|member| member.with_timeout(timeout)),
+            Err(error) => match error.try_into_panic() {
+                Ok(panic) => std::panic::resume_unwind(panic),
+                // The runtime is shutting down, and will drop this future too.
+                Err(_) => std::future::pending().await,
+            },
         }
     }
 }

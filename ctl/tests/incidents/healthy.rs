@@ -53,7 +53,7 @@ fn behind_a_balancer() {
 #[test]
 fn only_through_a_balancer() {
     let stage = crate::lab::Lab::cluster_advertising_a_balancer;
-    assert_no_warning("only_through_a_balancer", 0, &Server::ALL, stage);
+    assert_no_warning("only_through_a_balancer", 2, &Server::ALL, stage);
 }
 
 /// etcd 3.5.1 has no `--listen-client-http-urls`.

@@ -101,7 +101,7 @@ impl PinnedConnection {
         }
         let found = tokio::time::timeout(timeout, login.find_member(self.member.0, endpoint)).await;
         *self.state() = match found {
-            Ok(Ok(client)) => State::Connected(client.with_timeout(None)),
+            Ok(Ok(client)) => State::Connected(client),
             Ok(Err(_)) | Err(_) => State::NotFound(Instant::now()),
         };
     }
