@@ -12,6 +12,9 @@ use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
+/// Keys whose records are loaded into the CPU cache together.
+const PREFETCH_KEYS: usize = 64;
+
 /// A key and the extents of its new value. No extents means that the row is deleted.
 pub(super) type Edit<'a> = (&'a [u8], &'a [Extent]);
 
@@ -55,13 +58,31 @@ impl Index {
     }
 
     pub(super) fn find(&self, key: &[u8]) -> Option<Row<'_>> {
+        let (leaf, guess) = self.locate(key)?;
+        leaf.find(key, guess)
+    }
+
+    /// The result of [`Index::find`] for each key.
+    pub(super) fn find_many(&self, keys: &[&[u8]]) -> impl Iterator<Item = Option<Row<'_>>> {
+        keys.chunks(PREFETCH_KEYS).flat_map(|keys| {
+            let places: Vec<_> = keys.iter().map(|key| self.locate(key)).collect();
+            places.iter().flatten().for_each(|(leaf, guess)| leaf.prefetch(*guess));
+            let find = |(key, place): (&&[u8], Option<(_, _)>)| {
+                place.and_then(|(leaf, guess)| Leaf::find(leaf, key, guess))
+            };
+            keys.iter().zip(places).map(find)
+        })
+    }
+
+    /// The only leaf that could hold `key`, and the key's expected place in it, from 0 to 1.
+    fn locate(&self, key: &[u8]) -> Option<(&Leaf, f32)> {
         let position = self.position_of(key);
         let leaf = self.leaves.get(position)?;
         // Revisions are spread about evenly, so the key's place between this leaf and the next predicts its record.
         let (first, next) = (self.ranks[position], self.ranks.get(position + 1));
         let fraction =
             |next: &u64| rank(key).saturating_sub(first) as f32 / (next - first).max(1) as f32;
-        leaf.find(key, next.map_or(1.0, fraction))
+        Some((leaf, next.map_or(1.0, fraction)))
     }
 
     /// The rows from `from` (included) to `to` (excluded; `None` means the end).
@@ -75,6 +96,9 @@ impl Index {
     fn position_of(&self, key: &[u8]) -> usize {
         let rank = rank(key);
         let start = self.ranks.partition_point(|other| *other < rank);
+        if self.ranks.get(start) != Some(&rank) {
+            return start.saturating_sub(1);
+        }
         let ties = &self.leaves[start..self.ranks.partition_point(|other| *other <= rank)];
         (start + ties.partition_point(|leaf| leaf.first_key() <= key)).saturating_sub(1)
     }

@@ -19,6 +19,7 @@ const NEAR_RECORDS: usize = 4;
 /// The longest key that a leaf can hold. A revision key has 18 bytes at most.
 pub(super) const KEY_BYTES_MAX: usize = u16::MAX as usize;
 
+const CACHE_LINE_BYTES: usize = 64;
 const HEADER_BYTES: usize = 4;
 const CHECKSUM_BYTES: usize = 4;
 /// The part of a record that follows the suffix.
@@ -123,8 +124,22 @@ impl Leaf {
     /// `guess` is the key's expected place in the leaf, from 0 to 1. It only affects the speed.
     pub(super) fn find(&self, key: &[u8], guess: f32) -> Option<Row<'_>> {
         let suffix = key.strip_prefix(self.prefix())?;
-        let record = self.lower_bound(suffix, (guess * self.n_records as f32) as usize);
+        let record = self.lower_bound(suffix, self.record_near(guess));
         self.row_at(record).filter(|_| self.suffix(record) == suffix)
+    }
+
+    /// Loads what [`Leaf::find`] will probably read into the CPU cache. A tight loop over many leaves overlaps their
+    /// cache misses, which a search cannot do.
+    pub(super) fn prefetch(&self, guess: f32) {
+        let record = self.record_near(guess);
+        let near = self.record_offset(record.saturating_sub(NEAR_RECORDS))
+            ..self.record_offset(record + NEAR_RECORDS + 1);
+        let offsets = near.step_by(CACHE_LINE_BYTES).chain([HEADER_BYTES]);
+        std::hint::black_box(offsets.filter_map(|at| self.encoded.get(at)).fold(0, |a, b| a ^ b));
+    }
+
+    fn record_near(&self, guess: f32) -> usize {
+        (guess * self.n_records as f32) as usize
     }
 
     pub(super) fn rows(&self) -> impl Iterator<Item = Row<'_>> {

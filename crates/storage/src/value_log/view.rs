@@ -57,8 +57,8 @@ impl EngineView for View {
         if keyspace != Keyspace::Key {
             return self.tables.get_many(keyspace, keys, found);
         }
-        let find = |(position, key): (usize, &&[u8])| Some((position, self.index.find(key)?));
-        let mut rows = keys.iter().enumerate().filter_map(find);
+        let rows = self.index.find_many(keys).enumerate();
+        let mut rows = rows.filter_map(|(position, row)| Some((position, row?)));
         loop {
             let batch = take_batch(&mut rows, BATCH_BYTES, |(_, row)| row.value_len());
             if batch.is_empty() {
