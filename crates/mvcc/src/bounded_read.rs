@@ -33,6 +33,11 @@ impl Meter {
         self.check(self.keys.get() <= KEYS_MAX)
     }
 
+    /// Whether `n` more rows would be admitted. If not, the read must stop.
+    pub(super) fn expect_rows(&self, n: usize) -> bool {
+        self.check(self.rows.get() + n <= ROWS_MAX)
+    }
+
     /// Accounts for rows before they are fetched. The error only aborts the read; no client sees it.
     pub(super) fn admit_rows(&self, n: usize) -> Result<(), MvccError> {
         self.rows.set(self.rows.get() + n);

@@ -18,7 +18,7 @@ mod tournament;
 
 pub(super) use key_index::{Found, KeyIndex};
 pub(super) use packed::Key;
-pub(super) use run::{Run, Sorter};
+pub(super) use run::{Run, Sorter, put_number};
 
 use super::{KeyRange, Revision, RevisionKey};
 use key_index::RowRef;

@@ -1,15 +1,18 @@
 //! The two forms in which a read returns key-value pairs: decoded, for callers that inspect them, or still encoded, for
 //! callers that only forward them.
 
-use super::index::Found;
+use super::index::{Found, put_number};
 use bytes::Bytes;
 use prost::Message;
-use prost::encoding::{WireType, encode_key, encode_varint, int64};
+use prost::encoding::WireType;
 use quorate_etcd_files::rows::PairMetadata;
 use quorate_proto::mvccpb::KeyValue;
 
 /// An encoded `mvccpb.KeyValue`. The stored row can be used unchanged as a response field.
 pub type EncodedPair = Bytes;
+
+/// The tags, the key's length and the numbers of a keys-only pair, with revisions below 2^35.
+const USUAL_OVERHEAD_BYTES: usize = 20;
 
 /// A form in which a read can return a key-value pair.
 pub trait Pair: Clone + Default {
@@ -20,7 +23,7 @@ pub trait Pair: Clone + Default {
     fn from_decoded(pair: KeyValue) -> Self;
 
     /// Builds the pairs of a keys-only response, which have no value and, as in etcd 3.7, no lease.
-    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>>) -> Vec<Self> {
+    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>> + Clone) -> Vec<Self> {
         keys.map(|key| Self::from_decoded(key.into_pair())).collect()
     }
 }
@@ -46,14 +49,15 @@ impl ListedKey<'_> {
     /// Appends the encoding of [`ListedKey::into_pair`], without building the pair.
     fn encode(self, buffer: &mut Vec<u8>) {
         if !self.key.is_empty() {
-            encode_key(1, WireType::LengthDelimited, buffer);
-            encode_varint(self.key.len() as u64, buffer);
+            buffer.push(1 << 3 | WireType::LengthDelimited as u8);
+            put_number(buffer, self.key.len() as u64);
             buffer.extend_from_slice(self.key);
         }
         let Found { created, modified, version } = self.found;
         for (tag, number) in [(2, created), (3, modified.main), (4, version)] {
             if number != 0 {
-                int64::encode(tag, &number, buffer);
+                buffer.push(tag << 3 | WireType::Varint as u8);
+                put_number(buffer, number.cast_unsigned());
             }
         }
     }
@@ -80,8 +84,9 @@ impl Pair for EncodedPair {
     }
 
     /// All pairs share one allocation.
-    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>>) -> Vec<EncodedPair> {
-        let mut buffer = Vec::new();
+    fn from_keys<'a>(keys: impl Iterator<Item = ListedKey<'a>> + Clone) -> Vec<EncodedPair> {
+        let mut buffer =
+            Vec::with_capacity(keys.clone().map(|key| key.key.len() + USUAL_OVERHEAD_BYTES).sum());
         let encode = |key: ListedKey<'_>| {
             let start = buffer.len();
             key.encode(&mut buffer);

@@ -208,8 +208,8 @@ impl<'a> ReadView<'a> {
             candidates.truncate(limit);
         }
         let kvs = if only_keys {
-            let listed = |Candidate { found, key }| ListedKey { key: &keys[key], found };
-            P::from_keys(candidates.into_iter().map(listed))
+            let listed = |c: &Candidate| ListedKey { key: &keys[c.key.clone()], found: c.found };
+            P::from_keys(candidates.iter().map(listed))
         } else if let Some(sort) = sort.filter(|_| needs_values) {
             let mut kvs: Vec<(KeyValue, P)> = self.rows(&candidates)?;
             kvs.sort_by(|(a, _), (b, _)| sort.direct(a.value.cmp(&b.value)));
@@ -240,6 +240,10 @@ impl<'a> ReadView<'a> {
             let found = if fetch_plan.with_metadata {
                 history.get(at)
             } else {
+                // Nothing is filtered, so every row will be fetched. Stop early if they are too many.
+                if self.meter.is_some_and(|meter| !meter.expect_rows(candidates.len())) {
+                    return ControlFlow::Break(());
+                }
                 history.row_at(at).map(|modified| Found { modified, created: 0, version: 0 })
             };
             if let Some(found) = found {

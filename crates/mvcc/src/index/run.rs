@@ -202,9 +202,9 @@ pub(super) fn digit(rest: &[u8]) -> u64 {
     u64::from_be_bytes(padded(rest)) & !0xff | rest.len().min(DIGIT_BYTES) as u64
 }
 
-/// Varint encoding. Unlike `prost`'s, these functions are specialized and do no validation, because a run never leaves
-/// memory.
-fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
+/// Appends a protobuf varint. This is faster than `prost`'s function, which is generic over the buffer.
+#[inline]
+pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     while number >= 0x80 {
         bytes.push(number as u8 | 0x80);
         number >>= 7;
@@ -212,6 +212,7 @@ fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
+/// Does no validation, because a run never leaves memory.
 #[inline]
 fn take_number(bytes: &mut &[u8]) -> u64 {
     let (mut number, mut shift) = (0, 0);
