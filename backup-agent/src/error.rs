@@ -160,6 +160,9 @@ impl AgentError {
             Self::Store { retryable: false, .. } => {
                 Some("Check the store's address, credentials and permissions.")
             }
+            Self::TooOld { what } if what.contains("--stores-needed") => Some(
+                "Run `quorate-backup-agent copy` with all stores. If that fails, or the agent is not running, read the agent's log.",
+            ),
             Self::TooOld { .. } => Some(
                 "Check that the agent is running (`systemctl status quorate-backup-agent`) and read its log.",
             ),

@@ -81,6 +81,7 @@ impl Survey {
             let reasons: Vec<String> = reasons.collect();
             let what = match reasons.is_empty() {
                 false => format!("no usable endpoint ({})", reasons.join("; ")),
+                true if cluster.cluster_id.last().is_none() => "no endpoint has responded".into(),
                 // Before its first election, a member reports neither revision nor role.
                 true => "the members respond, but have had no quorum since they started".into(),
             };

@@ -126,10 +126,16 @@ fn print_manifest(manifest: &Manifest) {
     println!("  content   {}", verdict(proof.verdict));
     for answer in &proof.answers {
         let detail = answer.detail.as_deref().unwrap_or("same HashKV");
-        println!("            {}: {detail}", answer.endpoint);
+        match answer.member_id.as_str() {
+            "" => println!("            {}: {detail}", answer.endpoint),
+            id => println!("            {}: {detail} (member ID {id})", answer.endpoint),
+        }
     }
     for answer in manifest.contradicting() {
-        println!("corrupt: {}: its data differs from the majority of members", answer.endpoint);
+        let (endpoint, id) = (&answer.endpoint, &answer.member_id);
+        println!(
+            "corrupt: {endpoint}: its data differs from the majority of members (member ID {id})"
+        );
     }
 }
 

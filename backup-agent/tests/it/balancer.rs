@@ -78,15 +78,37 @@ async fn a_member_never_confirms_its_own_snapshot() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn members_that_advertise_only_the_balancer_are_backed_up_unconfirmed() {
+async fn members_that_advertise_only_the_balancer_confirm_each_others_snapshot() {
     let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
     let url = format!("http://127.0.0.1:{port}");
     let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
     let _gateway = balancer("gateway", &cluster, port, directory.path()).await;
     let agent = Agent::with_directory(&directory.path().join("store")).with("--endpoints", &url);
     let manifest = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
-    assert_eq!(manifest["proof"]["verdict"], "unconfirmed");
+    assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
     for (member, served) in cluster.members.iter().zip(requests(&cluster).await) {
-        assert_eq!(served, [u32::from(manifest["source"]["member_name"] == member.name), 0]);
+        let is_source = manifest["source"]["member_name"] == member.name;
+        assert_eq!(served, [u32::from(is_source), u32::from(!is_source)]);
     }
+}
+
+/// The gateway's rotation sends the first connection of some of these runs to the paused member.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_paused_member_behind_the_balancer_does_not_fail_a_backup() {
+    let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
+    let url = format!("http://127.0.0.1:{port}");
+    let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
+    let _gateway = balancer("gateway", &cluster, port, directory.path()).await;
+    let paused = &cluster.members[(cluster.leader().await + 1) % 3];
+    paused.pause();
+    let agent = Agent::with_directory(&directory.path().join("store"));
+    for _ in 0..3 {
+        let run = agent.clone().with("--endpoints", &url);
+        let manifest = run.run(&["backup", "now", "--output", "json"]).await.ok().json();
+        assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
+    }
+
+    let failed =
+        agent.with("--endpoints", &paused.client_url).run(&["backup", "now"]).await.fails(5);
+    assert!(failed.stderr.contains("no usable endpoint"), "{}", failed.stderr);
 }

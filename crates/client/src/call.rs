@@ -115,6 +115,16 @@ impl Client {
         Ok(Client { pool: Arc::new(Pool::single(subchannel)), ..self.clone() })
     }
 
+    /// Like [`Client::at`], but always with a new connection. A load balancer may send it to another
+    /// member.
+    ///
+    /// # Errors
+    /// The endpoint is invalid.
+    pub fn reconnected_at(&self, endpoint: &str) -> Result<Client> {
+        let pool = Pool::single(new_subchannel(endpoint, &self.config)?);
+        Ok(Client { pool: Arc::new(pool), ..self.clone() })
+    }
+
     /// Returns a clone with a different timeout for unary RPCs. `None` disables it.
     pub fn with_timeout(&self, timeout: Option<Duration>) -> Client {
         Client { timeout, ..self.clone() }

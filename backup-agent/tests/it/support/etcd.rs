@@ -46,6 +46,14 @@ pub struct Member {
     process: Option<Child>,
 }
 
+impl Member {
+    /// Stops the process with SIGSTOP. It still accepts connections.
+    pub fn pause(&self) {
+        let pid = rustix::process::Pid::from_child(self.process.as_ref().expect("a process"));
+        rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("paused");
+    }
+}
+
 /// A cluster of real etcd members.
 pub struct Cluster {
     pub members: Vec<Member>,

@@ -7,7 +7,8 @@ use super::endpoint_cache::EndpointCache;
 use super::health::{FailureEvidence, PeerVerdict, classify};
 use super::observation::ListedMember;
 use super::{
-    Address, Contact, Fault, Health, MemberState, PeerContact, PeerReport, address, peer_report,
+    Address, Contact, Fault, Health, MemberState, Origin, PeerContact, PeerReport, address,
+    peer_report,
 };
 
 /// A member's state and the evidence for it.
@@ -31,6 +32,14 @@ pub(super) fn member_liveness(
     let endpoints = endpoints.filter(|it| !(has_others && it.is_speculative()));
     let mut addresses: Vec<Address> =
         endpoints.clone().map(|endpoint| address::evidence(endpoint, entry, moment)).collect();
+    // If a balancer refuses connections, that says nothing about a member, even if the member advertises it.
+    let balancers =
+        frame.endpoints.iter().filter(|it| it.pinned_to.is_some() && !it.is_speculative());
+    for address in &mut addresses {
+        if balancers.clone().any(|it| address::is_same(&it.endpoint, &address.url)) {
+            address.origin = Origin::Given;
+        }
+    }
     addresses.sort_by_key(|address| address.contact != Contact::Answers);
     let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
     if let Some(speaker) = speaker

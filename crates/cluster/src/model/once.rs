@@ -54,7 +54,11 @@ impl Collector {
         };
         let cluster = self.wait_until(self.options().timeout, is_whole).await;
         let is_decided = |now: &ClusterSnapshot| {
-            now.members.iter().all(|m| is_excepted(m) || !m.state.is_undecided())
+            // Without a member list, the reason is only known once the probes have timed out.
+            let has_outcome = !now.members.is_empty()
+                || now.cluster_id.last().is_some()
+                || !now.unmatched_endpoints.is_empty();
+            has_outcome && now.members.iter().all(|m| is_excepted(m) || !m.state.is_undecided())
         };
         if is_decided(&cluster) {
             return cluster;

@@ -3,10 +3,11 @@
 //! A balancer picks a member for each connection. The collector therefore keeps one more connection through it for each
 //! such member. That connection is *pinned*: it has confirmed the member's ID, and never reconnects.
 
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use quorate_client::{Client, MemberClient};
+use quorate_client::{Client, ClientError, MemberClient, MemberError};
+use tokio::sync::Mutex;
 
 use super::address::is_same;
 use super::endpoint_cache::EndpointCache;
@@ -15,6 +16,8 @@ use super::{ClusterSnapshot, Contact, Failure, MemberId, MemberSnapshot, Origin}
 
 /// How long to wait after a search that did not find the member.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
+/// How long to wait if the balancer itself is down. The probes of one round then share one attempt.
+const RECONNECT_PAUSE: Duration = Duration::from_millis(300);
 /// Separates the URL from the member ID in the name of a pinned connection, which recordings store.
 const SEPARATOR: &str = " for member ";
 
@@ -69,6 +72,7 @@ fn may_be_a_balancer(cluster: &ClusterSnapshot, endpoint: &EndpointCache) -> boo
         && responder.is_some_and(|it| !is_own(it))
 }
 
+/// The connection that all probes of one member share.
 pub(super) struct PinnedConnection {
     pub(super) member: MemberId,
     state: Mutex<State>,
@@ -76,7 +80,8 @@ pub(super) struct PinnedConnection {
 
 enum State {
     Disconnected,
-    Connected(MemberClient),
+    Connected(Arc<MemberClient>),
+    /// No search starts before this time.
     NotFound(Instant),
 }
 
@@ -85,35 +90,46 @@ impl PinnedConnection {
         Self { member, state: Mutex::new(State::Disconnected) }
     }
 
-    pub(super) fn client(&self) -> Result<MemberClient, ProbeError> {
-        match &*self.state() {
-            State::Connected(client) => Ok(client.clone()),
-            State::Disconnected | State::NotFound(_) => Err(not_found()),
-        }
-    }
-
-    /// Searches for the member, unless it is connected or a search has just failed.
-    pub(super) async fn connect(&self, login: &Client, endpoint: &str, timeout: Duration) {
-        match *self.state() {
-            State::Connected(_) => return,
-            State::NotFound(at) if at.elapsed() < SEARCH_PAUSE => return,
+    /// Returns the connection. Without one, searches for the member, unless a search has just failed.
+    pub(super) async fn connect(
+        &self,
+        login: &Client,
+        endpoint: &str,
+        timeout: Duration,
+    ) -> Result<Arc<MemberClient>, ProbeError> {
+        let mut state = self.state.lock().await;
+        match &*state {
+            State::Connected(client) => return Ok(Arc::clone(client)),
+            State::NotFound(until) if Instant::now() < *until => return Err(not_found()),
             State::Disconnected | State::NotFound(_) => {}
         }
-        let found = tokio::time::timeout(timeout, login.find_member(self.member.0, endpoint)).await;
-        *self.state() = match found {
-            Ok(Ok(client)) => State::Connected(client),
-            Ok(Err(_)) | Err(_) => State::NotFound(Instant::now()),
+        let search = login.find_member(self.member.0, endpoint);
+        let pause = match tokio::time::timeout(timeout, search).await {
+            Ok(Ok(client)) => {
+                let client = Arc::new(client);
+                *state = State::Connected(Arc::clone(&client));
+                return Ok(client);
+            }
+            Ok(Err(MemberError::Unconfirmed(ClientError::Connect { .. }))) => RECONNECT_PAUSE,
+            Ok(Err(_)) | Err(_) => SEARCH_PAUSE,
         };
+        *state = State::NotFound(Instant::now() + pause);
+        Err(not_found())
     }
 
-    /// Drops a connection that has broken, or has turned out to lead to other members too.
-    pub(super) fn disconnect(&self) {
-        *self.state() = State::Disconnected;
+    /// Drops `client`, unless another probe has already replaced it.
+    pub(super) async fn disconnect(&self, client: &Arc<MemberClient>) {
+        let mut state = self.state.lock().await;
+        if matches!(&*state, State::Connected(current) if Arc::ptr_eq(current, client)) {
+            *state = State::Disconnected;
+        }
     }
+}
 
-    fn state(&self) -> MutexGuard<'_, State> {
-        self.state.lock().unwrap_or_else(PoisonError::into_inner)
-    }
+/// A pinned connection never reconnects, so a request on a broken one fails at once.
+pub(super) async fn is_broken(client: &MemberClient) -> bool {
+    let status = client.with_timeout(Some(RECONNECT_PAUSE)).maintenance().status().await;
+    matches!(status, Err(ClientError::Connect { .. }))
 }
 
 /// This is never [`Failure::ConnectionRefused`], because a balancer's behaviour does not prove that a member is dead.

@@ -2,9 +2,12 @@
 //!
 //! Each endpoint has a dedicated connection, so a slow endpoint delays no other. All connections share one auth token.
 
+use std::future;
 use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
+use futures::StreamExt;
+use futures::stream::FuturesUnordered;
 use quorate_client::{
     Client, ClientError, ClusterClient, Code, Config, KvClient, MaintenanceClient, Obstacle,
     diagnose, knock,
@@ -28,12 +31,16 @@ const DIAGNOSIS_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a diagnosis is cached.
 const DIAGNOSIS_TTL: Duration = Duration::from_secs(10);
 
+/// How many more connections the first Status probe opens if it gets no response for this long.
+const EXTRA_CONNECTIONS: usize = 5;
+const EXTRA_CONNECTIONS_AFTER: Duration = Duration::from_millis(700);
+
 /// The prober for one endpoint.
 pub(super) struct Probe {
     endpoint: String,
     config: Config,
     timeout: Duration,
-    client: Result<Client, ProbeError>,
+    client: watch::Sender<Result<Client, ProbeError>>,
     pinned: Option<PinnedConnection>,
     scraper: Scraper,
     /// The member ID in the last Status response. The outer `None` means that no attempt has finished.
@@ -55,7 +62,7 @@ impl Probe {
         let client = login.at(endpoint).map(|client| client.with_timeout(None));
         Self {
             endpoint: endpoint.to_owned(),
-            client: client.map_err(|error| ProbeError::unusable(&error)),
+            client: watch::Sender::new(client.map_err(|error| ProbeError::unusable(&error))),
             pinned: pinned_to.map(PinnedConnection::new),
             scraper: Scraper::new(login, endpoint, metrics_urls, timeout),
             member: watch::Sender::new(None),
@@ -82,36 +89,54 @@ impl Probe {
     }
 
     async fn request_directly(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
-        let client = self.client.as_ref().map_err(ProbeError::clone)?;
-        self.request((client.maintenance(), client.cluster(), client.kv()), question).await
+        let request = async |client: &Client| {
+            self.request((client.maintenance(), client.cluster(), client.kv()), question).await
+        };
+        if question != ProbeKind::Status {
+            // The first Status probe may replace the connection.
+            self.reported_member().await;
+        }
+        let client = self.client.borrow().clone()?;
+        if self.member.borrow().is_some() {
+            return request(&client).await;
+        }
+        // A load balancer may have picked a hung member for the first connection.
+        let others = (0..EXTRA_CONNECTIONS).map(async |_| {
+            tokio::time::sleep(EXTRA_CONNECTIONS_AFTER).await;
+            let other = client.reconnected_at(&self.endpoint).ok()?;
+            request(&other).await.ok().map(|response| (other, response))
+        });
+        let mut others = others.collect::<FuturesUnordered<_>>().filter_map(future::ready);
+        tokio::select! {
+            biased;
+            result = request(&client) => result,
+            Some((other, response)) = others.next() => {
+                let _replaced = self.client.send_replace(Ok(other));
+                Ok(response)
+            }
+        }
     }
 
-    /// The Status probe maintains the connection, and the other probes share it.
     async fn request_pinned(
         &self,
         pinned: &PinnedConnection,
         question: ProbeKind,
     ) -> Result<ProbeResponse, ProbeError> {
-        if question != ProbeKind::Status {
-            self.reported_member().await;
-            let client = pinned.client()?;
-            return self
-                .request((client.maintenance(), client.cluster(), client.kv()), question)
-                .await;
-        }
-        let login = self.client.as_ref().map_err(ProbeError::clone)?;
-        pinned.connect(login, &self.endpoint, self.timeout).await;
-        let client = pinned.client()?;
-        let start = Instant::now();
-        match tokio::time::timeout(self.timeout, client.maintenance().status()).await {
-            Err(_) => return Err(self.classify_timeout(question).await),
-            Ok(Ok(status)) if status.header.unwrap_or_default().member_id == pinned.member.0 => {
-                return Ok(ProbeResponse::Status(status.into(), start.elapsed()));
+        let login = self.client.borrow().clone()?;
+        // A balancer closes connections as it pleases, so a broken one says nothing about the member. Try another.
+        for _ in 0..2 {
+            let client = pinned.connect(&login, &self.endpoint, self.timeout).await?;
+            let services = (client.maintenance(), client.cluster(), client.kv());
+            let result = self.request(services, question).await;
+            let is_unusable = match &result {
+                Ok(ProbeResponse::Status(status, _)) => status.member_id != pinned.member,
+                Ok(_) => false,
+                Err(_) => pinned::is_broken(&client).await,
+            };
+            if !is_unusable {
+                return result;
             }
-            Ok(Err(error)) if refusal(&error).is_some() => {
-                return Err(self.explain(question, &error).await);
-            }
-            Ok(_) => pinned.disconnect(),
+            pinned.disconnect(&client).await;
         }
         Err(pinned::not_found())
     }

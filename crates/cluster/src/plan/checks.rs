@@ -60,7 +60,13 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
             false => member.state != MemberState::NeverStarted,
         }
     };
-    let ill: Vec<String> = voters(cluster).filter(is_ill).map(MemberSnapshot::label).collect();
+    let describe = |member: &MemberSnapshot| match member.state {
+        MemberState::Unreachable { .. } => {
+            format!("{} (cannot be checked from here)", member.label())
+        }
+        _ => member.label(),
+    };
+    let ill: Vec<String> = voters(cluster).filter(is_ill).map(describe).collect();
     let found = match ill.is_empty() {
         true => String::new(),
         false => format!("unhealthy members: {}", ill.join(", ")),

@@ -178,6 +178,12 @@ pub(super) fn compare_step(
     let etcdctl = Etcdctl::without(cluster, gone.or(except));
     let suspect = except.and_then(|id| cluster.member(id)).map(|it| Target::of(cluster, it));
     let hashes = match gone {
+        // `--cluster` would hash one member several times, and find the hashes equal.
+        Some(gone) if cluster.has_shared_client_url() => {
+            let staying = agreeing.iter().filter(|voter| voter.id != gone);
+            let targets = staying.map(|voter| Target::of(cluster, voter));
+            etcdctl.at(&targets.chain([Target::new_member()]).collect::<Vec<_>>(), &words)
+        }
         // The replacement's URL is only known once it has started.
         Some(_) => etcdctl.line(&[&words[..], &["--cluster"]].concat()),
         None => {

@@ -4,10 +4,11 @@ use std::net::IpAddr;
 
 use super::checks::is_quorate;
 use super::command::quote;
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 
 const CLIENT_TLS: [&str; 3] = ["cert-file", "key-file", "trusted-ca-file"];
 const PEER_TLS: [&str; 3] = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file"];
+const BALANCER_TARGET: &str = "URL_THAT_THE_BALANCER_FORWARDS_TO";
 
 /// A member that is about to be added.
 pub(super) struct NewMember<'a> {
@@ -38,7 +39,7 @@ impl NewMember<'_> {
             format!("--initial-advertise-peer-urls={}", self.peer_urls.join(",")),
             format!("--listen-peer-urls={}", listen_urls(self.peer_urls)),
             format!("--advertise-client-urls={}", client_urls.join(",")),
-            format!("--listen-client-urls={}", listen_urls(&client_urls)),
+            format!("--listen-client-urls={}", self.listen_client_urls()),
         ];
         flags.extend(self.quota().map(|bytes| format!("--quota-backend-bytes={bytes}")));
         flags.extend(self.feature_gates().map(|gates| format!("--feature-gates={gates}")));
@@ -55,6 +56,9 @@ impl NewMember<'_> {
     /// Tells the operator which settings the start command lacks.
     pub(super) fn unobservable_settings(&self) -> String {
         let mut settings = Vec::new();
+        if self.listen_client_urls() == BALANCER_TARGET {
+            settings.push("--listen-client-urls (with this member's address)");
+        }
         if self.quota().is_none() {
             settings.push("--quota-backend-bytes");
         }
@@ -75,6 +79,17 @@ impl NewMember<'_> {
              configuration: {}, and any other flag set there.",
             settings.join(", ")
         )
+    }
+
+    /// A placeholder if the member advertises a load balancer, whose address it cannot listen on.
+    fn listen_client_urls(&self) -> String {
+        let balanced = self.cluster.members.iter().filter(|it| self.cluster.is_behind_balancer(it));
+        let (mut balancers, urls) =
+            (balanced.filter_map(|it| it.endpoint.as_ref()), self.client_urls());
+        match balancers.any(|balancer| urls.iter().any(|url| is_same(url, balancer))) {
+            true => BALANCER_TARGET.to_owned(),
+            false => listen_urls(&urls),
+        }
     }
 
     fn others(&self) -> impl Iterator<Item = &MemberSnapshot> {
@@ -176,6 +191,24 @@ mod tests {
         }
         let peer_urls = ["https://127.0.0.1:42380".to_owned()];
         assert_eq!(new_member(&cluster, &peer_urls).client_urls(), ["https://127.0.0.1:42379"]);
+    }
+
+    /// `--cluster` would compare one member's hash with itself, and the balancer's port is taken.
+    #[test]
+    fn a_repair_does_not_take_an_advertised_balancer_for_a_member() {
+        let (mut cluster, balancer) = (samples::healthy(), "http://10.0.0.100:2379");
+        for member in &mut cluster.members {
+            (member.client_urls, member.endpoint) = (vec![balancer.into()], Some(balancer.into()));
+        }
+        let plan = super::super::repair::repair(&cluster, cluster.members[2].id, None, &[]);
+        let last_with = |word| {
+            let mut commands = plan.steps.iter().map(|step| &step.command);
+            commands.rfind(|command| command.contains(word)).expect(word)
+        };
+        let start = last_with("--initial-cluster-state");
+        assert!(start.contains(&format!("--listen-client-urls={BALANCER_TARGET}")), "{start}");
+        let own = "=http://10.0.0.1:2379,http://10.0.0.2:2379,URL_OF_NEW_MEMBER endpoint hashkv";
+        assert!(last_with("hashkv").contains(own), "{}", last_with("hashkv"));
     }
 
     #[test]

@@ -56,6 +56,11 @@ impl Target {
         Target { member: MemberId(0), endpoint: String::new(), routes: Vec::new(), label }
     }
 
+    /// A placeholder in printed commands, for a member that has not started yet.
+    pub(super) fn new_member() -> Target {
+        Target { endpoint: "URL_OF_NEW_MEMBER".to_owned(), ..Target::nobody() }
+    }
+
     pub fn id(&self) -> MemberId {
         self.member
     }
