@@ -51,7 +51,7 @@ func (d *device) Write(_ context.Context, _ fs.FileHandle, data []byte, offset i
 	return uint32(written), fs.ToErrno(err)
 }
 
-// Fsync receives the loop device's flushes. It does not sync the backing file, so the host's disk adds no latency.
+// Fsync receives the loop device's flushes.
 func (d *device) Fsync(context.Context, fs.FileHandle, uint32) syscall.Errno {
 	d.occupy(d.syncLatency, 0)
 	return 0

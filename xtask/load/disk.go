@@ -30,9 +30,12 @@ func serveDisk(arguments []string) (err error) {
 	if err := flags.Parse(arguments); err != nil {
 		return err
 	}
-	if d.backing, err = os.OpenFile(filepath.Dir(*dir), os.O_RDWR|unix.O_TMPFILE, 0o600); err != nil {
-		return err
+	// The contents stay in memory, because a busy host disk would stall all emulated disks at once.
+	memory, err := unix.MemfdCreate("slow-disk", unix.MFD_CLOEXEC)
+	if err != nil {
+		return fmt.Errorf("cannot create the disk's backing file: %w", err)
 	}
+	d.backing = os.NewFile(uintptr(memory), "slow-disk")
 	if err := d.backing.Truncate(deviceBytes); err != nil {
 		return err
 	}
