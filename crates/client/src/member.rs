@@ -120,7 +120,7 @@ impl Client {
     /// Runs [`Client::member`] to its end, even if the search no longer needs it. The member would
     /// count a cancelled request as a failure, which can raise alerts.
     async fn attempt(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
-        let timeout = self.config.request_timeout;
+        let timeout = self.timeout;
         let client = self.with_timeout(timeout.or(Some(ATTEMPT_TIMEOUT)));
         let endpoint = endpoint.to_owned();
         match tokio::spawn(async move { client.member(id, &endpoint).await }).await {
@@ -153,5 +153,22 @@ impl MemberClient {
     /// The member's Cluster service.
     pub fn cluster(&self) -> ClusterClient {
         self.0.cluster()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn a_search_for_a_hung_member_ends_with_the_callers_timeout() {
+        let hung = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        let endpoint = hung.local_addr().unwrap().to_string();
+        let hour = Duration::from_secs(3600);
+        let config =
+            Config { request_timeout: Some(hour), dial_timeout: hour, ..Config::new([&endpoint]) };
+        let client = Client::connect(config).await.unwrap().with_timeout(Some(2 * HEAD_START));
+        let search = tokio::time::timeout(6 * ATTEMPT_TIMEOUT, client.find_member(1, &endpoint));
+        assert!(matches!(search.await, Ok(Err(MemberError::Unconfirmed(_)))));
     }
 }
