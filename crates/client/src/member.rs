@@ -14,7 +14,9 @@ use crate::kv::KvClient;
 use crate::maintenance::MaintenanceClient;
 use crate::pool::{Pool, subchannel_with};
 use futures::StreamExt;
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
+use quorate_proto::etcdserverpb::StatusResponse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +29,9 @@ const CONFIRMATIONS: usize = 6;
 const SEARCH_CONNECTIONS_MAX: usize = 32;
 /// How many of them are opened at a time, so that a hung member does not stall the search.
 const SEARCH_BATCH: usize = 8;
+/// The further Status requests that confirm the result of a search.
+const BURSTS: usize = 3;
+const BURST_REQUESTS: usize = 8;
 /// Ends the requests of a search if the client has no timeout.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a single connection is tried before the search starts.
@@ -77,11 +82,7 @@ impl Client {
         for _ in 0..CONFIRMATIONS {
             let status = client.maintenance().status().await?;
             dialer.forbid_reconnecting();
-            let found = status.header.unwrap_or_default().member_id;
-            if found != id {
-                let endpoint = endpoint.to_owned();
-                return Err(MemberError::OtherMember { endpoint, expected: id, found });
-            }
+            expect_member(id, endpoint, &status)?;
         }
         Ok(MemberClient(client))
     }
@@ -92,6 +93,19 @@ impl Client {
     /// # Errors
     /// No connection leads to the member.
     pub async fn find_member(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
+        let member = self.search(id, endpoint).await?;
+        // Concurrent attempts can fall into step with a gRPC proxy's rotation, so that each gets all
+        // its responses from one member. Simultaneous requests on one connection break that rhythm.
+        let maintenance = member.maintenance();
+        for _ in 0..BURSTS {
+            for status in join_all((0..BURST_REQUESTS).map(|_| maintenance.status())).await {
+                expect_member(id, endpoint, &status?)?;
+            }
+        }
+        Ok(member)
+    }
+
+    async fn search(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
         match tokio::time::timeout(HEAD_START, self.attempt(id, endpoint)).await {
             Ok(Err(MemberError::OtherMember { .. })) | Err(_) => {}
             Ok(outcome) => return outcome,
@@ -130,6 +144,15 @@ impl Client {
                 // The runtime is shutting down, and will drop this future too.
                 Err(_) => std::future::pending().await,
             },
+        }
+    }
+}
+
+fn expect_member(id: u64, endpoint: &str, status: &StatusResponse) -> Result<(), MemberError> {
+    match status.header.unwrap_or_default().member_id {
+        found if found == id => Ok(()),
+        found => {
+            Err(MemberError::OtherMember { endpoint: endpoint.to_owned(), expected: id, found })
         }
     }
 }

@@ -6,6 +6,8 @@ use testbed::Process;
 use super::*;
 use crate::cluster::free_port;
 
+const SEARCHES: usize = 60;
+
 /// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members, and returns it with its endpoint.
 async fn balancer(kind: &str, cluster: &Cluster) -> (Process, String) {
     let address = format!("127.0.0.1:{}", free_port());
@@ -68,6 +70,10 @@ async fn a_request_never_reaches_another_member() {
     let deadline = std::time::Instant::now() + SNAPSHOT_TIMEOUT;
     while !matches!(client.member(id, &proxy).await, Err(MemberError::OtherMember { .. })) {
         assert!(std::time::Instant::now() < deadline, "the proxy was accepted as a member");
+    }
+    // A search sends many requests at once, which can fall into step with the proxy's rotation.
+    for _ in 0..SEARCHES {
+        assert!(client.find_member(id, &proxy).await.is_err(), "a search accepted the proxy");
     }
 
     let (mut gateway, address) = balancer("gateway", &cluster).await;
