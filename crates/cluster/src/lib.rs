@@ -12,17 +12,19 @@
 //!    start time of each finding, the [resolved](timeline::Timeline::resolved) findings, the events and the time series.
 //! 3. [`model::MemberState`] is the only source of truth for liveness. Nothing may call a member dead or propose its
 //!    removal on any other basis. The addresses tried and the peers' reports are the supporting evidence.
-//! 4. Every change to a cluster is a [`plan::Operation`]. Menus, typed commands and [`findings::Remedy::act`] all go through
+//! 4. Every change that an operator requests is a [`plan::Operation`]. Menus, typed commands and [`findings::Remedy::act`] all go through
 //!    [`plan::plan`]. The resulting [`plan::Plan`] lists the checks, steps, impact, rollback and required
 //!    [`confirmation`](plan::Plan::confirmation).
 //! 5. `plan.confirm()?` and [`plan::Runner::run`] execute the plan. The runner reports [`plan::Progress`] and returns a
 //!    [`plan::AuditRecord`] for [`timeline::Timeline::record_action`]. In read-only mode use
 //!    [`plan::Runner::read_only`].
+//! 6. Recovery changes members without a plan, through [`membership::Membership`], which sends the same requests.
 //!
 //! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
 pub mod audit;
 pub mod findings;
+pub mod membership;
 pub mod model;
 pub mod plan;
 pub mod text;

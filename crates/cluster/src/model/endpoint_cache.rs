@@ -31,7 +31,7 @@ const HISTORY_FEW: i64 = 1_000;
 /// The state of one probe of one endpoint.
 #[derive(Debug)]
 pub(super) struct ProbeState<T> {
-    good: Option<(Duration, T)>,
+    pub good: Option<(Duration, T)>,
     failure: Option<Failure>,
 }
 

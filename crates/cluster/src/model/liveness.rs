@@ -71,7 +71,8 @@ pub(super) fn member_liveness(
         .filter(|(id, _)| hears(*id))
         .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
     let peers: Vec<PeerVerdict> = answers.into_iter().map(|(_, answered)| answered).collect();
-    let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled);
+    let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled)
+        || (addresses.is_empty() && is_displaced(entry, frame));
     let is_heard = reports.iter().any(|report| report.says == PeerContact::Hears);
     let state = match is_asked {
         _ if is_searching => MemberState::Silent { since },
@@ -88,6 +89,18 @@ pub(super) fn member_liveness(
         false => MemberState::NotPolled,
     };
     Liveness { state, addresses, peer_reports: reports }
+}
+
+/// Whether a server that is not a member responds at the member's address, as on a reinstalled host.
+fn is_displaced(entry: &ListedMember, frame: &Frame<'_>) -> bool {
+    let own = address::of(&entry.client_urls, &entry.peer_urls);
+    let at_own_address = frame
+        .endpoints
+        .iter()
+        .filter(|endpoint| own.iter().any(|(url, _)| address::is_same(url, &endpoint.endpoint)));
+    at_own_address
+        .filter_map(EndpointCache::responding_member)
+        .any(|responder| frame.member_endpoints.iter().all(|(id, _)| *id != responder))
 }
 
 /// How long the member has been unresponsive: the time since its last working endpoint failed.

@@ -56,7 +56,7 @@ pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
 pub use snapshot::{
     Access, Alarm, AlarmKind, ClusterSnapshot, Health, LeaderChanges, MemberSnapshot, Quorum, Role,
-    UnmatchedEndpoint, UnmatchedState,
+    UnmatchedEndpoint, UnmatchedState, is_majority,
 };
 pub use state::{
     Address, Contact, Failure, Fault, MemberState, Origin, PeerContact, PeerReport, Refusal,

@@ -103,7 +103,7 @@ pub(super) fn ask(
         return match follows {
             true if silence >= LEADER_STABLE_AFTER => PeerVerdict::Reported(PeerContact::Hears),
             true => PeerVerdict::NotYet,
-            false => PeerVerdict::Reported(PeerContact::CannotTell),
+            false => never_connected(peer, began, moment),
         };
     };
     let still = traffic.read_at.saturating_sub(traffic.grew_at);
@@ -129,5 +129,20 @@ pub(super) fn ask(
         true if still >= threshold => lost,
         true => PeerVerdict::NotYet,
         false => PeerVerdict::Reported(PeerContact::CannotTell),
+    }
+}
+
+/// The report of a peer that has no metrics about a member that stopped responding at `began`. etcd creates them on the
+/// first connection, so a peer that has restarted since the member went down has none.
+fn never_connected(peer: &EndpointCache, began: Duration, moment: PollTime) -> PeerVerdict {
+    // A page without the server's ID may have been filtered, or may be a proxy's.
+    let is_complete =
+        peer.metrics.value(moment).known().is_some_and(|page| page.member_id.is_some());
+    match peer.metrics.good.as_ref().map(|(read_at, _)| read_at.saturating_sub(began)) {
+        Some(since) if is_complete && since >= LOST_AFTER => {
+            PeerVerdict::Reported(PeerContact::HasLost { since })
+        }
+        Some(_) if is_complete => PeerVerdict::NotYet,
+        _ => PeerVerdict::Reported(PeerContact::CannotTell),
     }
 }

@@ -91,7 +91,7 @@ impl ClusterSnapshot {
         let voters = || self.members.iter().filter(|member| !member.is_learner);
         let left = voters().filter(|member| !member.state.is_gone()).count();
         let n_voters = voters().count();
-        n_voters > 0 && left < n_voters / 2 + 1
+        n_voters > 0 && !is_majority(left, n_voters)
     }
 
     /// The label for [`Quorum::up`]. It is normally "alive". It is "seen" if no member is reachable and a lost quorum
@@ -136,6 +136,11 @@ impl Quorum {
     pub fn margin(self) -> Option<usize> {
         self.up.checked_sub(self.needed())
     }
+}
+
+/// Whether `n` of `n_voters` voters form a quorum.
+pub fn is_majority(n: usize, n_voters: usize) -> bool {
+    Quorum { voters: n_voters, up: n }.margin().is_some()
 }
 
 /// Leader changes seen while watching.

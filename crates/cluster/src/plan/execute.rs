@@ -1,13 +1,12 @@
 //! Executes one step of a plan and summarises the result.
 
-use quorate_client::{Client, ClientError, MemberClient, prefix_end};
+use quorate_client::{Client, ClientError, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
-use super::checks::voters;
 use super::operation::{AccountChange, KeyScope, Permission};
-use super::promotion::{self, Promotion};
 use super::{Action, Runner, Target, consistency, files};
-use crate::model::{AlarmKind, ClusterSnapshot, MemberId};
+use crate::membership::{self, Attempt};
+use crate::model::AlarmKind;
 
 /// The result of a successful step.
 #[derive(Debug)]
@@ -95,22 +94,17 @@ pub(super) async fn execute(
             let leader = leader.connect(client).await?;
             Ok(StepOutput::LeaderMoved(leader.maintenance().move_leader(to.0).await?))
         }
-        Action::AddMember { peer_urls, is_learner: false } => {
-            Ok(StepOutput::Added(cluster.member_add(peer_urls.clone()).await?))
-        }
-        Action::AddMember { peer_urls, is_learner: true } => {
-            Ok(StepOutput::Added(cluster.member_add_learner(peer_urls.clone()).await?))
+        Action::AddMember { peer_urls, is_learner } => {
+            Ok(StepOutput::Added(membership::add(&cluster, peer_urls, *is_learner).await?))
         }
         Action::RemoveMember { id } => {
-            // Send the request to another member, because a member that removes itself stops before it can respond.
             let snapshot = runner.poll_except(Some(*id)).await;
-            let other = leader_or_voter(runner, &snapshot, Some(*id)).await?;
-            Ok(StepOutput::Removed(other.cluster().member_remove(id.0).await?))
+            Ok(StepOutput::Removed(membership::remove(client, &snapshot, *id).await?))
         }
         Action::PromoteMember { id } => {
-            match promotion::attempt(runner, &*runner.poll().await, *id).await? {
-                Promotion::Done(response) => Ok(StepOutput::Promoted(response)),
-                Promotion::NotReady(reason) => Err(StepError::Refused(reason)),
+            match membership::promote(client, &*runner.poll().await, *id).await? {
+                Attempt::Done(response) => Ok(StepOutput::Promoted(response)),
+                Attempt::NotYet(reason) => Err(StepError::Refused(reason)),
             }
         }
         Action::UpdatePeerUrls { id, peer_urls } => {
@@ -212,23 +206,6 @@ async fn disarm(
 /// TTL of the lease that verifies that writes succeed. It leaves time to revoke the lease, and lets it expire soon if
 /// the revocation fails.
 const PROOF_TTL_S: i64 = 10;
-
-/// Connects to the leader, or to another voter if the leader is excluded or cannot be reached from here.
-pub(super) async fn leader_or_voter(
-    runner: &Runner,
-    cluster: &ClusterSnapshot,
-    except: Option<MemberId>,
-) -> Result<MemberClient, StepError> {
-    let leader = cluster.leader_member().map(|leader| leader.id);
-    let usable =
-        voters(cluster).filter(|voter| voter.state.is_reached() && Some(voter.id) != except);
-    match usable.min_by_key(|voter| Some(voter.id) != leader) {
-        Some(voter) => Target::of(cluster, voter).connect(runner.client()).await,
-        None => Err(StepError::Refused(
-            "no other voter can be reached from here. Add one to the endpoints".into(),
-        )),
-    }
-}
 
 async fn put(
     client: &Client,

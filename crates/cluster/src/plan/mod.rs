@@ -23,7 +23,6 @@ mod operation;
 mod preconditions;
 mod progress;
 mod promote;
-mod promotion;
 mod repair;
 mod replace;
 mod run;

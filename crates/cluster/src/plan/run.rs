@@ -13,6 +13,7 @@ use super::execute::{StepError, StepOutput, execute};
 use super::preconditions::{blocking, conditions, retry_timeout};
 use super::progress::{AuditRecord, Outcome, Progress, StepRecord};
 use super::{Action, Plan, Step, lost_response, wait};
+use crate::membership::is_transient;
 use crate::model::{ClusterSnapshot, Collector, MemberId};
 
 /// The first step skips the repeated checks if the plan's snapshot is younger than this.
@@ -416,15 +417,6 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
     fn stopped(&self, reason: String) -> PlanError {
         PlanError::Stopped { number: self.at + 1, what: self.step.what.clone(), reason }
     }
-}
-
-/// Transient rejections that had no effect: members have only just connected, or a learner is still catching up.
-fn is_transient(error: &ClientError) -> bool {
-    use quorate_client::EtcdError as E;
-    matches!(
-        error.etcd(),
-        Some(E::UnhealthyCluster | E::MemberNotEnoughStarted | E::LearnerNotReady)
-    )
 }
 
 impl Step {

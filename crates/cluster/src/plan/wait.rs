@@ -10,9 +10,9 @@ use super::nospace::{below_quota, full_learner_check};
 use super::preconditions::{added, blocking, has_started};
 use super::progress::Progress;
 use super::promote::{READY_SHARE, ready_share};
-use super::promotion::{self, Promotion};
 use super::run::{PAUSE, Runner};
 use super::{Action, Check, Verdict};
+use crate::membership::{self, Attempt, is_transient};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
 
 /// The reported size lags a defragmentation by a few seconds.
@@ -131,21 +131,16 @@ async fn promote(
     action: &Action,
     peer_urls: &[String],
 ) -> Result<State, StepError> {
-    use quorate_client::EtcdError as E;
     if let Some(reason) = blocking(action, cluster) {
         return Ok(State::Doing(reason));
     }
     let Some(learner) = added(cluster, peer_urls).filter(|member| member.is_learner) else {
         return Ok(State::Done(StepOutput::Other("promoted".into())));
     };
-    match promotion::attempt(runner, cluster, learner.id).await {
-        Ok(Promotion::Done(response)) => Ok(State::Done(StepOutput::Promoted(response))),
-        Ok(Promotion::NotReady(reason)) => Ok(State::Doing(reason)),
-        Err(StepError::Call(error))
-            if matches!(error.etcd(), Some(E::LearnerNotReady | E::UnhealthyCluster)) =>
-        {
-            Ok(State::Doing(error.message()))
-        }
+    match membership::promote(runner.client(), cluster, learner.id).await {
+        Ok(Attempt::Done(response)) => Ok(State::Done(StepOutput::Promoted(response))),
+        Ok(Attempt::NotYet(reason)) => Ok(State::Doing(reason)),
+        Err(StepError::Call(error)) if is_transient(&error) => Ok(State::Doing(error.message())),
         Err(error) => Err(error),
     }
 }

@@ -10,6 +10,7 @@ mod corrupt;
 mod data;
 mod lost_response;
 mod membership;
+mod reconcile;
 mod space;
 
 use std::path::{Path, PathBuf};

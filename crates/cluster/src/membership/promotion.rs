@@ -5,12 +5,13 @@
 
 use std::time::{Duration, Instant};
 
-use quorate_client::MemberClient;
+use quorate_client::{Client, MemberClient};
 use quorate_proto::etcdserverpb::MemberPromoteResponse;
 
-use super::execute::{StepError, leader_or_voter};
-use super::{Runner, Target};
+use super::Attempt;
+use super::requests::leader_or_voter;
 use crate::model::{ClusterSnapshot, MemberId};
+use crate::plan::{StepError, Target};
 
 /// How long the learner may take to apply an entry that proves its replication.
 const APPLY_TIMEOUT: Duration = Duration::from_secs(5);
@@ -19,27 +20,21 @@ const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// arrives this much later shows that both directions worked.
 const SECOND_ENTRY_DELAY: Duration = Duration::from_secs(1);
 
-pub(super) enum Promotion {
-    Done(MemberPromoteResponse),
-    /// No request was sent, for this reason.
-    NotReady(String),
-}
-
 /// `cluster` must be fresh. The request goes to the leader, because an etcd follower drops the credentials when it
-/// forwards it.
-pub(super) async fn attempt(
-    runner: &Runner,
+/// forwards it. [`Attempt::NotYet`] means that no request was sent.
+pub(crate) async fn promote(
+    client: &Client,
     cluster: &ClusterSnapshot,
     id: MemberId,
-) -> Result<Promotion, StepError> {
-    let leader = leader_or_voter(runner, cluster, None).await?;
+) -> Result<Attempt<MemberPromoteResponse>, StepError> {
+    let leader = leader_or_voter(client, cluster, None).await?;
     let learner = cluster.member(id).filter(|member| member.is_learner);
     let problem = match learner {
         Some(learner) if !learner.state.is_alive() || learner.state.is_undecided() => {
             Some("is not responding")
         }
         Some(learner) if learner.applied_index.known().is_some() => {
-            let applies = replicates(runner, &leader, &Target::of(cluster, learner)).await?;
+            let applies = replicates(client, &leader, &Target::of(cluster, learner)).await?;
             (!applies).then_some("is not applying new entries")
         }
         // A learner that is alive, but that this host cannot query, is left to the leader's own check.
@@ -47,18 +42,18 @@ pub(super) async fn attempt(
     };
     Ok(match problem {
         Some(problem) => {
-            Promotion::NotReady(format!("the learner {problem}: check its log and its network"))
+            Attempt::NotYet(format!("the learner {problem}: check its log and its network"))
         }
-        None => Promotion::Done(leader.cluster().member_promote(id.0).await?),
+        None => Attempt::Done(leader.cluster().member_promote(id.0).await?),
     })
 }
 
 async fn replicates(
-    runner: &Runner,
+    client: &Client,
     leader: &MemberClient,
     learner: &Target,
 ) -> Result<bool, StepError> {
-    let Ok(learner) = learner.connect(runner.client()).await else { return Ok(false) };
+    let Ok(learner) = learner.connect(client).await else { return Ok(false) };
     if !applies_new_entry(leader, &learner).await? {
         return Ok(false);
     }

@@ -1,0 +1,287 @@
+//! Membership changes that are safe to repeat. Each call reads the cluster's state and sends at most one change.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use quorate_client::{Client, ClientError, EtcdError, MemberClient};
+use quorate_proto::etcdserverpb::Member;
+
+use super::promotion::promote;
+use super::requests::{add, is_transient, leader_or_voter, remove};
+use crate::model::{
+    ClusterSnapshot, Collector, MemberId, MemberSnapshot, MemberState, ONCE_INTERVAL, Refusal,
+    UnmatchedState,
+};
+use crate::plan::StepError;
+
+/// How long a member may take to respond to a probe.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// Enough for a probe to time out, and for the peers to report on that member afterwards.
+const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A peer needs two rounds of polling to show that it still hears a member that seems to be down.
+const SILENCE_MIN: Duration = ONCE_INTERVAL.saturating_mul(2);
+
+/// Used if the client has no timeout, because a request hangs while the cluster has no quorum.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The result of a call that did not fail.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub enum Attempt<T> {
+    Done(T),
+    /// Nothing is wrong yet; try again. Holds a lower-case description of what is awaited.
+    NotYet(String),
+}
+
+/// A failure that another attempt will not fix.
+#[derive(Debug, thiserror::Error)]
+pub enum MembershipError {
+    #[error("member {member} is running ({}), so it was not removed", state.word())]
+    Running { member: String, state: MemberState },
+    #[error("member {id} was removed from the cluster")]
+    Removed { id: MemberId },
+    /// Our TLS settings or credentials are wrong.
+    #[error("cannot use {endpoint}: {reason}")]
+    AccessDenied { endpoint: String, reason: String, refusal: Refusal },
+    #[error("{0}")]
+    Rejected(Box<ClientError>),
+}
+
+/// Changes the membership of one cluster. The caller repeats a call until it is done.
+#[derive(Clone)]
+pub struct Membership {
+    client: Client,
+    metrics_urls: Vec<String>,
+}
+
+impl Membership {
+    /// `client` may have any of the cluster's client URLs. The other members are discovered.
+    pub fn new(client: Client) -> Self {
+        Self { client, metrics_urls: Vec::new() }
+    }
+
+    /// Where the members serve their metrics, if their client ports do not. Without metrics, a
+    /// member whose host is off cannot be told from one that is only unreachable from here.
+    pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
+        Self { metrics_urls, ..self }
+    }
+
+    /// A fresh snapshot in which every member's state is decided. It has no members if no endpoint
+    /// responds. Takes a few seconds if a member is down, and 16 at most.
+    pub async fn observe(&self) -> ClusterSnapshot {
+        let is_decided = |member: &MemberSnapshot| match member.state.silence() {
+            Some(silence) if member.state.is_removable() => silence >= SILENCE_MIN,
+            _ => !member.state.is_undecided(),
+        };
+        let collector = self.collector();
+        collector.settle().await;
+        let decided =
+            collector.wait_until(VERDICT_TIMEOUT, |cluster| cluster.members.iter().all(is_decided));
+        Arc::unwrap_or_clone(decided.await)
+    }
+
+    /// Adds a learner unless a member has one of these peer URLs, and returns that member's ID.
+    ///
+    /// # Errors
+    /// The cluster denies access, or rejects the URLs.
+    pub async fn ensure_learner(
+        &self,
+        peer_urls: &[String],
+    ) -> Result<Attempt<MemberId>, MembershipError> {
+        conclude(self.try_add(peer_urls).await)
+    }
+
+    /// Promotes a learner once it has proven that it receives the log. Done if it is a voter.
+    ///
+    /// # Errors
+    /// The cluster denies access, or the member was removed.
+    pub async fn promote(&self, id: MemberId) -> Result<Attempt<()>, MembershipError> {
+        conclude(self.try_promote(id).await)
+    }
+
+    /// Removes a member if [`MemberState::is_removable`]. Done if it is not a member.
+    ///
+    /// # Errors
+    /// The cluster denies access, or the member is running.
+    pub async fn remove_failed(&self, id: MemberId) -> Result<Attempt<()>, MembershipError> {
+        conclude(self.try_remove(id).await)
+    }
+
+    async fn try_add(&self, peer_urls: &[String]) -> Result<MemberId, Interruption> {
+        let session = self.connect(&*self.locate(None).await).await?;
+        let has_url =
+            |member: &&Member| member.peer_ur_ls.iter().any(|url| peer_urls.contains(url));
+        if let Some(member) = session.members.iter().find(has_url) {
+            return Ok(MemberId(member.id));
+        }
+        let added = add(&session.voter.cluster(), peer_urls, true).await?;
+        Ok(MemberId(added.member.unwrap_or_default().id))
+    }
+
+    async fn try_promote(&self, id: MemberId) -> Result<(), Interruption> {
+        let cluster = self.locate(Some(id)).await;
+        let session = self.connect(&cluster).await?;
+        let member = session.member(id).ok_or(MembershipError::Removed { id })?;
+        if !member.is_learner {
+            return Ok(());
+        }
+        // A member publishes its name once it runs.
+        if cluster.member(id).is_none_or(|learner| learner.name.is_empty()) {
+            let urls = member.peer_ur_ls.join(", ");
+            return Err(Interruption::Wait(format!("the learner at {urls} has not started yet")));
+        }
+        match promote(&session.client, &cluster, id).await? {
+            Attempt::Done(_) => Ok(()),
+            Attempt::NotYet(reason) => Err(Interruption::Wait(reason)),
+        }
+    }
+
+    async fn try_remove(&self, id: MemberId) -> Result<(), Interruption> {
+        let cluster = self.observe().await;
+        let session = self.connect(&cluster).await?;
+        if session.member(id).is_none() {
+            return Ok(());
+        }
+        match cluster.member(id) {
+            Some(member) if member.state.is_removable() => {
+                remove(&session.client, &cluster, id).await?;
+                Ok(())
+            }
+            Some(member) if member.state.is_running() && !member.state.is_undecided() => {
+                let state = member.state.clone();
+                Err(MembershipError::Running { member: member.label(), state }.into())
+            }
+            member => Err(Interruption::Wait(format!(
+                "{} does not respond, but no other member has confirmed that it is down",
+                member.map_or_else(|| id.to_string(), MemberSnapshot::label)
+            ))),
+        }
+    }
+
+    fn collector(&self) -> Collector {
+        Collector::start_once(self.client.config().clone(), &self.metrics_urls, PROBE_TIMEOUT)
+    }
+
+    /// Polls only until the leader and `learner` have responded, so that a member that is down
+    /// causes no delay.
+    async fn locate(&self, learner: Option<MemberId>) -> Arc<ClusterSnapshot> {
+        let n_endpoints = self.client.config().endpoints.len();
+        let is_polled = |member: &MemberSnapshot| !member.state.is_undecided();
+        let is_located = |cluster: &ClusterSnapshot| {
+            if cluster.members.is_empty() {
+                return cluster.unmatched_endpoints.len() >= n_endpoints;
+            }
+            let has_leader =
+                cluster.leader_member().is_some_and(|leader| leader.state.is_reached());
+            (has_leader || cluster.members.iter().all(is_polled))
+                && learner.and_then(|id| cluster.member(id)).is_none_or(is_polled)
+        };
+        self.collector().wait_until(VERDICT_TIMEOUT, is_located).await
+    }
+
+    async fn connect(&self, cluster: &ClusterSnapshot) -> Result<Session, Interruption> {
+        check_leader(cluster)?;
+        // Log in again. A learner cannot issue a token, and knows none from before it started.
+        let mut config = self.client.config().clone();
+        config.request_timeout.get_or_insert(REQUEST_TIMEOUT);
+        let client = Client::connect(config).await?;
+        let voter = leader_or_voter(&client, cluster, None).await?;
+        // etcd 3.4 lists the members from its local state. A linearizable read updates that, even
+        // if the key is then denied.
+        match voter.kv().get("health").await {
+            Err(error) if is_interrupted(&error) => return Err(error.into()),
+            _ => {}
+        }
+        let members = voter.cluster().member_list().await?.members;
+        Ok(Session { client, voter, members })
+    }
+}
+
+/// A connection to a voter, and the member list that a quorum has just confirmed.
+struct Session {
+    client: Client,
+    voter: MemberClient,
+    members: Vec<Member>,
+}
+
+impl Session {
+    fn member(&self, id: MemberId) -> Option<&Member> {
+        self.members.iter().find(|member| member.id == id.0)
+    }
+}
+
+fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
+    if cluster.leader.known() == Some(&None) {
+        return Err(Interruption::Wait("the cluster has no leader".into()));
+    }
+    if !cluster.members.is_empty() {
+        return Ok(());
+    }
+    let mut waiting = "no member responds".to_owned();
+    for unmatched in &cluster.unmatched_endpoints {
+        let endpoint = unmatched.endpoint.clone();
+        match unmatched.state.clone() {
+            UnmatchedState::Refused { reason, refusal } if refusal != Refusal::Other => {
+                return Err(MembershipError::AccessDenied { endpoint, reason, refusal }.into());
+            }
+            UnmatchedState::Refused { reason, .. } | UnmatchedState::Silent { reason } => {
+                waiting = format!("no member responds ({endpoint}: {reason})");
+            }
+            _ => {}
+        }
+    }
+    Err(Interruption::Wait(waiting))
+}
+
+/// Whether the request failed on its way. If it took effect, the next attempt sees that.
+fn is_interrupted(error: &ClientError) -> bool {
+    error.is_retryable() || error.is_outcome_unknown()
+}
+
+/// Why an attempt ended early.
+enum Interruption {
+    Wait(String),
+    Fail(MembershipError),
+}
+
+fn conclude<T>(result: Result<T, Interruption>) -> Result<Attempt<T>, MembershipError> {
+    match result {
+        Ok(value) => Ok(Attempt::Done(value)),
+        Err(Interruption::Wait(reason)) => Ok(Attempt::NotYet(reason)),
+        Err(Interruption::Fail(error)) => Err(error),
+    }
+}
+
+impl From<MembershipError> for Interruption {
+    fn from(error: MembershipError) -> Self {
+        Self::Fail(error)
+    }
+}
+
+impl From<ClientError> for Interruption {
+    fn from(error: ClientError) -> Self {
+        use EtcdError as E;
+        Self::Wait(match error.etcd() {
+            Some(E::LearnerNotReady) => "the learner is catching up".into(),
+            Some(E::TooManyLearners) => {
+                "another learner has to be promoted or removed first".into()
+            }
+            // The member list has changed since it was read, perhaps by an earlier attempt.
+            Some(E::PeerUrlExists | E::MemberExists | E::MemberNotFound | E::MemberNotLearner) => {
+                error.message()
+            }
+            _ if is_transient(&error) || is_interrupted(&error) => error.message(),
+            _ => return MembershipError::Rejected(Box::new(error)).into(),
+        })
+    }
+}
+
+impl From<StepError> for Interruption {
+    fn from(error: StepError) -> Self {
+        match error {
+            StepError::Call(error) => (*error).into(),
+            unreachable => Self::Wait(unreachable.to_string()),
+        }
+    }
+}
