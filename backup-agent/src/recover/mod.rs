@@ -17,6 +17,7 @@ pub mod host;
 mod in_place;
 mod inventory;
 mod journal;
+mod k3s;
 mod learner;
 mod left_running;
 mod plan;

@@ -26,3 +26,4 @@ pub use installation::{
 };
 pub use listener::{UntrustedListener, foreign_listener, untrusted_listener};
 pub use service_settings::{ServiceSettings, read_service, read_trusted};
+pub use sources::ProductSettings;

@@ -7,9 +7,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 
 use async_trait::async_trait;
-use quorate_cluster::plan::shell_word;
 use quorate_etcd_files::datadir::DataDir;
-use quorate_installation::{Control, Product};
 use sha2::{Digest, Sha256};
 
 use super::Step;
@@ -17,6 +15,7 @@ use super::restore::target;
 use crate::error::{AgentError, Result};
 use crate::recover::host::STATE_DIR;
 use crate::recover::in_place::InPlace;
+use crate::recover::k3s;
 use crate::recover::plan::PlannedStep;
 use crate::recover::request::RecoverRequest;
 use crate::recover::workspace::Workspace;
@@ -81,30 +80,11 @@ fn append_digest(path: &Path) -> io::Result<()> {
     file.write_all(&hasher.finalize())
 }
 
-/// The product's own procedure. Empty for other installations.
+/// The product's own procedure.
 pub fn reset_procedure(in_place: &InPlace) -> Vec<String> {
     let (_, member) = in_place.member(0);
-    let Control::Embedded { product, unit, data_dir } = &member.installation.control else {
-        return Vec::new();
-    };
-    let word = |path: &Path| shell_word(path.as_os_str().as_encoded_bytes());
-    let (program, unit) =
-        (if *product == Product::K3s { "k3s" } else { "rke2" }, word(unit.as_ref()));
-    let (snapshot, database) = (word(&snapshot_path(in_place)), data_dir.join("server/db"));
-    let kept = data_dir.join(format!("server/db.before-{}", in_place.id));
-    vec![
-        format!("The cluster is not recovered yet: {program} has to restore the snapshot itself. As root:"),
-        format!("1. On every other server: systemctl stop {unit}"),
-        format!(
-            "2. On this host: {program} server --data-dir={} --cluster-reset --cluster-reset-restore-path={snapshot} --etcd-s3=false",
-            word(data_dir)
-        ),
-        "   Add any other flags of the unit. On a new host, also add --token-file with the old cluster's token.".to_owned(),
-        format!("3. On this host, once that command has exited: systemctl start {unit}"),
-        format!(
-            "4. On every other server, never on this host: mv {} {} && systemctl start {unit}",
-            word(&database),
-            word(&kept)
-        ),
-    ]
+    let steps = k3s::reset_procedure(&member.installation, &snapshot_path(in_place), &in_place.id);
+    let numbered = steps.iter().zip(1..).map(|(step, number)| format!("{number}. {step}"));
+    let heading = "The cluster is not recovered until it is reset with the snapshot. As root:";
+    std::iter::once(heading.to_owned()).chain(numbered).collect()
 }

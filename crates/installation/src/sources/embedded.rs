@@ -1,10 +1,11 @@
 //! The etcd that k3s and RKE2 manage. Both write an ordinary etcd config file into etcd's data directory.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use serde_yaml_ng::Value;
 
-use super::service::Service;
+use super::service::{Service, enabling_links};
 use crate::candidate::Candidate;
 use crate::detection::ProblemKind;
 use crate::host::{Host, ReadError, file_name};
@@ -12,70 +13,158 @@ use crate::installation::{Control, Kind, Owner, Product, Server};
 use crate::launch::Launch;
 use crate::syntax::parse_flags;
 
+/// The settings that have a variable, with the part of its name after `K3S_` or `RKE2_`.
+const VARIABLES: [(&str, &str); 5] = [
+    ("config", "CONFIG_FILE"),
+    ("data-dir", "DATA_DIR"),
+    ("datastore-endpoint", "DATASTORE_ENDPOINT"),
+    ("node-name", "NODE_NAME"),
+    ("token-file", "TOKEN_FILE"),
+];
+
+/// How the unit of k3s or RKE2 starts it. The values may be secrets.
+pub struct ProductSettings {
+    /// `k3s` or `rke2`.
+    pub program: &'static str,
+    /// What the unit sets through variables and then flags, by long flag name. The last one wins.
+    pub flags: Vec<(String, String)>,
+    /// From `config.yaml` and its `.d` directory.
+    configured: BTreeMap<String, String>,
+    /// Whether the unit starts a server, and all of its files could be read.
+    is_known_server: bool,
+}
+
+impl ProductSettings {
+    /// Reads the settings on the host in `root`. Files that are unreadable or untrusted are skipped.
+    pub fn read(root: &Path, product: Product, unit: &str) -> Self {
+        let host = Host::new(root);
+        Self::of(&host, product, Service::load(&host, unit, &[]).as_ref())
+    }
+
+    /// The effective value of a setting. A list in a config file yields its first entry.
+    pub fn get(&self, name: &str) -> Option<&str> {
+        let flag = self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value);
+        flag.or(self.configured.get(name)).map(String::as_str).filter(|value| !value.is_empty())
+    }
+
+    fn of(host: &Host, product: Product, service: Option<&Service>) -> Self {
+        let program = if product == Product::K3s { "k3s" } else { "rke2" };
+        let launch = service.and_then(|service| service.launch(host)).unwrap_or_default();
+        let variables = VARIABLES.iter().filter_map(|(name, suffix)| {
+            let variable =
+                launch.environment.get(&format!("{}_{suffix}", program.to_uppercase()))?;
+            Some(((*name).to_owned(), variable.value.clone()))
+        });
+        let flags = parse_flags(&launch.args).into_iter().map(|flag| {
+            let short = [("c", "config"), ("d", "data-dir"), ("s", "server"), ("t", "token")];
+            let long = short.iter().find(|(short, _)| *short == flag.name);
+            (long.map_or(flag.name, |(_, long)| (*long).to_owned()), flag.value)
+        });
+        let mut settings = Self {
+            program,
+            flags: variables.chain(flags).collect(),
+            configured: BTreeMap::new(),
+            is_known_server: launch.args.iter().any(|arg| arg == "server"),
+        };
+        settings.read_config(host);
+        settings
+    }
+
+    /// Files in `config.yaml.d` override `config.yaml`, in alphabetical order.
+    fn read_config(&mut self, host: &Host) {
+        let default = format!("/etc/rancher/{}/config.yaml", self.program);
+        let config = self.get("config").map_or(default, str::to_owned);
+        let mut files = host.list(&host.path(format!("{config}.d"))).unwrap_or_default();
+        files
+            .retain(|file| file_name(file).ends_with(".yaml") || file_name(file).ends_with(".yml"));
+        files.insert(0, host.path(config));
+        for file in files {
+            match host.read(&file, None) {
+                Ok(text) => {
+                    let parsed = serde_yaml_ng::from_str::<Option<BTreeMap<String, Value>>>(&text);
+                    self.is_known_server &= parsed.is_ok();
+                    let entries = parsed.ok().flatten().into_iter().flatten();
+                    self.configured
+                        .extend(entries.filter_map(|(key, value)| Some((key, first(&value)?))));
+                }
+                Err(ReadError::Missing) => {}
+                Err(error) => {
+                    host.report_file(&file, &error);
+                    self.is_known_server = false;
+                }
+            }
+        }
+    }
+}
+
+fn first(value: &Value) -> Option<String> {
+    match value {
+        Value::String(text) => Some(text.clone()),
+        Value::Bool(switch) => Some(switch.to_string()),
+        Value::Number(number) => Some(number.to_string()),
+        Value::Sequence(values) => first(values.first()?),
+        _ => None,
+    }
+}
+
 pub(crate) fn embedded(host: &Host) -> Vec<Candidate> {
     [Product::K3s, Product::Rke2].into_iter().filter_map(|product| find(host, product)).collect()
 }
 
 fn find(host: &Host, product: Product) -> Option<Candidate> {
-    let (kind, name, unit) = match product {
-        Product::K3s => (Kind::K3s, "k3s", "k3s.service"),
-        Product::Rke2 => (Kind::Rke2, "rke2", "rke2-server.service"),
+    let (kind, unit) = match product {
+        Product::K3s => (Kind::K3s, "k3s.service"),
+        Product::Rke2 => (Kind::Rke2, "rke2-server.service"),
     };
     let service = Service::load(host, unit, &[]);
-    let data_dir = data_dir(host, name, service.as_ref());
+    let settings = ProductSettings::of(host, product, service.as_ref());
+    let default = Path::new("/var/lib/rancher").join(settings.program);
+    let data_dir = settings.get("data-dir").map_or(default, PathBuf::from);
     let config = data_dir.join("server/db/etcd/config");
     let file = host.path(&config);
-    if matches!(host.trusted(&file, None), Err(ReadError::Missing)) {
-        if host.exists(&host.path(data_dir.join("server/db/state.db"))) {
-            host.report(ProblemKind::Ignored, name, "it stores its data in SQLite, not in etcd");
-        }
+    let (origin, args) = if !matches!(host.trusted(&file, None), Err(ReadError::Missing)) {
+        (&file, vec![format!("--config-file={}", config.display())])
+    } else if will_run_etcd(host, &settings, &host.path(&data_dir)) {
+        let name = settings.get("node-name").map_or_else(|| host.name(), str::to_owned);
+        let etcd_dir = data_dir.join("server/db/etcd");
+        let unit_file = service.as_ref().filter(|service| !service.is_masked)?.files.first()?;
+        (unit_file, vec![format!("--name={name}"), format!("--data-dir={}", etcd_dir.display())])
+    } else {
         return None;
-    }
+    };
     // RKE2's hardened profile runs etcd as the account that owns this file.
     let metadata = std::fs::metadata(host.resolve(&file));
-    let owner = metadata.map_or(Owner::ROOT, |it| crate::host::ownership(&it).0);
-    let launch = Launch {
-        args: vec![format!("--config-file={}", config.display())],
-        owner: Some(owner).filter(|owner| host.trusts(owner.uid, None)),
-        ..Launch::default()
-    };
+    let owner = metadata.map_or(Owner::ROOT, |metadata| crate::host::ownership(&metadata).0);
+    let owner = Some(owner).filter(|owner| host.trusts(owner.uid, None));
+    let launch = Launch { args, owner, ..Launch::default() };
     let control =
         Control::Embedded { product, unit: unit.to_owned(), data_dir: host.path(data_dir) };
     Some(Candidate {
         server: Server::Etcd,
-        is_enabled: service.is_some_and(|service| service.is_enabled),
-        ..Candidate::new(host, kind, control, file.display().to_string(), launch)?
+        is_enabled: service.as_ref().is_some_and(|service| service.is_enabled),
+        ..Candidate::new(host, kind, control, origin.display().to_string(), launch)?
     })
 }
 
-/// The product's data directory: from its flag, its variable or its config files, in that order.
-fn data_dir(host: &Host, name: &str, service: Option<&Service>) -> PathBuf {
-    let launch = service.and_then(|service| service.launch(host)).unwrap_or_default();
-    let flags = parse_flags(&launch.args);
-    let given = |long: &str, short: &str, suffix: &str| {
-        let flag = flags.iter().rfind(|flag| flag.name == long || flag.name == short);
-        let variable = launch.environment.get(&format!("{}_{suffix}", name.to_uppercase()));
-        flag.map(|flag| flag.value.clone()).or(variable.map(|it| it.value.clone()))
+/// Whether a host without an etcd config file can take a cluster reset: its server has never run, or has lost its data.
+fn will_run_etcd(host: &Host, settings: &ProductSettings, data_dir: &Path) -> bool {
+    if host.exists(&data_dir.join("server/db/state.db")) {
+        host.report(
+            ProblemKind::Ignored,
+            settings.program,
+            "it stores its data in SQLite, not in etcd",
+        );
+        return false;
+    }
+    // RKE2's archive installs the server's unit on agents too.
+    let agent_unit = format!("{}-agent.service", settings.program);
+    let is_agent = || {
+        enabling_links(host).iter().any(|link| link.ends_with(&agent_unit))
+            || (host.exists(&data_dir.join("agent/kubelet.kubeconfig"))
+                && !host.exists(&data_dir.join("server")))
     };
-    let config = given("config", "c", "CONFIG_FILE")
-        .unwrap_or_else(|| format!("/etc/rancher/{name}/config.yaml"));
-    let dir = given("data-dir", "d", "DATA_DIR").or_else(|| configured_data_dir(host, &config));
-    dir.map_or_else(|| Path::new("/var/lib/rancher").join(name), PathBuf::from)
-}
-
-/// Files in `config.yaml.d` override `config.yaml`, in alphabetical order.
-fn configured_data_dir(host: &Host, config: &str) -> Option<String> {
-    let mut files = host.list(&host.path(format!("{config}.d"))).unwrap_or_default();
-    files.retain(|file| file_name(file).ends_with(".yaml") || file_name(file).ends_with(".yml"));
-    files.insert(0, host.path(config));
-    files.iter().rev().find_map(|file| match host.read(file, None) {
-        Ok(text) => {
-            serde_yaml_ng::from_str::<Value>(&text).ok()?["data-dir"].as_str().map(Into::into)
-        }
-        Err(ReadError::Missing) => None,
-        Err(error) => {
-            host.report_file(file, &error);
-            None
-        }
-    })
+    settings.is_known_server
+        && settings.get("datastore-endpoint").is_none()
+        && settings.get("disable-etcd").is_none_or(|value| value == "false")
+        && !is_agent()
 }

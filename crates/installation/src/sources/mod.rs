@@ -11,6 +11,7 @@ mod static_pod;
 mod systemd;
 
 pub(crate) use container::containers;
+pub use embedded::ProductSettings;
 pub(crate) use embedded::embedded;
 pub(crate) use process::{Process, processes};
 pub(crate) use service::Service;

@@ -63,3 +63,39 @@ fn k3s_on_sqlite_has_no_member() {
     host.write("/var/lib/rancher/k3s/server/db/state.db", "");
     assert_contains(&host.error(), "ignored k3s: it stores its data in SQLite");
 }
+
+const K3S_UNIT: &str = "/etc/systemd/system/k3s.service";
+
+fn k3s_unit(arguments: &str) -> String {
+    format!(
+        "[Service]\nEnvironmentFile=-{K3S_UNIT}.env\nExecStart=/usr/local/bin/k3s {arguments}\n"
+    )
+}
+
+#[test]
+fn a_server_that_never_ran_is_a_member_without_data() {
+    let host = Fixture::new();
+    host.write(K3S_UNIT, &k3s_unit("server '--cluster-init' '--node-name' 'new1'"));
+    let found = host.single();
+    assert_eq!((found.kind, &*found.name, found.pid), (Kind::K3s, "new1", None));
+    assert_eq!(found.data_dir, host.path("/var/lib/rancher/k3s/server/db/etcd"));
+}
+
+#[test]
+fn an_agent_or_a_server_with_another_datastore_has_no_member() {
+    let (variables, config) = (format!("{K3S_UNIT}.env"), "/etc/rancher/k3s/config.yaml.d/db.yaml");
+    for (arguments, file, text) in [
+        ("agent", config, ""),
+        ("server '--datastore-endpoint' 'http://10.0.0.1:2379'", config, ""),
+        ("server", &variables, "K3S_DATASTORE_ENDPOINT='http://10.0.0.1:2379'\n"),
+        ("server", config, "datastore-endpoint: http://10.0.0.1:2379\n"),
+        ("server", config, "disable-etcd: true\n"),
+        ("server", "/var/lib/rancher/k3s/server/db/state.db", ""),
+        ("server", "/var/lib/rancher/k3s/agent/kubelet.kubeconfig", ""),
+    ] {
+        let host = Fixture::new();
+        host.write(K3S_UNIT, &k3s_unit(arguments));
+        host.write(file, text);
+        assert_contains(&host.error(), "no etcd");
+    }
+}
