@@ -19,7 +19,14 @@ pub(crate) struct Candidate {
     pub network: Network,
     /// Whether it starts at boot.
     pub is_enabled: bool,
-    /// The server process. For a container, its first process until `merge` finds the server.
+    /// Nothing shows yet that it runs the server. It counts only if its process or data is found.
+    pub is_tentative: bool,
+    pub has_unknown_settings: bool,
+    /// Where its data may be if the settings do not tell, as the server sees these directories.
+    pub data_roots: Vec<PathBuf>,
+    /// A running container's ID and first process.
+    pub container: Option<(String, u32)>,
+    /// The server process.
     pub pid: Option<u32>,
     pub parked_manifest: Option<PathBuf>,
     /// A static pod's `metadata.name`.
@@ -44,6 +51,10 @@ impl Candidate {
             launch,
             network: Network::Host,
             is_enabled: false,
+            is_tentative: false,
+            has_unknown_settings: false,
+            data_roots: Vec::new(),
+            container: None,
             pid: None,
             parked_manifest: None,
             pod_name: None,
@@ -59,7 +70,12 @@ impl Candidate {
     }
 
     pub fn name(&self) -> &str {
-        self.value("name").unwrap_or("default")
+        self.value_or("name", "default")
+    }
+
+    /// A setting or etcd's default for it. Empty if the setting may be among the unknown ones.
+    pub fn value_or<'a>(&'a self, name: &str, default: &'a str) -> &'a str {
+        self.value(name).unwrap_or(if self.has_unknown_settings { "" } else { default })
     }
 
     /// The host path of a setting that names a file.
@@ -102,6 +118,11 @@ pub(crate) fn server_named(program: impl AsRef<Path>) -> Option<Server> {
         "quorate-server" => Some(Server::Quorate),
         _ => None,
     }
+}
+
+/// Whether the name of a unit, container or image suggests that it exists to run the server.
+pub(crate) fn is_named_for_server(name: &str) -> bool {
+    name.contains("etcd") || name.contains("quorate-server")
 }
 
 /// The server that an image reference such as `registry.k8s.io/etcd:3.6.4-0` stands for.

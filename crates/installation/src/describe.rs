@@ -13,7 +13,7 @@ const DEFAULT_PEER_URL: &str = "http://localhost:2380";
 
 pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     let urls = |name, default| -> Vec<String> {
-        split_list(member.value(name).unwrap_or(default)).map(str::to_owned).collect()
+        split_list(member.value_or(name, default)).map(str::to_owned).collect()
     };
     let advertised = urls("advertise-client-urls", DEFAULT_CLIENT_URL);
     let listening = urls("listen-client-urls", DEFAULT_CLIENT_URL);
@@ -26,6 +26,10 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     let metrics = [urls("listen-metrics-urls", ""), urls("listen-client-http-urls", "")];
     let uses_tls = listening.iter().any(|url| endpoints::is_tls(url));
     warn(host, &member, &endpoints);
+    let mut peer_urls = urls("initial-advertise-peer-urls", "");
+    if peer_urls.is_empty() {
+        peer_urls = endpoints::peer_urls(&urls("listen-peer-urls", DEFAULT_PEER_URL), &advertised);
+    }
     Installation {
         kind: member.kind,
         server: member.server,
@@ -33,7 +37,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
         name: member.name().to_owned(),
         metrics_urls: metrics.iter().flat_map(|urls| reachable(urls)).collect(),
         endpoints,
-        peer_urls: urls("initial-advertise-peer-urls", DEFAULT_PEER_URL),
+        peer_urls,
         advertised_client_urls: advertised,
         tls: uses_tls.then(|| credentials::client_tls(host, &member)),
         data_dir: member.data_dir(host),
@@ -47,6 +51,8 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
         mounts: used_mounts(&member),
         control: member.control,
         parked_manifest: member.parked_manifest,
+        start_script: member.launch.script,
+        has_unknown_settings: member.has_unknown_settings,
         settings: member.settings,
     }
 }
@@ -59,7 +65,7 @@ fn warn(host: &Host, member: &Candidate, endpoints: &[String]) {
             "both a flag and a variable set {conflicts}; Quorate and etcd 3.4 or later will not start"
         ));
     }
-    if endpoints.is_empty() {
+    if endpoints.is_empty() && !member.has_unknown_settings {
         warn("no client URL is reachable from this host");
     }
     let mount = member.launch.mount_of(&member.data_dir_setting());

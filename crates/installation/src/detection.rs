@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::host::Host;
 use crate::installation::Installation;
-use crate::{describe, merge, sources};
+use crate::{clients, describe, merge, sources};
 
 /// Names the directory where the host's file system is mounted, for a tool that runs in a container.
 const ROOT_VARIABLE: &str = "QUORATE_HOST_ROOT";
@@ -32,10 +32,14 @@ pub fn host_root() -> PathBuf {
 pub fn detect_in(root: &Path) -> Detection {
     let host = Host::new(root);
     let mut candidates = sources::static_pods(&host);
-    candidates.extend(sources::embedded(&host));
-    candidates.extend(sources::units(&host));
+    // k3s and RKE2 may have files of embedded etcd left, although they use an external cluster.
+    let is_client = |unit: &str| clients::client(&host, unit).is_some();
+    let embedded = sources::embedded(&host).into_iter();
+    candidates.extend(embedded.filter(|found| !found.control.unit().is_some_and(is_client)));
+    let processes = sources::processes(&host);
+    candidates.extend(sources::units(&host, &processes));
     candidates.extend(sources::containers(&host));
-    let members = merge::merge(&host, candidates, sources::processes(&host));
+    let members = merge::merge(&host, candidates, processes);
     let installations = members.into_iter().map(|member| describe::describe(&host, member));
     Detection { installations: installations.collect(), problems: host.into_problems() }
 }

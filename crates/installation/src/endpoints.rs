@@ -56,6 +56,22 @@ pub(crate) fn reachable(
     urls
 }
 
+/// Where other members reach a member that has no `--initial-advertise-peer-urls`.
+///
+/// Operators remove that flag after the first start, and k3s omits it, so etcd's default would be wrong.
+pub(crate) fn peer_urls(listening: &[String], advertised_to_clients: &[String]) -> Vec<String> {
+    let parse = |urls: &[String]| Vec::from_iter(urls.iter().filter_map(|url| Address::parse(url)));
+    let (listeners, advertised) = (parse(listening), parse(advertised_to_clients));
+    if listeners.iter().any(Address::is_remote) {
+        return listeners.iter().filter(|address| address.is_remote()).map(Address::url).collect();
+    }
+    let Some(wildcard) = listeners.iter().find(|address| !address.is_loopback()) else {
+        return listening.to_vec();
+    };
+    let own = advertised.into_iter().find(Address::is_remote);
+    Vec::from_iter(own.map(|own| Address { host: own.host, ..*wildcard }.url()))
+}
+
 /// The addresses that lead to a listener, most direct first. The later ones matter if the certificate names only them.
 fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<Address> {
     let at = |host: &str, port| Address { is_tls: listener.is_tls, host: host.to_owned(), port };
@@ -86,9 +102,7 @@ fn routes(listener: &Address, advertised: &[Address], network: &Network) -> Vec<
     };
     if !listener.is_loopback() {
         let is_this_listener = |other: &&Address| {
-            (other.is_tls, other.port) == (listener.is_tls, listener.port)
-                && !other.is_loopback()
-                && other.ip().is_none_or(|ip| !ip.is_unspecified())
+            (other.is_tls, other.port) == (listener.is_tls, listener.port) && other.is_remote()
         };
         routes.extend(advertised.iter().filter(is_this_listener).cloned());
     }
@@ -121,6 +135,11 @@ impl Address {
 
     fn is_loopback(&self) -> bool {
         self.ip().map_or(self.host == "localhost", |ip| ip.is_loopback())
+    }
+
+    /// Whether another host could dial it.
+    fn is_remote(&self) -> bool {
+        !self.is_loopback() && self.ip().is_none_or(|ip| !ip.is_unspecified())
     }
 
     fn url(&self) -> String {

@@ -17,6 +17,7 @@ pub struct Installation {
     /// Client URLs that work from this host, best first.
     pub endpoints: Vec<String>,
     pub advertised_client_urls: Vec<String>,
+    /// From the settings, and empty if they do not tell. A member with data may have recorded others.
     pub peer_urls: Vec<String>,
     /// Base URLs that serve `/metrics`, if the client port does not.
     pub metrics_urls: Vec<String>,
@@ -31,6 +32,14 @@ pub struct Installation {
     /// Where a static pod's manifest is now, if it was moved out of the kubelet's directory to stop the member.
     #[serde(default)]
     pub parked_manifest: Option<PathBuf>,
+    /// The script that starts the server, if it is a file on the host. Settings that were read from
+    /// it have the source `Flag` with this file. An untrusted script is named, but not read.
+    #[serde(default)]
+    pub start_script: Option<PathBuf>,
+    /// The member is stopped, and its start-up is not understood. `data_dir` is known. `name`, the
+    /// URLs and `settings` are empty unless they are certain, and `tls` and `wal_dir` may be missing.
+    #[serde(default)]
+    pub has_unknown_settings: bool,
     /// The server process, if it is running.
     pub pid: Option<u32>,
     /// The effective settings by flag name, without dashes. Values are as the server sees them, inside its container.
@@ -43,7 +52,8 @@ pub struct Installation {
 impl fmt::Display for Installation {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = if self.pid.is_some() { "running" } else { "stopped" };
-        let (name, data_dir) = (&self.name, self.data_dir.display());
+        let name = if self.name.is_empty() { "unnamed member" } else { &self.name };
+        let data_dir = self.data_dir.display();
         let text = format!("{name} ({}, {state}, data in {data_dir})", self.kind);
         formatter.write_str(&text.replace(char::is_control, "\u{fffd}"))
     }
@@ -158,11 +168,13 @@ pub struct Setting {
     pub source: SettingSource,
 }
 
-/// Where a setting is written, and therefore where it has to be changed. `file` is `None` for a process or a container.
+/// Where a setting is written, and therefore where it has to be changed. `file` is `None` for a process,
+/// and for a container's own command and variables.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(tag = "type", rename_all = "snake_case")]
 pub enum SettingSource {
-    /// A flag in a manifest or a unit's `ExecStart=`, or a variable that this command line sets through `env` or a shell.
+    /// A flag in a manifest, a unit's `ExecStart=` or a start script, or a variable that one of these
+    /// sets through `env` or a shell.
     Flag {
         file: Option<PathBuf>,
     },

@@ -18,10 +18,14 @@ pub(crate) struct Launch {
     pub args: Vec<String>,
     /// The file that contains `args`.
     pub file: Option<PathBuf>,
+    /// The host path of the innermost script that the command runs.
+    pub script: Option<PathBuf>,
     /// By variable name.
     pub environment: BTreeMap<String, Setting>,
     pub working_dir: PathBuf,
     pub mounts: Vec<Mount>,
+    /// Paths outside `mounts` are in a container's image, not on the host.
+    pub has_image: bool,
     pub owner: Option<Owner>,
     /// Why the command could not be interpreted completely.
     pub unsupported: Option<String>,
@@ -44,6 +48,11 @@ pub(crate) fn expand_or_mark(
     expanded
 }
 
+/// Whether a value depends on an unset variable or on a command's output.
+pub(crate) fn is_unknown(text: &str) -> bool {
+    text.contains("$(") || text.contains('`')
+}
+
 impl Launch {
     /// Sets a variable that the command line itself assigns.
     pub fn set_variable(&mut self, name: &str, value: &str) {
@@ -53,18 +62,47 @@ impl Launch {
 
     /// Why `settings` may differ from the ones that the server would start with.
     pub fn doubt(&self, settings: &Settings) -> Option<String> {
-        let is_unknown = |text: &str| text.contains("$(") || text.contains('`');
         let setting = settings.iter().find(|(_, it)| {
             is_unknown(&it.value) && !matches!(it.source, SettingSource::ConfigFile { .. })
         });
         let what = match setting {
             Some((name, _)) => name.as_str(),
-            None if self.args.iter().any(|arg| arg.starts_with(['$', '`'])) => "an argument",
+            None if self.has_unknown_argument() => "an argument",
+            None if self.has_hidden_config(settings) => {
+                return Some("its config file is inside the container's image".to_owned());
+            }
             None if is_unknown(&self.working_dir.to_string_lossy()) => "the working directory",
             None => return self.unsupported.clone(),
         };
         let unknown = || format!("{what} depends on an unset variable or on a command's output");
         Some(self.unsupported.clone().unwrap_or_else(unknown))
+    }
+
+    /// Whether `settings` has all of the server's settings, although some values may be unknown.
+    pub fn has_known_flags(&self, settings: &Settings) -> bool {
+        self.unsupported.is_none()
+            && !self.has_unknown_argument()
+            && !self.has_hidden_config(settings)
+    }
+
+    /// Whether an unknown word is in a position where it could be a flag.
+    fn has_unknown_argument(&self) -> bool {
+        let flags = parse_flags(&self.args);
+        let is_value = |at: &usize| flags.iter().any(|flag| flag.args.contains(at));
+        (0..self.args.len()).any(|at| self.args[at].starts_with(['$', '`']) && !is_value(&at))
+    }
+
+    fn has_hidden_config(&self, settings: &Settings) -> bool {
+        value(settings, "config-file").is_some_and(|path| !self.is_on_host(path))
+    }
+
+    fn is_on_host(&self, path: &str) -> bool {
+        !is_unknown(path) && (!self.has_image || self.mount_of(path).is_some())
+    }
+
+    /// Like [`Self::host_path`], but `None` for an unknown path and for a file in an image.
+    pub fn host_file(&self, host: &Host, path: &str) -> Option<PathBuf> {
+        self.is_on_host(path).then(|| self.host_path(host, path))
     }
 
     /// Makes a path from the settings absolute, as the server sees it.
@@ -97,9 +135,11 @@ impl Launch {
             settings.insert(flag.name, Setting { value: flag.value, source });
         }
         if let Some(named) = settings.remove("config-file").filter(|file| !file.value.is_empty()) {
-            let file = self.host_path(host, &named.value);
-            let read = host.read(&file, self.owner).and_then(|text| config_file(&text, &file));
-            settings = read.inspect_err(|error| host.report_file(&file, error)).ok()?;
+            settings.clear();
+            if let Some(file) = self.host_file(host, &named.value) {
+                let read = host.read(&file, self.owner).and_then(|text| config_file(&text, &file));
+                settings = read.inspect_err(|error| host.report_file(&file, error)).ok()?;
+            }
             settings.insert("config-file".to_owned(), named);
         }
         settings.retain(|name, _| !is_secret(name));

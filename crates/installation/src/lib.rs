@@ -3,14 +3,18 @@
 //! Detection only reads. It works while the member is stopped, unless a running process is the only evidence.
 //!
 //! Each module in `sources` finds *candidates*: a command line, an environment and mounts, plus the way to start them. `merge`
-//! pairs them with the running processes and drops leftovers. `describe` turns each remaining one into an [`Installation`].
+//! pairs them with the running processes and drops leftovers. If a stopped candidate's start-up is not understood,
+//! `data_search` finds its data. `describe` turns each remaining one into an [`Installation`].
 //! Every file is read through `host`, which ignores files that an ordinary user could have written.
 
 mod candidate;
+mod clients;
 mod credentials;
+mod data_search;
 mod describe;
 mod detection;
 mod endpoints;
+mod hold;
 mod host;
 mod installation;
 mod launch;
@@ -20,7 +24,9 @@ mod service_settings;
 mod sources;
 pub mod syntax;
 
+pub use clients::{LocalClient, local_clients, local_clients_in};
 pub use detection::{DetectError, Detection, Problem, ProblemKind, detect, detect_in, host_root};
+pub use hold::{HELD_BY_RECOVERY, is_held_by_recovery};
 pub use installation::{
     ClientTls, Control, Installation, Kind, Mount, Owner, Product, Server, Setting, SettingSource,
 };

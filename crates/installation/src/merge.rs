@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 
 use crate::candidate::Candidate;
+use crate::data_search::keep_known_settings;
 use crate::detection::ProblemKind;
 use crate::host::Host;
 use crate::installation::{Control, Kind, Server};
@@ -24,7 +25,9 @@ pub(crate) fn merge(
             found => candidates.extend(found),
         }
     }
-    candidates.retain(|candidate| is_understood(host, candidate));
+    candidates
+        .retain_mut(|candidate| candidate.pid.is_some() || is_stopped_member(host, candidate));
+    let candidates = without_bystanders(host, candidates);
     let candidates = without_second_manifests(host, candidates);
     let members = without_leftovers(host, without_duplicates(host, candidates));
     if members.is_empty() {
@@ -39,8 +42,7 @@ pub(crate) fn merge(
 /// Records the process in the candidate that started it. Returns the process if no candidate did.
 fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option<Process> {
     let in_container = |candidate: &Candidate| {
-        let is_its_process = |pid| pid == process.pid || pid == process.parent;
-        candidate.kind == Kind::Container && candidate.pid.is_some_and(is_its_process)
+        candidate.container.as_ref().is_some_and(|(id, first)| process.is_in_container(id, *first))
     };
     let is_local = |candidate: &Candidate| {
         !process.is_isolated && process.is_trusted(host, candidate.launch.owner)
@@ -58,12 +60,14 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     };
     let known = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
     let started_by = known.into_iter().find_map(|test| candidates.iter().position(test));
-    let may_be_ours = started_by.is_some() || candidates.iter().any(is_local);
+    let may_be_ours = started_by.is_some()
+        || candidates.iter().any(|candidate| !candidate.is_tentative && is_local(candidate));
     let running = may_be_ours.then(|| process.candidate(host)).flatten();
     let same_data = || {
         let running = running.as_ref()?;
         let sharing = candidates.iter().enumerate().rev().filter(|(_, candidate)| {
             candidate.kind != Kind::Container
+                && !candidate.is_tentative
                 && is_local(candidate)
                 && candidate.shares_data_with(running, host)
         });
@@ -72,7 +76,7 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     };
     let Some(index) = started_by.or_else(same_data) else { return Some(process) };
     let candidate = &mut candidates[index];
-    candidate.pid = Some(process.pid);
+    (candidate.pid, candidate.is_tentative) = (Some(process.pid), false);
     candidate.evidence.push(process.to_string());
     if started_by.is_none() && was_started_by_hand(host, candidate, &process) {
         let reason = format!("it uses the data of {}, which did not start it", candidate.origin());
@@ -95,7 +99,8 @@ fn was_started_by_hand(host: &Host, candidate: &Candidate, process: &Process) ->
 /// Takes the values from the running process, because the files may have been edited since it started.
 fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     let is_certain = candidate.launch.doubt(&candidate.settings).is_none();
-    if is_certain && candidate.kind != Kind::Container {
+    // A container's own settings cannot be edited, but its script can.
+    if is_certain && (candidate.kind != Kind::Container || candidate.launch.script.is_some()) {
         compare(host, candidate, &running);
     }
     for (name, setting) in &mut running.settings {
@@ -145,15 +150,44 @@ fn compare(host: &Host, candidate: &mut Candidate, running: &Candidate) {
     }
 }
 
-/// Whether all of the candidate's settings could be determined. Otherwise a default would wrongly replace the unknown
-/// value. For a running member, the process supplies all settings.
-fn is_understood(host: &Host, candidate: &Candidate) -> bool {
-    let doubt = candidate.launch.doubt(&candidate.settings).filter(|_| candidate.pid.is_none());
-    if let Some(reason) = &doubt {
-        let subject = format!("the settings in {}", candidate.origin());
-        host.report(ProblemKind::Unreadable, subject, reason);
+/// Whether a candidate without a server process describes a member well enough. A default must not
+/// replace an unknown value, so at least the data directory has to be certain.
+fn is_stopped_member(host: &Host, candidate: &mut Candidate) -> bool {
+    let Some(reason) = candidate.launch.doubt(&candidate.settings) else {
+        return is_on_a_volume(host, candidate);
+    };
+    let is_found = candidate.active_manifest().is_none()
+        && candidate.parked_manifest.is_none()
+        && keep_known_settings(host, candidate);
+    if !candidate.is_tentative {
+        let kind = if is_found { ProblemKind::Ignored } else { ProblemKind::Unreadable };
+        host.report(kind, format!("the settings in {}", candidate.origin()), reason);
     }
-    doubt.is_none()
+    is_found && is_on_a_volume(host, candidate)
+}
+
+fn is_on_a_volume(host: &Host, candidate: &Candidate) -> bool {
+    let is_lost = candidate.kind == Kind::Container
+        && candidate.launch.mount_of(&candidate.data_dir_setting()).is_none();
+    if is_lost {
+        let reason = "it is stopped, and its data directory is not on a volume";
+        host.report(ProblemKind::Ignored, candidate.origin(), reason);
+    }
+    !is_lost
+}
+
+/// Drops what merely has access to the data of a better known candidate, such as a backup container.
+fn without_bystanders(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
+    let certainty = |found: &Candidate| (!found.is_tentative, !found.has_unknown_settings);
+    let is_member = |candidate: &&Candidate| {
+        let mut better = candidates.iter().filter(|other| certainty(other) > certainty(candidate));
+        !better.any(|other| {
+            // An unused package can name the same directory as the script that really starts the member.
+            (candidate.is_tentative || other.is_enabled >= candidate.is_enabled)
+                && candidate.shares_data_with(other, host)
+        })
+    };
+    candidates.iter().filter(is_member).cloned().collect()
 }
 
 /// The kubelet also reads a copy such as `etcd.yaml.bak`, so moving one manifest away would not stop the member.

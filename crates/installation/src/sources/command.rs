@@ -1,69 +1,172 @@
-//! Finds the server and its arguments in a command that may start it through a wrapper or a shell.
+//! Finds the server and its arguments in a command that may start it through wrappers and scripts.
+
+use std::path::{Path, PathBuf};
 
 use super::shell::{self, Shell, assignment};
 use crate::candidate::server_named;
-use crate::host::{Host, file_name};
-use crate::launch::Launch;
+use crate::host::{Host, ReadError, file_name};
+use crate::launch::{Launch, is_unknown};
 
 /// Programs that execute the rest of their command line.
-const WRAPPERS: [&str; 9] =
-    ["exec", "env", "nice", "ionice", "chrt", "taskset", "numactl", "tini", "dumb-init"];
-/// Subcommands that run a proxy, not a member.
-const PROXIES: [&str; 2] = ["gateway", "grpc-proxy"];
+const WRAPPERS: [&str; 10] =
+    ["exec", "env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "tini", "dumb-init"];
+const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "busybox"];
+/// First arguments with which the server's binary does not run a member.
+const OTHER_USES: [&str; 4] = ["gateway", "grpc-proxy", "--version", "--help"];
+/// Limits a chain of scripts, because a script can run itself.
+const MAX_SCRIPTS: usize = 4;
+/// Every service's program is examined, so binaries are ruled out by size before they are read.
+const MAX_SCRIPT_BYTES: u64 = 64 << 10;
 
-/// Whether a command runs a member. Reads no files.
-pub(super) fn runs_server(words: &[String]) -> bool {
-    let is_server =
-        |words: &[String]| server_position(words).is_some_and(|at| is_member(&words[at + 1..]));
-    match script(words) {
-        Some(script) => shell::statements(script).iter().any(|it| is_server(&shell::unquote(it))),
-        None => is_server(words),
-    }
+/// What a command runs in the end.
+#[derive(Debug, PartialEq)]
+pub(super) enum Program {
+    /// The server, with the path of its binary. The path is empty if the script is not trusted.
+    Server(String),
+    /// A script that cannot be read or followed. It may start the server.
+    Hidden,
+    Other,
 }
 
-/// Reduces the whole command in `launch.args` to the server's arguments, and applies the variables and the directory that
-/// the command sets. Returns the server program, or `None` if the command runs something else.
-pub(super) fn unwrap_server(host: &Host, launch: &mut Launch) -> Option<String> {
-    let command = std::mem::take(&mut launch.args);
-    let words = match script(&command) {
-        Some(script) => {
-            let statements = shell::statements(script);
-            let is_server = |it: &Vec<String>| server_position(&shell::unquote(it)).is_some();
-            let server = statements.iter().position(is_server)?;
-            let mut shell = Shell::new(host, launch);
-            statements[..server].iter().for_each(|statement| shell.run(statement));
-            shell.expand(&statements[server])
+/// Reduces the whole command in `launch.args` to the server's arguments, and applies the variables
+/// and the directory that the command sets.
+///
+/// If that fails, or a script is not trusted, the launch keeps none of the server's settings.
+pub(super) fn follow(host: &Host, launch: &mut Launch) -> Program {
+    let mut followed = launch.clone();
+    let mut objection = None;
+    let program = interpret(host, &mut followed, &mut objection);
+    if matches!(program, Program::Server(_)) && objection.is_none() {
+        *launch = followed;
+        return program;
+    }
+    launch.args.clear();
+    launch.environment.retain(|name, _| !name.starts_with("ETCD_"));
+    launch.script = followed.script;
+    launch.unsupported = objection.or_else(|| Some("its command is not understood".to_owned()));
+    if let Program::Server(_) = program { Program::Server(String::new()) } else { program }
+}
+
+/// An untrusted script is interpreted too, but only to learn whether it runs the server.
+fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -> Program {
+    let mut words = std::mem::take(&mut launch.args);
+    let mut fallback = Program::Other;
+    for _ in 0..=MAX_SCRIPTS {
+        if let Some(at) = server_position(&words) {
+            apply_prefix(launch, &words[..at]);
+            launch.args = words[at + 1..].to_vec();
+            let is_member = is_member(&launch.args);
+            return if is_member { Program::Server(words[at].clone()) } else { Program::Other };
         }
-        None => command,
-    };
-    let (before, server) = words.split_at(server_position(&words)?);
-    for (name, value) in before.iter().filter_map(|word| assignment(word)) {
+        let Some((at, is_run_by_shell)) = operand(&words) else { break };
+        apply_prefix(launch, &words[..at]);
+        let (text, args) = if is_run_by_shell && is_command_option(&words[at - 1]) {
+            (words[at].clone(), words.get(at + 2..).unwrap_or_default())
+        } else {
+            let is_script =
+                is_run_by_shell || Path::new(&words[at]).extension() == Some("sh".as_ref());
+            let Some((file, text)) = script_file(host, launch, &words[at], is_script) else {
+                return if is_script || is_unknown(&words[at]) {
+                    Program::Hidden
+                } else {
+                    fallback
+                };
+            };
+            if let Err(ReadError::Untrusted(reason)) = host.trusted(&file, None) {
+                objection.get_or_insert(format!("its start script is not trusted: {reason}"));
+            }
+            (launch.file, launch.script) = (Some(file.clone()), Some(file));
+            (text, &words[at + 1..])
+        };
+        if text.to_lowercase().replace('_', "-").contains("listen-client-urls") {
+            fallback = Program::Hidden;
+        }
+        words = last_command(Shell::new(host, launch, args), &text);
+    }
+    fallback
+}
+
+/// Runs a script up to the server's command, or else to its end. Returns that last command.
+fn last_command(mut shell: Shell<'_>, script: &str) -> Vec<String> {
+    let mut words = Vec::new();
+    for statement in shell::statements(script) {
+        // `if` and `while` have already marked what follows them as uncertain.
+        let is_keyword = matches!(statement[0].as_str(), "then" | "else" | "do");
+        let statement = &statement[usize::from(is_keyword)..];
+        words = shell.expand(statement);
+        if server_position(&words).is_some_and(|at| is_member(&words[at + 1..])) {
+            break;
+        }
+        shell.run(statement);
+    }
+    words
+}
+
+/// Applies the assignments and wrappers before a program.
+fn apply_prefix(launch: &mut Launch, prefix: &[String]) {
+    for (name, value) in prefix.iter().filter_map(|word| assignment(word)) {
         launch.set_variable(name, value);
     }
     if let Some([_, option]) =
-        before.windows(2).find(|pair| file_name(&pair[0]) == "env" && pair[1].starts_with('-'))
+        prefix.windows(2).find(|pair| file_name(&pair[0]) == "env" && pair[1].starts_with('-'))
     {
         launch.unsupported.get_or_insert(format!("`env {option}` is not supported"));
     }
-    let (program, args) = server.split_first()?;
-    launch.args = args.to_vec();
-    is_member(args).then(|| program.clone())
+}
+
+/// The position of the word that wrappers and shells execute, and whether a shell reads it.
+fn operand(words: &[String]) -> Option<(usize, bool)> {
+    let is_operand = |word: &String| {
+        let is_option = word.starts_with('-') || word == "pipefail" || word.parse::<u8>().is_ok();
+        !is_option && assignment(word).is_none() && !is_launcher(file_name(word))
+    };
+    let is_shell = |word: &String| SHELLS.contains(&file_name(word));
+    // The text after `sh -c` can look like anything.
+    let shell = words.iter().position(is_shell).unwrap_or(words.len());
+    let inline = (shell + 1..words.len()).find(|at| is_command_option(&words[at - 1]));
+    let at = words.iter().position(is_operand).into_iter().chain(inline).min()?;
+    Some((at, shell < at))
+}
+
+fn is_command_option(word: &str) -> bool {
+    word.starts_with('-') && !word.starts_with("--") && word.contains('c')
+}
+
+/// The host path and the text of a shell script. `None` for a binary, or a file in an image.
+fn script_file(
+    host: &Host,
+    launch: &Launch,
+    program: &str,
+    is_script: bool,
+) -> Option<(PathBuf, String)> {
+    let search_path = launch.environment.get("PATH").map_or("", |setting| &setting.value);
+    let dirs = std::iter::once("").chain(search_path.split(':').filter(|_| !program.contains('/')));
+    let paths = dirs.map(|dir| Path::new(dir).join(program));
+    let mut files = paths.filter_map(|path| launch.host_file(host, &path.to_string_lossy()));
+    let is_small_file = |file: &PathBuf| {
+        let metadata = host.resolve(file).metadata();
+        metadata.is_ok_and(|metadata| metadata.is_file() && metadata.len() <= MAX_SCRIPT_BYTES)
+    };
+    let file = files.find(is_small_file)?;
+    let text = host.peek(&file);
+    let interpreter = text.lines().next()?.strip_prefix("#!").unwrap_or_default();
+    let names_shell = interpreter.split_whitespace().any(|word| SHELLS.contains(&file_name(word)));
+    (is_script || names_shell).then_some((file, text))
+}
+
+/// Whether a program only runs other programs.
+pub(super) fn is_launcher(name: &str) -> bool {
+    SHELLS.contains(&name) || WRAPPERS.contains(&name)
 }
 
 pub(super) fn is_member(args: &[String]) -> bool {
-    args.first().is_none_or(|first| !PROXIES.contains(&first.as_str()))
-}
-
-/// The script of `sh -c SCRIPT`.
-fn script(words: &[String]) -> Option<&str> {
-    matches!(file_name(words.first()?), "sh" | "bash" | "dash").then_some(())?;
-    let flag = words.iter().position(|word| word.starts_with('-') && word.ends_with('c'))?;
-    words.get(flag + 1).map(String::as_str)
+    args.first().is_none_or(|first| !OTHER_USES.contains(&first.as_str()))
 }
 
 fn server_position(words: &[String]) -> Option<usize> {
     let first = words.iter().position(|word| assignment(word).is_none())?;
-    let is_server = |word: &String| !word.contains('=') && server_named(word).is_some();
+    // A word with spaces is the text of `sh -c`.
+    let is_server = |word: &String| !word.contains(['=', ' ']) && server_named(word).is_some();
     let server = words.iter().position(is_server)?;
     (server == first || WRAPPERS.contains(&file_name(&words[first]))).then_some(server)
 }

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use serde_json::Value;
 
-use super::command::unwrap_server;
+use super::command::{Program, follow};
 use super::process::environment;
-use crate::candidate::{Candidate, server_in_image, server_named};
+use crate::candidate::{Candidate, is_named_for_server, server_in_image, server_named};
 use crate::detection::ProblemKind;
 use crate::endpoints::Network;
 use crate::host::{Host, ReadError};
@@ -27,6 +27,9 @@ const BITNAMI_DEFAULTS: [(&str, &str); 2] =
     [("ETCD_DATA_DIR", "/bitnami/etcd/data"), ("ETCD_LISTEN_CLIENT_URLS", "http://0.0.0.0:2379")];
 /// The script passes this file with `--config-file` if it exists.
 const BITNAMI_CONFIG: &str = "/opt/bitnami/etcd/conf/etcd.yaml";
+
+/// Words in a command or image that mark a tool, which may mount a member's data without being the member.
+const TOOLS: [&str; 6] = ["backup", "snapshot", "restore", "etcdctl", "etcdutl", "exporter"];
 
 pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
     let mut found = Vec::new();
@@ -120,32 +123,48 @@ fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate>
     }
     let name = text(&container["Name"])?.trim_start_matches('/');
     let origin = format!("{runtime} container {name}");
-    let (program, launch) = launch(host, container)?;
+    let mut launch = launch(host, container)?;
+    let image = text(&config["Image"]).unwrap_or_default();
+    let command = format!("{image} {}", launch.args.join(" "));
+    let program = follow(host, &mut launch);
     let control = match text(&config["Labels"]["PODMAN_SYSTEMD_UNIT"]) {
         Some(unit) => Control::Systemd { unit: unit.to_owned() },
         None => Control::Container { runtime: runtime.to_owned(), name: name.to_owned() },
     };
-    let named = server_named(program).filter(|server| *server == Server::Quorate);
-    let image = text(&config["Image"]).and_then(server_in_image);
     let pid = container["State"]["Pid"].as_u64().and_then(|pid| u32::try_from(pid).ok());
+    let pid = pid.filter(|pid| *pid != 0);
     let restart = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
-    let found = Candidate {
-        server: named.or(image).unwrap_or(Server::Unknown),
+    let is_enabled = restart.is_some_and(|policy| policy != "no");
+    let is_named = is_named_for_server(name) || is_named_for_server(image);
+    // A running container that had the server would show its process.
+    let may_hide_server = pid.is_none()
+        && (program == Program::Hidden || (is_enabled && is_named && launch.script.is_none()))
+        && !TOOLS.iter().any(|tool| command.contains(tool));
+    let binary = if let Program::Server(binary) = &program { Some(binary) } else { None };
+    let named = binary.and_then(server_named).filter(|server| *server == Server::Quorate);
+    let id = text(&container["Id"]).unwrap_or_default();
+    Some(Candidate {
+        server: named.or(server_in_image(image)).unwrap_or(Server::Unknown),
         network: network(container),
-        is_enabled: restart.is_some_and(|policy| policy != "no"),
-        pid: pid.filter(|pid| *pid != 0),
+        is_enabled,
+        is_tentative: binary.is_none(),
+        data_roots: writable_mounts(container)
+            .filter(|_| binary.is_some() || may_hide_server)
+            .collect(),
+        container: pid.map(|pid| (id.to_owned(), pid)),
+        // This stands in for the server's process if that is hidden. A script can outlive the server.
+        pid: pid.filter(|_| binary.is_some() && launch.script.is_none()),
         ..Candidate::new(host, Kind::Container, control, origin, launch)?
-    };
-    if found.pid.is_none() && found.launch.mount_of(&found.data_dir_setting()).is_none() {
-        let reason = "it is stopped, and its data directory is not on a volume";
-        host.report(ProblemKind::Ignored, found.origin(), reason);
-        return None;
-    }
-    Some(found)
+    })
 }
 
-/// The server program and how it is started, or `None` if the container runs something else.
-fn launch(host: &Host, container: &Value) -> Option<(String, Launch)> {
+fn writable_mounts(container: &Value) -> impl Iterator<Item = PathBuf> {
+    let mounts = container["Mounts"].as_array().into_iter().flatten();
+    let writable = mounts.filter(|mount| mount["RW"] != false);
+    writable.filter_map(|mount| text(&mount["Destination"]).map(PathBuf::from))
+}
+
+fn launch(host: &Host, container: &Value) -> Option<Launch> {
     let config = &container["Config"];
     let mut words = vec![text(&container["Path"])?.to_owned()];
     words.extend(strings(&container["Args"]));
@@ -159,17 +178,21 @@ fn launch(host: &Host, container: &Value) -> Option<(String, Launch)> {
     });
     let mut launch = Launch {
         args: words,
-        file: None,
         environment: environment(&strings(&config["Env"])),
         working_dir: text(&config["WorkingDir"]).unwrap_or("/").into(),
         mounts: mounts.collect(),
         owner: owner(text(&config["User"]).unwrap_or("root")),
-        unsupported: None,
+        has_image: true,
+        ..Launch::default()
     };
+    // The runtime sets this variable when the container starts.
+    if let Some(name) = text(&config["Hostname"]) {
+        launch.set_variable("HOSTNAME", name);
+    }
     if launch.args.last().is_some_and(|script| script == "/opt/bitnami/scripts/etcd/run.sh") {
         apply_bitnami_script(host, &mut launch);
     }
-    Some((unwrap_server(host, &mut launch)?, launch))
+    Some(launch)
 }
 
 fn apply_bitnami_script(host: &Host, launch: &mut Launch) {

@@ -1,5 +1,6 @@
 //! The places that describe a member, one module each.
 
+mod ancestry;
 mod command;
 mod container;
 mod embedded;
@@ -14,6 +15,6 @@ pub(crate) use container::containers;
 pub use embedded::ProductSettings;
 pub(crate) use embedded::embedded;
 pub(crate) use process::{Process, processes};
-pub(crate) use service::Service;
+pub(crate) use service::{Service, start_command, unit_files};
 pub(crate) use static_pod::static_pods;
 pub(crate) use systemd::units;

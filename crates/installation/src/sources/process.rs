@@ -9,9 +9,10 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime};
 use std::{fmt, fs};
 
+use super::ancestry;
 use super::command::is_member;
 use super::mount_table::MountTable;
-use crate::candidate::{Candidate, server_named};
+use crate::candidate::{Candidate, is_named_for_server, server_named};
 use crate::detection::ProblemKind;
 use crate::endpoints::Network;
 use crate::host::{Host, file_name, ownership};
@@ -27,7 +28,6 @@ const START_TIME_ERROR: Duration = Duration::from_secs(2);
 
 pub(crate) struct Process {
     pub pid: u32,
-    pub parent: u32,
     /// `None` for k3s, which runs etcd inside its own process.
     pub server: Option<Server>,
     pub launch: Launch,
@@ -40,6 +40,8 @@ pub(crate) struct Process {
     /// Real, effective, saved and file system IDs. A setuid program that a user started keeps that user's real ID.
     uids: Vec<u32>,
     cgroups: String,
+    /// The process and its ancestors.
+    lineage: Vec<u32>,
     /// Its directory in `/proc`.
     dir: PathBuf,
 }
@@ -82,19 +84,18 @@ impl Process {
         let network = |dir: &Path| dir.join("ns/net").read_link().ok();
         Some(Process {
             pid,
-            parent: *numbers("PPid:").first()?,
+            lineage: ancestry::lineage(host, pid),
             server,
             is_readable: variables.is_some() && dir.join("exe").read_link().is_ok(),
             is_contained,
             is_isolated: network(dir).zip(network(reference)).is_some_and(|(it, ours)| it != ours),
             launch: Launch {
                 args: words[1..].to_vec(),
-                file: None,
                 environment: environment(&variables.unwrap_or_default()),
                 working_dir: dir.join("cwd").read_link().unwrap_or_default(),
                 mounts,
                 owner: Some(Owner { uid: *uids.get(1)?, gid: *numbers("Gid:").get(1)? }),
-                unsupported: None,
+                ..Launch::default()
             },
             uids,
             dir: dir.to_owned(),
@@ -106,10 +107,23 @@ impl Process {
         self.uids.iter().all(|uid| host.trusts(*uid, service))
     }
 
-    /// The system service that contains the process, once per cgroup hierarchy.
     fn units(&self) -> impl Iterator<Item = &str> {
-        let system = self.cgroups.lines().filter(|line| !line.contains("/user.slice/"));
-        system.filter_map(|line| line.rsplit('/').find(|part| part.ends_with(".service")))
+        ancestry::services(&self.cgroups)
+    }
+
+    /// The service that exists to run this server, as opposed to one that merely contains it.
+    pub fn supervising_unit(&self, host: &Host) -> Option<&str> {
+        let mut units = self.units().filter(|_| self.server.is_some() && !self.is_contained);
+        units.find(|unit| ancestry::is_run_by(host, unit, &self.lineage))
+    }
+
+    /// Whether it runs in the container with this ID and first process, whatever the entry point is.
+    pub fn is_in_container(&self, id: &str, first: u32) -> bool {
+        let is_inside =
+            self.lineage.contains(&first) || (!id.is_empty() && self.cgroups.contains(id));
+        // A container can be a whole Kubernetes node, whose pods are not this host's members.
+        self.server.is_some()
+            && (self.pid == first || (is_inside && self.is_contained && !self.is_in_pod()))
     }
 
     pub fn is_in(&self, unit: &str) -> bool {
@@ -124,10 +138,8 @@ impl Process {
     /// The member as it is running. `None` if its settings are unknown.
     pub fn candidate(&self, host: &Host) -> Option<Candidate> {
         let server = self.server.filter(|_| self.is_readable)?;
-        // Match the unit by name, because it may start the server through a script. Other units do not count: a server
-        // started from cron or ssh also belongs to the unit of cron or sshd.
-        let unit =
-            self.units().find(|unit| unit.contains("etcd") || unit.contains("quorate-server"));
+        // A unit that is named for the server counts even if its files were not understood.
+        let unit = self.units().find(|unit| is_named_for_server(unit));
         let (kind, control) = match unit {
             Some(unit) => (Kind::Systemd, Control::Systemd { unit: unit.to_owned() }),
             None => (Kind::Process, Control::Unmanaged),
@@ -195,7 +207,7 @@ impl fmt::Display for Process {
 }
 
 /// The file name of the executable. If that is unreadable, the name that the process gave itself.
-fn program_name(dir: &Path) -> Option<String> {
+pub(super) fn program_name(dir: &Path) -> Option<String> {
     let link = dir.join("exe");
     let Ok(executable) = link.read_link() else {
         return Some(fs::read_to_string(dir.join("comm")).ok()?.trim_end().to_owned());
@@ -207,7 +219,7 @@ fn program_name(dir: &Path) -> Option<String> {
     (server_named(name).is_none() || !is_setuid()).then(|| name.to_owned())
 }
 
-fn null_separated(file: &Path) -> Option<Vec<String>> {
+pub(super) fn null_separated(file: &Path) -> Option<Vec<String>> {
     let bytes = fs::read(file).ok()?;
     Some(String::from_utf8_lossy(&bytes).split_terminator('\0').map(str::to_owned).collect())
 }

@@ -29,10 +29,12 @@ const DIRECTORIES: [(&str, &str, &str); 5] = [
     ("ConfigurationDirectory", "CONFIGURATION_DIRECTORY", "/etc"),
 ];
 
+const COMMAND_PREFIXES: [char; 5] = ['@', '-', ':', '+', '!'];
+
 type Environment = BTreeMap<String, Setting>;
 
 /// The entries of all unit directories, highest priority first.
-pub(super) fn unit_dir_entries(host: &Host) -> Vec<PathBuf> {
+fn unit_dir_entries(host: &Host) -> Vec<PathBuf> {
     UNIT_DIRS.iter().flat_map(|dir| host.list(&host.path(dir)).unwrap_or_default()).collect()
 }
 
@@ -41,6 +43,28 @@ pub(super) fn enabling_links(host: &Host) -> Vec<PathBuf> {
     let mut dirs = host.list(&host.path("/etc/systemd/system")).unwrap_or_default();
     dirs.retain(|dir| file_name(dir).ends_with(".wants") || file_name(dir).ends_with(".requires"));
     dirs.iter().flat_map(|dir| host.list(dir).unwrap_or_default()).collect()
+}
+
+/// The files and links that define services, each with the name of its unit. An alias has the name of its target.
+pub(crate) fn unit_files(host: &Host) -> Vec<(String, PathBuf)> {
+    let named = |path: PathBuf| {
+        let (name, resolved) = (file_name(&path), host.resolve(&path));
+        let target = file_name(&resolved);
+        let is_alias = target.ends_with(".service") && !name.contains('@');
+        (if is_alias { target } else { name }.to_owned(), path)
+    };
+    let is_service = |path: &PathBuf| {
+        file_name(path).ends_with(".service") && !file_name(path).ends_with("@.service")
+    };
+    let paths = unit_dir_entries(host).into_iter().chain(enabling_links(host));
+    paths.filter(is_service).map(named).collect()
+}
+
+/// The words of `ExecStart=` in one file that may be untrusted. Only for choosing the units to load.
+pub(crate) fn start_command(host: &Host, file: &Path) -> Vec<String> {
+    let directives = parse_unit(&host.peek(file));
+    let command = directives.iter().rfind(|directive| directive.key == "ExecStart");
+    split_words(command.map_or("", |command| command.value.trim_start_matches(COMMAND_PREFIXES)))
 }
 
 pub(crate) struct Service {
@@ -74,6 +98,16 @@ impl Service {
         let is_masked = paths.first().is_some_and(is_mask);
         let is_enabled = !is_masked && enabling_links(host).iter().any(|it| it.ends_with(name));
         Some(Service { files, is_enabled, is_masked, name: name.to_owned(), directives })
+    }
+
+    /// Whether the service lasts as long as its command. A service that forks counts only if it is
+    /// dedicated to the server.
+    pub fn is_supervisor(&self, is_dedicated: bool) -> bool {
+        match self.values("Type").last() {
+            Some(("oneshot", _)) => false,
+            Some(("forking", _)) => is_dedicated,
+            _ => true,
+        }
     }
 
     /// The values of a directive, with their files. An empty value discards the earlier ones.
@@ -138,7 +172,7 @@ impl Service {
         let owner = self.owner(host);
         environment.extend(self.environment(host, owner)?);
         let (command, file) = *self.values("ExecStart").first()?;
-        let program = command.trim_start_matches(['@', '-', ':', '+', '!']);
+        let program = command.trim_start_matches(COMMAND_PREFIXES);
         let prefixes = &command[..command.len() - program.len()];
         let mut args = self.words(host, program);
         if prefixes.contains('@') && args.len() > 1 {
@@ -153,9 +187,8 @@ impl Service {
             file: Some(file.to_owned()),
             environment,
             working_dir: working_dir.trim_start_matches('-').into(),
-            mounts: Vec::new(),
             owner,
-            unsupported: None,
+            ..Launch::default()
         })
     }
 

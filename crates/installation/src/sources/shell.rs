@@ -27,8 +27,13 @@ pub(super) struct Shell<'a> {
 }
 
 impl<'a> Shell<'a> {
-    pub fn new(host: &'a Host, launch: &'a mut Launch) -> Self {
-        Shell { host, launch, unexported: BTreeMap::new(), exports_all: false, n_sourced: 0 }
+    /// `args` are the script's positional parameters.
+    pub fn new(host: &'a Host, launch: &'a mut Launch, args: &[String]) -> Self {
+        let numbered = args.iter().zip(1..).map(|(arg, number)| (format!("{number}"), arg.clone()));
+        let mut unexported: BTreeMap<_, _> = numbered.collect();
+        let all = shlex::try_join(args.iter().map(String::as_str)).unwrap_or_default();
+        unexported.insert("@".to_owned(), all);
+        Shell { host, launch, unexported, exports_all: false, n_sourced: 0 }
     }
 
     pub fn run(&mut self, statement: &[String]) {
@@ -61,11 +66,15 @@ impl<'a> Shell<'a> {
         let words = statement.iter().zip(unquote(statement)).map(|(written, word)| {
             // Only an unquoted `$NAME` is split into several words.
             let is_bare = written.strip_prefix('$').is_some_and(is_name);
-            if is_bare { word } else { with_braces(&word) }
+            if is_bare { word } else { with_braces(&word.replace("$(hostname)", "${HOSTNAME}")) }
         });
         expand_or_mark(&Vec::from_iter(words), |name| {
-            let exported = self.launch.environment.get(name).map(|it| &it.value);
-            exported.or(self.unexported.get(name)).cloned()
+            let (name, default) = name.split_once(":-").map_or((name, None), |(name, default)| {
+                (name, Some(default).filter(|default| !default.contains('$')))
+            });
+            let exported = self.launch.environment.get(name).map(|setting| &setting.value);
+            let value = exported.or(self.unexported.get(name)).map(String::as_str);
+            value.filter(|value| !value.is_empty()).or(default).or(value).map(str::to_owned)
         })
     }
 
@@ -97,12 +106,11 @@ impl<'a> Shell<'a> {
 
     fn source(&mut self, path: &str) {
         self.n_sourced += 1;
-        let file = self.launch.host_path(self.host, path);
-        let is_in_image = !self.launch.mounts.is_empty() && self.launch.mount_of(path).is_none();
-        let reason = match self.host.read(&file, self.launch.owner) {
-            _ if is_in_image => "it is inside the container's image".to_owned(),
-            Ok(text) => return statements(&text).iter().for_each(|it| self.run(it)),
-            Err(error) => error.to_string(),
+        let file = self.launch.host_file(self.host, path);
+        let reason = match file.map(|file| self.host.read(&file, self.launch.owner)) {
+            None => "it is not a known file on the host".to_owned(),
+            Some(Ok(text)) => return statements(&text).iter().for_each(|line| self.run(line)),
+            Some(Err(error)) => error.to_string(),
         };
         self.launch.unsupported.get_or_insert(format!("it sources {path}: {reason}"));
     }
@@ -158,7 +166,7 @@ pub(super) fn statements(script: &str) -> Vec<Vec<String>> {
     all
 }
 
-pub(super) fn unquote(words: &[String]) -> Vec<String> {
+fn unquote(words: &[String]) -> Vec<String> {
     let unquoted =
         |word: &String| shlex::split(word).map_or_else(|| word.clone(), |it| it.join(" "));
     words.iter().map(unquoted).collect()

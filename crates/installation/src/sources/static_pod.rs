@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use serde_yaml_ng::Value;
 
-use super::command::unwrap_server;
+use super::command::{Program, follow};
 use crate::candidate::{Candidate, server_in_image, server_named};
 use crate::detection::ProblemKind;
 use crate::host::{Host, ReadError, file_name};
@@ -107,9 +107,10 @@ fn read(host: &Host, file: &Path, manifest: &Path) -> Result<Option<Candidate>, 
             working_dir: container["workingDir"].as_str().unwrap_or("/").into(),
             mounts: mounts(host, spec, container),
             owner: Some(owner(spec, container)),
-            unsupported: None,
+            has_image: true,
+            ..Launch::default()
         };
-        let program = unwrap_server(host, &mut launch)?;
+        let Program::Server(program) = follow(host, &mut launch) else { return None };
         let control = Control::StaticPod { manifest: manifest.to_owned() };
         let named = server_named(program).filter(|server| *server == Server::Quorate);
         Some(Candidate {

@@ -3,76 +3,92 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use super::command::{self, unwrap_server};
-use super::service::{Service, enabling_links, unit_dir_entries};
-use crate::candidate::{Candidate, server_named};
+use super::command::{Program, follow};
+use super::process::Process;
+use super::service::{Service, start_command, unit_files};
+use crate::candidate::{Candidate, is_named_for_server, server_named};
 use crate::detection::ProblemKind;
 use crate::host::{Host, file_name};
 use crate::installation::{Control, Kind, Server};
-use crate::syntax::{parse_unit, split_words};
+use crate::launch::Launch;
 
-/// Each installer is recognized by the environment file that its unit reads.
-const INSTALLERS: [(&str, Kind); 4] = [
-    ("/etc/etcd.env", Kind::Kubespray),
+/// Each package is recognized by the environment file that its unit reads.
+const PACKAGES: [(&str, Kind); 3] = [
     ("/etc/default/etcd", Kind::Debian),
     ("/etc/etcd/etcd.conf", Kind::Rhel),
     ("/etc/default/quorate-server", Kind::QuoratePackage),
 ];
 
-pub(crate) fn units(host: &Host) -> Vec<Candidate> {
-    let units = likely_units(host).into_iter();
-    units.filter_map(|(name, aliases)| candidate(host, name, &aliases)).collect()
+pub(crate) fn units(host: &Host, processes: &[Process]) -> Vec<Candidate> {
+    let mut units = likely_units(host);
+    for unit in processes.iter().filter_map(|process| process.supervising_unit(host)) {
+        units.entry(unit.to_owned()).or_default();
+    }
+    units.into_iter().filter_map(|(name, aliases)| candidate(host, name, &aliases)).collect()
 }
 
 /// The services that may run the server, each with its aliases, such as Debian's `etcd2.service`.
 fn likely_units(host: &Host) -> BTreeMap<String, Vec<String>> {
     let mut units: BTreeMap<String, Vec<String>> = BTreeMap::new();
-    for path in unit_dir_entries(host).into_iter().chain(enabling_links(host)) {
-        let name = file_name(&path);
-        if !name.ends_with(".service") || name.ends_with("@.service") {
-            continue;
-        }
-        let resolved = host.resolve(&path);
-        let target = file_name(&resolved);
-        let is_alias = target != name && target.ends_with(".service") && !name.contains('@');
-        let unit = if is_alias { target } else { name };
-        if server_named(unit.trim_end_matches(".service")).is_some() || runs_server(host, &path) {
-            units.entry(unit.to_owned()).or_default().extend(is_alias.then(|| name.to_owned()));
+    for (unit, file) in unit_files(host) {
+        // Drop-ins and environment files are not read yet, so that problems are reported only for relevant units.
+        let mut launch = Launch { args: start_command(host, &file), ..Launch::default() };
+        if server_named(unit.trim_end_matches(".service")).is_some()
+            || matches!(follow(host, &mut launch), Program::Server(_))
+        {
+            let alias = Some(file_name(&file)).filter(|name| *name != unit).map(str::to_owned);
+            units.entry(unit).or_default().extend(alias);
         }
     }
     units
 }
 
-/// A quick check of a unit file without its drop-ins, so that problems are reported only for relevant units.
-fn runs_server(host: &Host, file: &std::path::Path) -> bool {
-    let text = host.peek(file);
-    let mentions_server = text.contains("etcd") || text.contains("quorate-server");
-    mentions_server
-        && parse_unit(&text).iter().filter(|it| it.key == "ExecStart").any(|it| {
-            let words = split_words(it.value.trim_start_matches(['@', '-', ':', '+', '!']));
-            command::runs_server(&words)
-        })
-}
-
 fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate> {
     let service = Service::load(host, &unit, aliases)?;
     let mut launch = service.launch_server(host)?;
-    let program = unwrap_server(host, &mut launch)?;
-    let environment_files: Vec<PathBuf> =
-        service.environment_files(host).into_iter().map(|(file, _)| file).collect();
-    let installer =
-        INSTALLERS.iter().find(|(file, _)| environment_files.contains(&host.path(file)));
-    let kind = installer.map_or(Kind::Systemd, |(_, kind)| *kind);
+    let program = match follow(host, &mut launch) {
+        Program::Server(program) => Some(program),
+        Program::Hidden | Program::Other => None,
+    };
+    let is_known = program.as_ref().is_some_and(|program| !program.is_empty());
+    let is_named = is_named_for_server(&unit);
+    // A script such as rc.local or a backup job does other work, and does not supervise what it starts.
+    if (launch.script.is_some() || !is_known) && !service.is_supervisor(is_named) {
+        return None;
+    }
+    // A user who controls what a service runs must not be able to turn it into a member.
+    let has_trusted_script = launch.script.iter().any(|file| host.trusted(file, None).is_ok());
+    launch.owner = launch.owner.filter(|_| is_known || is_named || has_trusted_script);
     if service.is_masked {
         let reason = format!("the unit is masked; `systemctl unmask {unit}` lets it start");
         host.report(ProblemKind::Warning, &unit, reason);
     }
-    let files = service.files.iter().chain(environment_files.iter().filter(|it| host.exists(it)));
-    let linked = server_named(host.resolve(&host.path(&program)));
-    Some(Candidate {
-        server: linked.or(server_named(&program)).unwrap_or(Server::Unknown),
+    let environment_files: Vec<PathBuf> =
+        service.environment_files(host).into_iter().map(|(file, _)| file).collect();
+    let existing = environment_files.iter().filter(|file| host.exists(file));
+    let files = service.files.iter().chain(existing);
+    let state_dirs = launch.environment.get("STATE_DIRECTORY").map_or("", |dirs| &dirs.value);
+    let state_dirs = state_dirs.split_terminator(':').map(PathBuf::from);
+    let linked = program.as_ref().and_then(|path| server_named(host.resolve(&host.path(path))));
+    let control = Control::Systemd { unit: unit.clone() };
+    let mut found = Candidate {
+        server: linked.or(program.as_ref().and_then(server_named)).unwrap_or(Server::Unknown),
         evidence: files.map(|file| file.display().to_string()).collect(),
         is_enabled: service.is_enabled,
-        ..Candidate::new(host, kind, Control::Systemd { unit: unit.clone() }, unit, launch)?
-    })
+        is_tentative: !(is_known || (is_named && program.is_some())),
+        data_roots: state_dirs.chain([launch.absolute("")]).collect(),
+        ..Candidate::new(host, Kind::Systemd, control, unit, launch)?
+    };
+    found.kind = installer(host, &found, &environment_files);
+    Some(found)
+}
+
+fn installer(host: &Host, unit: &Candidate, environment_files: &[PathBuf]) -> Kind {
+    let reads = |file: &str| environment_files.contains(&host.path(file));
+    // Handwritten units use /etc/etcd.env too, but not kubespray's certificate names.
+    let certificate = file_name(unit.value("cert-file").unwrap_or_default());
+    if reads("/etc/etcd.env") && unit.launch.args.is_empty() && certificate.starts_with("member-") {
+        return Kind::Kubespray;
+    }
+    PACKAGES.iter().find(|(file, _)| reads(file)).map_or(Kind::Systemd, |(_, kind)| *kind)
 }

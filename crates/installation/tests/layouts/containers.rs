@@ -18,7 +18,7 @@ fn add_runtime(host: &Fixture, runtime: &str, script: &str) {
     assert!(shell.args(["-c", &install]).current_dir(host.path("/")).status().unwrap().success());
 }
 
-fn add_containers(host: &Fixture, runtime: &str, containers: &Value) {
+pub fn add_containers(host: &Fixture, runtime: &str, containers: &Value) {
     let script =
         format!("case \"$*\" in *inspect*) cat <<'END'\n{containers}\nEND\n;; *) echo 1a;; esac");
     add_runtime(host, runtime, &script);

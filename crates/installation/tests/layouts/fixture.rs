@@ -16,11 +16,13 @@ pub struct Fixture(TempDir);
 #[derive(Clone, Copy)]
 pub struct Running<'a> {
     pub pid: u32,
+    pub parent: u32,
     pub uids: [u32; 4],
     pub exe: &'a str,
     /// Separated by spaces, like `environment`.
     pub command: &'a str,
     pub environment: &'a str,
+    pub dir: &'a str,
     pub cgroup: &'a str,
     pub mounts: &'a str,
     pub network: u32,
@@ -30,10 +32,12 @@ impl Default for Running<'_> {
     fn default() -> Self {
         Running {
             pid: 500,
+            parent: 1,
             uids: [0; 4],
             exe: "/usr/bin/etcd",
             command: "etcd",
             environment: "",
+            dir: "/srv",
             cgroup: "/user.slice/user-0.slice/session-1.scope",
             mounts: HOST_MOUNTS,
             network: 1,
@@ -113,14 +117,18 @@ impl Fixture {
         let words =
             |text: &str| text.split_whitespace().map(|it| format!("{it}\0")).collect::<String>();
         let ids = process.uids.map(|uid| uid.to_string()).join("\t");
-        self.write(&file("status"), &format!("Name:\tetcd\nPPid:\t1\nUid:\t{ids}\nGid:\t{ids}\n"));
+        let parent = process.parent;
+        self.write(
+            &file("status"),
+            &format!("Name:\tetcd\nPPid:\t{parent}\nUid:\t{ids}\nGid:\t{ids}\n"),
+        );
         self.write(&file("comm"), "etcd\n");
         self.write(&file("cmdline"), &words(process.command));
         self.write(&file("environ"), &words(process.environment));
         self.write(&file("cgroup"), &format!("0::{}\n", process.cgroup));
         self.write(&file("mountinfo"), process.mounts);
         self.link(&file("exe"), process.exe);
-        self.link(&file("cwd"), "/srv");
+        self.link(&file("cwd"), process.dir);
         self.link(&file("ns/net"), &format!("net:[{}]", process.network));
     }
 

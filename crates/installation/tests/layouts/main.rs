@@ -2,11 +2,14 @@
 #![cfg(target_os = "linux")]
 #![allow(clippy::unwrap_used)]
 
+mod clients;
 mod containers;
 mod credentials;
 mod fixture;
+mod handwritten;
 mod kubeadm;
 mod processes;
 mod rancher;
+mod scripts;
 mod trust;
 mod units;

@@ -1,0 +1,20 @@
+//! Recognizes that an interrupted `recover` or `rejoin` keeps this host's member stopped.
+
+use std::path::Path;
+
+use crate::host::Host;
+
+/// What to tell the operator if [`is_held_by_recovery`] is true.
+pub const HELD_BY_RECOVERY: &str = "An unfinished recovery keeps this host's member stopped. \
+    To resume it, run `sudo quorate-backup-agent recover` (or `rejoin`) again.";
+
+/// The files that the backup agent writes. Only root can see the first.
+const MARKERS: [&str; 2] =
+    ["/var/lib/quorate-recovery/held-by", "/etc/systemd/system/*.d/zz-quorate-stopped.conf"];
+
+/// Examines the host in `root`.
+pub fn is_held_by_recovery(root: &Path) -> bool {
+    let host = Host::new(root);
+    let mut files = MARKERS.iter().flat_map(|path| host.glob(&host.path(path)).unwrap_or_default());
+    files.any(|file| host.exists(&file))
+}
