@@ -36,7 +36,7 @@ async fn stores_of_every_release_restore() {
         assert!(data_dir.join("member").is_dir());
         opened += 1;
     }
-    assert!(opened >= 2, "{} lacks a release", releases.display());
+    assert!(opened >= 3, "{} lacks a release", releases.display());
 }
 
 /// The store of f015747 has a snapshot at revision 11 and deltas up to 31. Revision N put the key `/app/N-1`.
@@ -53,5 +53,21 @@ async fn released_deltas_restore_to_a_revision() {
         let keys = crate::point_in_time::keys_in(&data_dir);
         assert_eq!(keys.len() as i64, revision - 1);
         assert_eq!(keys[format!("/app/{}", revision - 1).as_bytes()].mod_revision, revision);
+    }
+}
+
+/// The store of 51b29e9 has 30 keys at revision 31. Revisions 32 to 56 overwrote `/app/1` to `/app/25`, and 57 deleted `/app/3`.
+#[tokio::test(flavor = "multi_thread")]
+async fn released_deltas_with_a_checkpoint_restore_to_a_revision() {
+    let dir = unpack_store(&testbed::repository().join("testing/released/51b29e9"));
+    let store = Agent::with_directory(&dir.path().join("store"));
+    for (revision, n_keys, last_put) in [(39, 30, 39), (57, 29, 56)] {
+        let data_dir = dir.path().join(revision.to_string());
+        let restore = store.clone().with("--data-dir", data_dir.to_str().expect("text"));
+        restore.run(&["restore", "--revision", &revision.to_string()]).await.ok();
+        let keys = crate::point_in_time::keys_in(&data_dir);
+        assert_eq!(keys.len(), n_keys);
+        assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(last_put));
+        assert_eq!(keys[format!("/app/{}", last_put - 31).as_bytes()].mod_revision, last_put);
     }
 }

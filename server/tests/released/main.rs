@@ -126,6 +126,7 @@ async fn assert_opens_intact(release: &Path, name: &str) {
         _ => &["auto"],
     };
     for layout in layouts {
+        let had_value_log = has_value_log(&dir.join("m1"));
         let mut members = written.members(&dir);
         for member in &mut members {
             member.add_argument(&format!("--storage-layout={layout}"));
@@ -137,7 +138,8 @@ async fn assert_opens_intact(release: &Path, name: &str) {
         for url in &written.client_urls {
             written.compare(url).await;
         }
-        assert_eq!(has_value_log(&dir.join("m1")), *layout == "value-log", "{name}, {layout}");
+        let expected = if *layout == "auto" { had_value_log } else { *layout == "value-log" };
+        assert_eq!(has_value_log(&dir.join("m1")), expected, "{name}, {layout}");
         members.iter_mut().for_each(|member| member.kill().unwrap());
     }
 }
@@ -164,5 +166,5 @@ async fn data_of_every_release_opens_intact() {
             opened += 1;
         }
     }
-    assert!(opened >= 8, "{} contains too few data directories", releases.display());
+    assert!(opened >= 12, "{} contains too few data directories", releases.display());
 }
