@@ -26,6 +26,7 @@ mod recover_edge_cases;
 mod recover_obstacles;
 mod recover_resume;
 mod recover_sources;
+mod released_journals;
 mod restore;
 mod restore_keys;
 mod rollbacks;
