@@ -18,7 +18,17 @@ pub fn both(dir: &Path, extra: &[&str]) -> (Cluster, Cluster) {
         Cluster::start(&Plan { program, members: 1, dir: &dir, extra: &extra }).unwrap()
     };
     let ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours");
-    (ours, start(&reference(Version::V3_7_4, "etcd"), "etcd"))
+    let etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd");
+    // A member is healthy before it has set the cluster and storage versions that `/version` reports.
+    for cluster in [&ours, &etcd] {
+        let has_versions = || {
+            let versions = ask(&cluster.members[0].client_url, &get("/version")).body;
+            anyhow::ensure!(versions.matches("3.7.0").count() == 2, "{versions}");
+            Ok(())
+        };
+        wait_for("the cluster and storage versions", has_versions).unwrap();
+    }
+    (ours, etcd)
 }
 
 /// Sends the same requests to both servers, and reports all differences together.
@@ -230,12 +240,6 @@ fn unlisted_hosts_and_origins_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--host-whitelist=good.example,127.0.0.1", "--cors=http://good.example:8080"];
     let (ours, etcd) = both(dir.path(), &flags);
-    let has_versions = || {
-        let versions = ask(&etcd.members[0].client_url, &get("/version")).body;
-        anyhow::ensure!(versions.matches("3.7.0").count() == 2, "{versions}");
-        Ok(())
-    };
-    wait_for("etcd to set its cluster and storage versions", has_versions).unwrap();
     let with = |name: &'static str, value: &str| get("/version").header(name, value);
     let table = vec![
         ("own host", get("/version")),
