@@ -13,6 +13,11 @@ pub fn export(
     target: &Path,
 ) -> Result<Exported, Failure> {
     let exported = member.export(policy, target).map_err(stopped_failure)?;
+    warn_of_lost(&exported);
+    Ok(exported)
+}
+
+pub fn warn_of_lost(exported: &Exported) {
     if let Some(lost) = &exported.lost {
         log(
             "warn",
@@ -20,7 +25,6 @@ pub fn export(
             &[("error", lost)],
         );
     }
-    Ok(exported)
 }
 
 /// Combines the error with its hint.

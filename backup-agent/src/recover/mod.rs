@@ -41,6 +41,6 @@ pub use report::{RecoveryReport, StepReport};
 pub use request::{MemberTarget, RecoverRequest, SourceRequest, Tail};
 pub use sources::{Origin, Source, Trust, in_store, recorded_at};
 pub use steps::{check_dropped, check_old_members};
-pub use survivor::{Values, export_survivor, read_survivor};
+pub use survivor::{Exported, Values, export_survivor, read_survivor};
 pub use urls::moved_client_url;
 pub use workspace::{Access, JOURNAL, StepCache, Workspace};

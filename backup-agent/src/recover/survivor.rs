@@ -1,18 +1,17 @@
-//! Reads and exports a survivor's data directory, without changing it.
+//! Reads and exports a survivor's data directory, without changing it. Damaged files are salvaged.
 
-use std::io;
 use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use prost::Message;
 use quorate_etcd_files::bbolt::Database;
-use quorate_etcd_files::datadir::{Access, DataDir, FileLock, Survivor, TailPolicy};
+use quorate_etcd_files::datadir::{DataDir, Survivor, TailPolicy};
+use quorate_etcd_files::rescue::{Findings, describe, may_write, request_of};
 use quorate_etcd_files::snapfile;
+use quorate_proto::etcdserverpb::AlarmType;
 use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
-use quorate_proto::etcdserverpb::{AlarmType, InternalRaftRequest, TxnRequest, request_op};
-use quorate_proto::raftpb;
-use quorate_storage::{OpenMember, Owner, StoppedError, StoppedMember};
+use quorate_storage::{SalvagedMember, StoppedError, StoppedMember};
+use serde::{Deserialize, Serialize};
 
 use super::inventory::{ServerKind, SurvivorFacts, TailEntry};
 use super::preflight::Administrators;
@@ -20,31 +19,35 @@ use super::request::Tail;
 use crate::error::{AgentError, Result};
 use crate::snapshot::{file_error, member_facts, stored_alarms};
 use crate::system::progress::Progress;
-use crate::system::spool::Spool;
 
 /// Tail entries that are described one by one; further ones are only counted.
 const TAIL_SHOWN_MAX: usize = 20;
 /// How long to wait for a stopping server to release its directory.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
-/// Longest key shown.
-const KEY_SHOWN_MAX: usize = 60;
-/// Quorate's database directory in `member/snap`, and the file in it that a server locks.
-const QUORATE_STATE: &str = "state";
-const QUORATE_LOCK: &str = "LOCK";
 
-/// Whether a read checks every value's checksum.
+/// Has no effect: damaged values no longer rule out a survivor, and the export lists them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Values {
-    /// For the choice of the source. The export would find damage too late for that.
     Verify,
-    /// For every later read. The export checks the values that it copies, and nothing else uses them.
     Ignore,
+}
+
+/// What an export holds.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Exported {
+    pub revision: i64,
+    /// One short line for each damaged file, also if nothing is lost. Empty for intact data.
+    pub damage: Vec<String>,
+    /// What the snapshot lacks or may have wrong because of a damaged database: one line for each
+    /// key, revision range or bucket. A lost end of the log is in [`SurvivorFacts::lost`] instead.
+    pub missing: Vec<String>,
+    pub n_v2_keys: u64,
 }
 
 /// Reads a survivor's directory on a blocking thread, without modifying it.
 ///
 /// # Errors
-/// A server has it open, the database or WAL is damaged, or there is a gap between them.
+/// A server has it open, or nothing can be recovered.
 pub async fn read_survivor(
     path: &Path,
     wal_dir: Option<&Path>,
@@ -60,68 +63,51 @@ fn stopped(data_dir: &DataDir) -> StoppedMember {
 }
 
 /// [`read_survivor`] on the current thread.
-pub fn read_stopped(data_dir: &DataDir, values: Values) -> Result<SurvivorFacts> {
-    let read = stopped(data_dir).outline().and_then(|open| facts_of(&open, values));
+pub fn read_stopped(data_dir: &DataDir, _values: Values) -> Result<SurvivorFacts> {
+    let read = stopped(data_dir).salvage_outline().and_then(|member| Ok(facts(&member)?));
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
-/// Applies the log to a copy of the database, and writes a snapshot to `target`. Returns its revision.
-pub fn export_survivor(data_dir: &DataDir, tail: Tail, target: &Path) -> Result<i64> {
+/// Applies the log to a copy of the database, and writes a snapshot to `target`. Gaps in a damaged
+/// database are filled from the log and from `backup`, a snapshot file of the same history.
+///
+/// Takes no lock, so it works on a running member without a quorum too. If the database changes
+/// while it is read, the export is retried and then fails.
+pub fn export_survivor(
+    data_dir: &DataDir,
+    tail: Tail,
+    backup: Option<&Path>,
+    target: &Path,
+) -> Result<Exported> {
     let _progress = Progress::work("reading database and log");
     let policy = match tail {
         Tail::Keep => TailPolicy::KeepTail,
         Tail::CommittedOnly => TailPolicy::CommittedOnly,
     };
-    let member = stopped(data_dir).with_scratch(target.parent().unwrap_or(Path::new(".")));
-    let exported = member.export(policy, target);
-    let rescued = exported.map_err(|error| survivor_error(data_dir.root(), error))?.rescued;
-    tracing::debug!(entries = rescued.entries, revision = rescued.revision, "applied the log");
-    Ok(rescued.revision)
+    let scratch = target.parent().unwrap_or(Path::new("."));
+    let member = stopped(data_dir).ignoring_lock().with_scratch(scratch);
+    let exported = member.salvage(policy, backup, true, target);
+    let exported = exported.map_err(|error| survivor_error(data_dir.root(), error))?;
+    let Findings { damage, missing, n_v2_keys, .. } = exported.findings;
+    Ok(Exported { revision: exported.rescued.revision, damage, missing, n_v2_keys })
 }
 
 /// Whether a server holds the lock on the data.
 pub fn is_in_use(data_dir: &DataDir) -> bool {
-    [data_dir.database(), data_dir.snap().join(QUORATE_STATE).join(QUORATE_LOCK)]
-        .iter()
-        .any(|path| matches!(FileLock::try_take(path, Access::Shared), Ok(None)))
+    stopped(data_dir).is_in_use()
 }
 
 /// Reads the files of a member that may be running, for the plan. A member without a quorum applies no entries, so its
 /// files do not change. The API is not an alternative, because etcd serves no clients after a restart without a quorum.
 /// Once the member is stopped, the data is read again under its lock.
-pub fn read_live(data_dir: &DataDir, values: Values) -> Result<(SurvivorFacts, Administrators)> {
+pub fn read_live(data_dir: &DataDir, _values: Values) -> Result<(SurvivorFacts, Administrators)> {
     let read = || -> Result<_, StoppedError> {
-        if stopped(data_dir).owner()? == Owner::Etcd {
-            let survivor = Survivor::open_locked(data_dir)?;
-            let facts = facts(&survivor, ServerKind::Etcd, survivor.database().size())?;
-            return Ok((facts, Administrators::read(survivor.database())?));
-        }
-        let spool = Spool::open(&std::env::temp_dir());
-        let spool =
-            spool.map_err(|error| StoppedError::Room(io::Error::other(error.to_string())))?;
-        let mirror = DataDir::new(spool.path(), Some(&data_dir.wal()));
-        let states = [data_dir, &mirror].map(|it| it.snap().join(QUORATE_STATE));
-        link_without_lock(&states[0], &states[1]).map_err(StoppedError::Room)?;
-        let open = stopped(&mirror).with_scratch(spool.path()).outline()?;
-        Ok((facts_of(&open, values)?, Administrators::read(open.survivor().database())?))
+        let member = stopped(data_dir).ignoring_lock().salvage_outline()?;
+        Ok((facts(&member)?, Administrators::read(member.salvage.survivor().database())?))
     };
     // A member that does have a quorum may be caught in the middle of a write.
     let read = read().or_else(|_| read()).or_else(|_| read());
     read.map_err(|error| survivor_error(data_dir.root(), error))
-}
-
-/// Mirrors a directory with symbolic links. The reader never writes through them, and locks a separate file.
-fn link_without_lock(from: &Path, to: &Path) -> io::Result<()> {
-    std::fs::create_dir_all(to)?;
-    for entry in std::fs::read_dir(from)? {
-        let entry = entry?;
-        if entry.file_type()?.is_dir() {
-            link_without_lock(&entry.path(), &to.join(entry.file_name()))?;
-        } else if entry.file_name() != QUORATE_LOCK {
-            std::os::unix::fs::symlink(entry.path(), to.join(entry.file_name()))?;
-        }
-    }
-    Ok(())
 }
 
 /// An error about a survivor's directory, with what to do about it.
@@ -159,49 +145,40 @@ fn damaged_member(what: String) -> AgentError {
     }
 }
 
-fn facts_of(open: &OpenMember, values: Values) -> Result<SurvivorFacts, StoppedError> {
-    if values == Values::Verify {
-        open.verify_values()?;
-    }
-    let server = match open.owner() {
-        Owner::Etcd => ServerKind::Etcd,
-        Owner::Quorate(_) => ServerKind::Quorate,
-    };
-    Ok(facts(open.survivor(), server, open.size_bytes())?)
-}
-
-fn facts(
-    survivor: &Survivor,
-    server: ServerKind,
-    size_bytes: u64,
-) -> quorate_etcd_files::Result<SurvivorFacts> {
+fn facts(member: &SalvagedMember) -> quorate_etcd_files::Result<SurvivorFacts> {
+    let survivor = member.salvage.survivor();
     let replay = survivor.replay();
     let last_index = replay.last_index().max(survivor.consistent_index());
     let last_term = match replay.entry_ref(last_index) {
         Some(entry) => entry.term,
         None => survivor.term().unwrap_or_default(),
     };
-    let tail = survivor.tail().take(TAIL_SHOWN_MAX).map(|entry| Ok(describe(&entry?)));
-    let membership = survivor.membership_with_pending(TailPolicy::KeepTail)?;
+    let tail = survivor
+        .tail()
+        .take(TAIL_SHOWN_MAX)
+        .map(|entry| entry.map(|entry| TailEntry { index: entry.index(), what: describe(&entry) }));
+    // The keys can be recovered even if no file lists the members.
+    let membership = survivor.membership_with_pending(TailPolicy::KeepTail).unwrap_or_default();
     let mut members: Vec<_> = membership.members.into_values().map(member_facts).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
+    let hex = |id: Option<u64>| id.map(|id| format!("{id:x}")).unwrap_or_default();
     Ok(SurvivorFacts {
-        server,
-        cluster_id: format!("{:x}", replay.metadata.cluster_id()),
-        member_id: format!("{:x}", replay.metadata.node_id()),
+        server: if member.is_quorate { ServerKind::Quorate } else { ServerKind::Etcd },
+        cluster_id: hex(replay.metadata.cluster_id),
+        member_id: hex(replay.metadata.node_id),
         members,
         database_revision: Some(snapfile::current_revision(survivor.database())?),
         n_pending: Some(last_index - survivor.consistent_index()),
         commit_index: survivor.commit_index(),
         last_index,
         tail: tail.collect::<quorate_etcd_files::Result<_>>()?,
-        size_bytes,
+        size_bytes: member.size_bytes,
         last_term,
         n_writes: count_writes(survivor)?,
         written_at: written_at(&survivor.data_dir().wal()),
         corrupt_members: corrupt_members(survivor.database())?,
         has_nospace_alarm: has_nospace_alarm(survivor)?,
-        lost: survivor.lost().map(|lost| lost.to_string()),
+        lost: member.salvage.lost(),
     })
 }
 
@@ -209,14 +186,7 @@ fn facts(
 fn count_writes(survivor: &Survivor) -> quorate_etcd_files::Result<u64> {
     let mut n_writes = 0;
     for entry in survivor.pending(TailPolicy::KeepTail) {
-        let request = InternalRaftRequest::decode(entry?.data.unwrap_or_default());
-        let is_write = request.is_ok_and(|request| {
-            request.put.is_some()
-                || request.delete_range.is_some()
-                || request.lease_revoke.is_some()
-                || request.txn.is_some_and(|txn| !txn_keys(&txn).is_empty())
-        });
-        n_writes += u64::from(is_write);
+        n_writes += u64::from(request_of(&entry?).is_some_and(|request| may_write(&request)));
     }
     Ok(n_writes)
 }
@@ -242,8 +212,7 @@ fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
     let stored = stored.filter(|alarm| alarm.alarm() == AlarmType::Nospace);
     let mut members: Vec<_> = stored.map(|alarm| alarm.member_id).collect();
     for entry in survivor.pending(TailPolicy::KeepTail) {
-        let request = InternalRaftRequest::decode(entry?.data.unwrap_or_default()).ok();
-        let alarm = request.and_then(|request| request.alarm);
+        let alarm = request_of(&entry?).and_then(|request| request.alarm);
         let Some(alarm) = alarm.filter(|it| it.alarm() == AlarmType::Nospace) else { continue };
         match alarm.action() {
             AlarmAction::Activate => members.push(alarm.member_id),
@@ -252,72 +221,4 @@ fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
         }
     }
     Ok(!members.is_empty())
-}
-
-/// Describes what an entry would do.
-fn describe(entry: &raftpb::Entry) -> TailEntry {
-    let index = entry.index();
-    if entry.r#type() != raftpb::EntryType::EntryNormal {
-        return TailEntry { index, what: "change the membership".into() };
-    }
-    let data = entry.data.clone().unwrap_or_default();
-    if data.is_empty() {
-        return TailEntry { index, what: "nothing (a new leader's first entry)".into() };
-    }
-    let what = match InternalRaftRequest::decode(data) {
-        Ok(request) => describe_request(&request),
-        Err(_) => "an entry that cannot be read".into(),
-    };
-    TailEntry { index, what }
-}
-
-fn describe_request(request: &InternalRaftRequest) -> String {
-    if let Some(put) = &request.put {
-        return format!("put {}", key(&put.key));
-    }
-    if let Some(delete) = &request.delete_range {
-        let end = if delete.range_end.is_empty() { "" } else { " and a range after it" };
-        return format!("delete {}{end}", key(&delete.key));
-    }
-    if let Some(txn) = &request.txn {
-        return format!("txn on {}", txn_keys(txn).join(", "));
-    }
-    if let Some(v2) = &request.v2 {
-        // Users' keys lie below `/1`.
-        let path = v2.path.strip_prefix(b"/1").unwrap_or(&v2.path);
-        return match v2.method.as_str() {
-            "SYNC" => "expire v2 API keys".into(),
-            method => format!("{method} {} in the v2 API", key(path)),
-        };
-    }
-    let kinds = [
-        (request.lease_grant.is_some(), "grant a lease"),
-        (request.lease_revoke.is_some(), "revoke a lease"),
-        (request.lease_checkpoint.is_some(), "checkpoint leases"),
-        (request.compaction.is_some(), "compact"),
-        (request.alarm.is_some(), "set or clear an alarm"),
-        (request.cluster_member_attr_set.is_some(), "publish a member's client URLs"),
-        (request.cluster_version_set.is_some(), "set the cluster version"),
-    ];
-    let known = kinds.iter().find(|(is_it, _)| *is_it);
-    known.map_or("a change of users, roles or settings", |(_, what)| what).to_owned()
-}
-
-fn txn_keys(txn: &TxnRequest) -> Vec<String> {
-    let mut keys = Vec::new();
-    for op in txn.success.iter().chain(&txn.failure) {
-        match &op.request {
-            Some(request_op::Request::RequestPut(put)) => keys.push(key(&put.key)),
-            Some(request_op::Request::RequestDeleteRange(delete)) => keys.push(key(&delete.key)),
-            Some(request_op::Request::RequestTxn(inner)) => keys.extend(txn_keys(inner)),
-            Some(request_op::Request::RequestRange(_)) | None => {}
-        }
-    }
-    keys
-}
-
-/// Quotes and truncates a key for display.
-fn key(bytes: &[u8]) -> String {
-    let text: String = String::from_utf8_lossy(bytes).chars().take(KEY_SHOWN_MAX).collect();
-    format!("{text:?}")
 }

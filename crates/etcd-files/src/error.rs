@@ -96,6 +96,14 @@ impl Error {
         matches!(self, Damaged { .. } | DamagedRow { .. } | WrongDigest { .. })
     }
 
+    /// Whether the file's contents are at fault, or the disk cannot return them.
+    pub fn is_data_loss(&self) -> bool {
+        match self {
+            Error::Io { action, .. } => *action == "read",
+            other => other.is_damaged() || matches!(other, Error::Unsupported { .. }),
+        }
+    }
+
     /// Whether the file or directory does not exist.
     pub fn is_not_found(&self) -> bool {
         match self {

@@ -12,11 +12,13 @@ use quorate_proto::etcdserverpb::{InternalRaftRequest, RequestHeader};
 use quorate_proto::membershippb::{
     Attributes, ClusterMemberAttrSetRequest, ClusterVersionSetRequest,
 };
+use quorate_proto::raftpb;
 use serde::Deserialize;
 use sha2::{Digest, Sha256};
 
 /// etcd's default bcrypt cost.
 const BCRYPT_COST: u32 = 10;
+const V2_METHODS: [&str; 7] = ["PUT", "POST", "GET", "QGET", "DELETE", "SYNC", "HEAD"];
 
 /// The fields of the v2 `etcdserverpb.Request` that matter to a v3 store.
 #[derive(Clone, PartialEq, Message)]
@@ -113,7 +115,7 @@ fn hash_password(request: &mut InternalRaftRequest) {
 
 fn from_v2(data: Bytes) -> Option<InternalRaftRequest> {
     let old = V2Request::decode(data).ok()?;
-    if !["PUT", "POST", "GET", "QGET", "DELETE", "SYNC", "HEAD"].contains(&old.method.as_str()) {
+    if !V2_METHODS.contains(&old.method.as_str()) {
         return None;
     }
     let header = Some(RequestHeader { id: old.id, ..RequestHeader::default() });
@@ -133,6 +135,13 @@ fn from_v2(data: Bytes) -> Option<InternalRaftRequest> {
         }
     }
     Some(request)
+}
+
+/// The request in an entry that etcd wrote for its v2 API.
+pub(crate) fn v2_request(entry: &raftpb::Entry) -> Option<quorate_v2::Request> {
+    let data = entry.data.clone().filter(|_| entry.r#type() == raftpb::EntryType::EntryNormal)?;
+    let request = quorate_v2::Request::decode(data).ok()?;
+    V2_METHODS.contains(&request.method.as_str()).then_some(request)
 }
 
 /// Whether an entry is a v2 request that writes a user key.

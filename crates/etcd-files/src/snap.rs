@@ -199,7 +199,18 @@ pub fn v2_store(members: &[Member], index: u64) -> Vec<u8> {
     store.to_string().into_bytes()
 }
 
-fn node(path: &str, value: &str, children: Option<Map<String, Value>>) -> Value {
+/// Adds the keys and the index of `keys`, a v2 store without members, to the output of [`v2_store`].
+pub(crate) fn with_v2_keys(store: &[u8], keys: &[u8]) -> Option<Vec<u8>> {
+    let (mut store, keys): (Value, Value) =
+        (serde_json::from_slice(store).ok()?, serde_json::from_slice(keys).ok()?);
+    store["CurrentIndex"] = keys["CurrentIndex"].as_u64()?.into();
+    store["Root"]["Children"]
+        .as_object_mut()?
+        .extend(keys["Root"]["Children"].as_object()?.clone());
+    Some(store.to_string().into_bytes())
+}
+
+pub(crate) fn node(path: &str, value: &str, children: Option<Map<String, Value>>) -> Value {
     json!({
         "Path": path,
         "CreatedIndex": 0,

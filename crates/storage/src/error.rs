@@ -229,6 +229,12 @@ impl StorageError {
         matches!(self, StorageError::Engine { source, .. } if matches!(**source, EngineError::InUse))
     }
 
+    /// True if this process lacks a permission.
+    pub(super) fn is_denied(&self) -> bool {
+        let StorageError::Engine { source, .. } = self else { return false };
+        matches!(&**source, EngineError::Io(error) if error.kind() == io::ErrorKind::PermissionDenied)
+    }
+
     /// True if the disk is full.
     pub fn is_no_space(&self) -> bool {
         match self {

@@ -28,8 +28,8 @@ use std::time::{Duration, Instant};
 const HEADER: &str = "quorate-state 1";
 const HEADER_PREFIX: &str = "quorate-state ";
 const CURRENT: &str = "CURRENT";
-const CURRENT_NEW: &str = "CURRENT.new";
-const LOCK: &str = "LOCK";
+pub(super) const CURRENT_NEW: &str = "CURRENT.new";
+pub(super) const LOCK: &str = "LOCK";
 /// The extension of a value log.
 const VALUES: &str = "values";
 /// How long an open waits for the lock, and how often it retries. The holder may be a process that is just exiting, or
@@ -277,6 +277,16 @@ pub fn engine_of(directory: &Path) -> Result<Option<EngineKind>, StorageError> {
         found,
         advice: "Use the newer version that wrote it",
     })
+}
+
+/// The engine and generation of the only database in `directory`, for when `CURRENT` is lost.
+pub(super) fn sole_generation(directory: &Path) -> Option<(EngineKind, u64)> {
+    let mut databases = fs::read_dir(directory).ok()?.flatten().filter_map(|entry| {
+        let name = entry.file_name();
+        let (number, engine) = name.to_str()?.split_once('.')?;
+        Some((engine.parse().ok()?, number.parse().ok()?))
+    });
+    databases.next().filter(|_| databases.next().is_none())
 }
 
 /// The number of the live generation; `None` if the directory holds no state.

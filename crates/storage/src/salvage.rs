@@ -3,21 +3,12 @@
 use super::{AppliedMark, DamagedValue, Keyspace, RowVisitor, StorageError, View};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use std::collections::BTreeMap;
+use quorate_etcd_files::rescue::Staged;
 use std::sync::Arc;
 
 pub(super) struct Salvage {
     view: Arc<dyn View>,
-    skipped: Mutex<BTreeMap<Bytes, SkippedRevision>>,
-}
-
-/// A change that an export lacks because its value is damaged.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct SkippedRevision {
-    /// See [`DamagedValue::revision`].
-    pub revision: Option<i64>,
-    /// See [`DamagedValue::probable_key`].
-    pub probable_key: Option<Bytes>,
+    skipped: Mutex<Staged>,
 }
 
 impl Salvage {
@@ -25,15 +16,15 @@ impl Salvage {
         Salvage { view, skipped: Mutex::default() }
     }
 
-    /// What scans have skipped so far, in revision order.
-    pub(super) fn skipped(&self) -> Vec<SkippedRevision> {
-        self.skipped.lock().values().cloned().collect()
+    /// What scans have skipped so far.
+    pub(super) fn skipped(&self) -> Staged {
+        self.skipped.lock().clone()
     }
 
     fn skip(&self, damaged: &DamagedValue) {
-        let (revision, probable_key) = (damaged.revision(), damaged.probable_key());
-        let skipped = SkippedRevision { revision, probable_key };
-        self.skipped.lock().insert(damaged.row_key.clone(), skipped);
+        let mut staged = self.skipped.lock();
+        staged.damage.get_or_insert_with(|| damaged.to_string());
+        staged.skipped.insert(damaged.row_key.clone(), damaged.probable_key());
     }
 }
 

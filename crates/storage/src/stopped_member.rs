@@ -6,17 +6,16 @@
 //! temporary bbolt file) and combined with the member's log, which is in etcd's format.
 
 use super::overlay_disk::OverlayDisk;
-use super::salvage::{Salvage, SkippedRevision};
 use super::{
     AppliedMark, Backend, BackendOptions, EngineKind, Image, Keyspace, RowVisitor, StorageError,
-    ValueLayout, View, engine_of,
+    View, engine_of,
 };
 use bytes::Bytes;
 use quorate_etcd_files::datadir::{
     Access, DataDir, Defragmented, FileLock, Survivor, TailPolicy, defragment,
 };
 use quorate_etcd_files::disk::{Disk, OsDisk};
-use quorate_etcd_files::rescue::{Rescued, SideEffects, rescue, rescue_incomplete};
+use quorate_etcd_files::rescue::{Findings, Rescued, rescue};
 use quorate_files::OwnerOnly;
 use std::fs::{self, File};
 use std::io;
@@ -26,7 +25,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 /// The directory inside `member/snap` that holds Quorate's state.
-const STATE: &str = "state";
+pub(super) const STATE: &str = "state";
 /// Retry interval while a member still has the state open.
 const RETRY: Duration = Duration::from_millis(100);
 
@@ -41,25 +40,23 @@ pub enum Owner {
 #[derive(Clone, Debug)]
 pub struct StoppedMember {
     data_dir: DataDir,
-    lock_timeout: Option<Duration>,
+    pub(super) lock_timeout: Option<Duration>,
     scratch: PathBuf,
-    skips_damaged: bool,
+    pub(super) ignores_lock: bool,
 }
 
 /// A stopped member's database and log, open for reading. The server cannot start while this exists.
 #[derive(Debug)]
 pub struct OpenMember {
     files: Survivor,
-    owner: Owner,
-    held: HeldState,
-    skipped: Vec<SkippedRevision>,
+    _held: HeldState,
 }
 
 /// The lock that prevents the server from starting, and any staged files. Both are released on drop.
 #[derive(Debug)]
 enum HeldState {
     Etcd(#[expect(dead_code, reason = "held, not read")] FileLock),
-    Quorate(Stage),
+    Quorate(#[expect(dead_code, reason = "held, not read")] Stage),
 }
 
 struct Stage {
@@ -83,10 +80,8 @@ pub struct Exported {
     pub tail: u64,
     /// A description of synced entries that the log has lost, if any.
     pub lost: Option<String>,
-    /// See [`StoppedMember::with_skip_damaged`].
-    pub skipped: Vec<SkippedRevision>,
-    /// Empty unless revisions were skipped.
-    pub side_effects: SideEffects,
+    /// Empty, except after [`StoppedMember::salvage`].
+    pub findings: Findings,
 }
 
 /// Why a stopped member cannot be read.
@@ -132,12 +127,7 @@ impl StoppedMember {
     /// Does not access the directory.
     pub fn new(root: &Path, wal: Option<&Path>, lock_timeout: Option<Duration>) -> StoppedMember {
         let data_dir = DataDir::new(root, wal);
-        StoppedMember {
-            data_dir,
-            lock_timeout,
-            scratch: std::env::temp_dir(),
-            skips_damaged: false,
-        }
+        StoppedMember { data_dir, lock_timeout, scratch: std::env::temp_dir(), ignores_lock: false }
     }
 
     /// Sets the directory for temporary files, which can be as large as the state. Defaults to the system's temporary
@@ -146,9 +136,9 @@ impl StoppedMember {
         StoppedMember { scratch: scratch.to_owned(), ..self }
     }
 
-    /// Makes an export omit revisions whose value has a wrong checksum, instead of failing. Only a value log has checksums.
-    pub fn with_skip_damaged(self, skips_damaged: bool) -> StoppedMember {
-        StoppedMember { skips_damaged, ..self }
+    /// Lets a salvage read a running member. One without a quorum applies no entries, so its database does not change.
+    pub fn ignoring_lock(self) -> StoppedMember {
+        StoppedMember { ignores_lock: true, ..self }
     }
 
     /// The path of etcd's database.
@@ -187,16 +177,11 @@ impl StoppedMember {
     pub fn export(&self, policy: TailPolicy, target: &Path) -> Result<Exported, StoppedError> {
         let member = self.open(Scope::Whole)?;
         let files = &member.files;
-        let (rescued, side_effects) = match member.skipped.last() {
-            None => (rescue(files, policy, target)?, SideEffects::default()),
-            Some(newest) => rescue_incomplete(files, policy, target, newest.revision.unwrap_or(0))?,
-        };
         Ok(Exported {
+            rescued: rescue(files, policy, target)?,
             tail: files.tail_len(),
             lost: files.lost().map(|lost| lost.to_string()),
-            rescued,
-            side_effects,
-            skipped: member.skipped,
+            findings: Findings::default(),
         })
     }
 
@@ -215,54 +200,55 @@ impl StoppedMember {
         Ok(Defragmented { before, after })
     }
 
-    fn state(&self) -> PathBuf {
+    pub(super) fn state(&self) -> PathBuf {
         self.data_dir.snap().join(STATE)
     }
 
     fn open(&self, scope: Scope) -> Result<OpenMember, StoppedError> {
-        let owner = self.owner()?;
-        let Owner::Quorate(engine) = owner else {
+        let Owner::Quorate(engine) = self.owner()? else {
             let claim = FileLock::take(&self.database(), Access::Shared, self.lock_timeout)?;
             let files = Survivor::open(&self.data_dir)?;
-            return Ok(OpenMember {
-                files,
-                owner,
-                held: HeldState::Etcd(claim),
-                skipped: Vec::new(),
-            });
+            return Ok(OpenMember { files, _held: HeldState::Etcd(claim) });
         };
-        let export_dir =
-            tempfile::Builder::new().prefix("quorate-export-").tempdir_in(&self.scratch);
-        let export_dir = export_dir.map_err(StoppedError::Room)?;
-        let backend = match engine {
-            // sled bypasses the `Disk` interface and writes on open, so work on a copy.
-            EngineKind::Sled => {
-                let copy = export_dir.path().join(STATE);
-                let _member = self.open_state_lock()?;
-                copy_tree(&self.state(), &copy).map_err(StoppedError::Room)?;
-                self.open_state(&copy, engine, Arc::new(OsDisk))?
-            }
-            EngineKind::Redb | EngineKind::Memory => {
-                self.open_state(&self.state(), engine, Arc::new(OverlayDisk::default()))?
-            }
-        };
+        let export_dir = self.temp_dir()?;
+        let backend = self.open_unchanged(&self.state(), engine, &export_dir.path().join(STATE))?;
         let stage = DataDir::new(export_dir.path(), Some(&self.data_dir.wal()));
         let view = backend.view()?;
-        let salvage = Arc::new(Salvage::new(view.clone()));
-        let view = match scope {
-            Scope::Outline => Outline::of(view)?,
-            Scope::Whole if self.skips_damaged => salvage.clone(),
-            Scope::Whole => view,
-        };
-        fs::DirBuilder::new()
-            .recursive(true)
-            .owner_only()
-            .create(stage.snap())
-            .and_then(|()| Image::new(view)?.write(&mut File::create_new(stage.database())?))
-            .map_err(StoppedError::of_staging)?;
+        stage_view(if scope == Scope::Outline { Outline::of(view)? } else { view }, &stage)?;
         let files = Survivor::open(&stage)?;
-        let held = HeldState::Quorate(Stage { backend, _temp_dir: export_dir });
-        Ok(OpenMember { files, owner, held, skipped: salvage.skipped() })
+        Ok(OpenMember {
+            files,
+            _held: HeldState::Quorate(Stage { backend, _temp_dir: export_dir }),
+        })
+    }
+
+    pub(super) fn temp_dir(&self) -> Result<tempfile::TempDir, StoppedError> {
+        let mut builder = tempfile::Builder::new();
+        #[cfg(unix)]
+        builder.permissions(std::os::unix::fs::PermissionsExt::from_mode(0o700));
+        builder.prefix("quorate-export-").tempdir_in(&self.scratch).map_err(StoppedError::Room)
+    }
+
+    /// Opens the state in `path` without writing to it. `copy` is a free path.
+    pub(super) fn open_unchanged(
+        &self,
+        path: &Path,
+        engine: EngineKind,
+        copy: &Path,
+    ) -> Result<Arc<Backend>, StoppedError> {
+        match engine {
+            // sled bypasses the `Disk` interface and writes on open, so work on a copy.
+            EngineKind::Sled => {
+                let options = BackendOptions::default();
+                let _member =
+                    self.retry_while_locked(|| super::generation::claim(path, &options))?;
+                copy_tree(path, copy).map_err(StoppedError::Room)?;
+                self.open_state(copy, engine, Arc::new(OsDisk))
+            }
+            EngineKind::Redb | EngineKind::Memory => {
+                self.open_state(path, engine, Arc::new(OverlayDisk::default()))
+            }
+        }
     }
 
     /// Opens a state exclusively.
@@ -274,12 +260,6 @@ impl StoppedMember {
     ) -> Result<Arc<Backend>, StoppedError> {
         let options = BackendOptions { engine, disk, ..BackendOptions::default() };
         self.retry_while_locked(|| Backend::open(path, options.clone()))
-    }
-
-    /// Locks the state, so that no server starts while its files are copied.
-    fn open_state_lock(&self) -> Result<Option<File>, StoppedError> {
-        let options = BackendOptions::default();
-        self.retry_while_locked(|| super::generation::claim(&self.state(), &options))
     }
 
     fn retry_while_locked<T>(
@@ -306,36 +286,16 @@ impl OpenMember {
     pub fn survivor(&self) -> &Survivor {
         &self.files
     }
+}
 
-    /// Reads all values that have a checksum, which an outline does not.
-    ///
-    /// # Errors
-    /// A value is damaged.
-    pub fn verify_values(&self) -> Result<(), StoppedError> {
-        if let HeldState::Quorate(Stage { backend, .. }) = &self.held
-            && backend.value_layout() == ValueLayout::Log
-        {
-            backend.view()?.scan(
-                Keyspace::Key,
-                &[],
-                None,
-                &mut |_, _| ControlFlow::Continue(()),
-            )?;
-        }
-        Ok(())
-    }
-
-    /// Bytes in use in the database.
-    pub fn size_bytes(&self) -> u64 {
-        match &self.held {
-            HeldState::Etcd(_) => self.files.database().size(),
-            HeldState::Quorate(stage) => stage.backend.sizes().in_use_bytes,
-        }
-    }
-
-    pub fn owner(&self) -> Owner {
-        self.owner
-    }
+/// Writes a view as the database of `stage`.
+pub(super) fn stage_view(view: Arc<dyn View>, stage: &DataDir) -> Result<(), StoppedError> {
+    fs::DirBuilder::new()
+        .recursive(true)
+        .owner_only()
+        .create(stage.snap())
+        .and_then(|()| Image::new(view)?.write(&mut File::create_new(stage.database())?))
+        .map_err(StoppedError::of_staging)
 }
 
 fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
@@ -353,7 +313,7 @@ fn copy_tree(from: &Path, to: &Path) -> io::Result<()> {
 }
 
 /// A view in which the `key` keyspace has only its newest row.
-struct Outline {
+pub(super) struct Outline {
     view: Arc<dyn View>,
     newest: Option<(Vec<u8>, Vec<u8>)>,
 }
@@ -361,7 +321,7 @@ struct Outline {
 impl Outline {
     /// Rows are ordered by revision, which is the first eight bytes of their key. Views scan only forwards, so the
     /// newest row is found by binary search.
-    fn of(view: Arc<dyn View>) -> Result<Arc<dyn View>, StorageError> {
+    pub(super) fn of(view: Arc<dyn View>) -> Result<Arc<dyn View>, StorageError> {
         let has_rows_from = |revision: u64| -> Result<bool, StorageError> {
             let mut has_any_row = false;
             let mut visit = |_: &[u8], _: &[u8]| {

@@ -22,6 +22,6 @@ pub use machine::{Machine, Outcome};
 pub use path::Path;
 pub use quorate_proto::etcdserverpb::V2Request as Request;
 pub use quorate_proto::quoratepb::{V2Action as Action, V2Node as Node};
-pub use rows::{DamagedRow, Row};
+pub use rows::{DamagedRow, Row, index as index_row, key as key_row};
 pub use store::{Store, Watch, WatchOptions};
 pub use tree::{Listing, Tree};

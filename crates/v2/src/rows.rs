@@ -27,11 +27,13 @@ pub(crate) enum Content {
     Event(Event),
 }
 
-pub(crate) fn index(index: u64) -> Row {
+/// The row of the store's index.
+pub fn index(index: u64) -> Row {
     (Bytes::from_static(INDEX), Some(Bytes::copy_from_slice(&index.to_be_bytes())))
 }
 
-pub(crate) fn key(path: &Path, node: Option<&Node>) -> Row {
+/// The row of a key or directory.
+pub fn key(path: &Path, node: Option<&Node>) -> Row {
     ([&[KEY][..], path.bytes()].concat().into(), node.map(|node| node.encode_to_vec().into()))
 }
 

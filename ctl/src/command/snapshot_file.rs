@@ -3,7 +3,7 @@
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
-use crate::offline::{export, files_failure};
+use crate::offline::{export, files_failure, stopped_failure, warn_of_lost};
 use crate::print::{Output, Printer};
 use crate::progress::FileProgress;
 use crate::terminal::log;
@@ -11,9 +11,9 @@ use quorate_etcd_files::datadir::{
     Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
     parse_urls, restore, restore_for,
 };
-use quorate_etcd_files::rescue::{KeyRange, SideEffects};
+use quorate_etcd_files::rescue::Findings;
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_storage::{SkippedRevision, StoppedMember};
+use quorate_storage::{Exported, StoppedError, StoppedMember};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -100,8 +100,8 @@ pub struct ExportArgs {
     /// member
     #[arg(long)]
     with_tail: bool,
-    /// Omit and list the revisions whose values have a wrong checksum, instead of failing. Their
-    /// keys keep an older value or go missing. Use only if no intact member or recent backup exists
+    /// Save what is readable of damaged files, fill in from the log, and list what is missing. Use
+    /// only if no intact member or recent backup exists
     #[arg(long)]
     skip_damaged: bool,
 }
@@ -145,8 +145,9 @@ pub fn run_hash(args: HashArgs, files: &OfflineContext) -> Outcome {
 fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
-    let exported = export(&stopped.with_skip_damaged(args.skip_damaged), policy, &args.file)?;
-    warn_of_skipped(&exported.skipped, &exported.side_effects);
+    let exported = export_or_salvage(&stopped, policy, args)?;
+    warn_of_lost(&exported);
+    warn_of_damage(&exported.findings);
     let rescued = &exported.rescued;
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
@@ -163,37 +164,45 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
             ("entriesFromLog", rescued.entries.into()),
             ("tailEntries", exported.tail.into()),
             ("tailTaken", args.with_tail.into()),
-            ("skippedRevisions", (exported.skipped.len() as u64).into()),
+            ("skippedRevisions", exported.findings.n_missing_revisions.into()),
         ],
     })
 }
 
-fn warn_of_skipped(skipped: &[SkippedRevision], side_effects: &SideEffects) {
-    let escaped = |key: &[u8]| key.escape_ascii().to_string();
-    let unknown = || "unknown".to_owned();
-    for SkippedRevision { revision, probable_key } in skipped {
-        let revision = revision.map_or_else(unknown, |revision| revision.to_string());
-        let key = probable_key.as_deref().map_or_else(unknown, escaped);
-        log(
-            "warn",
-            "skipped a damaged revision",
-            &[("revision", &revision), ("probable-key", &key)],
-        );
+fn export_or_salvage(
+    member: &StoppedMember,
+    policy: TailPolicy,
+    args: &ExportArgs,
+) -> Result<Exported, Failure> {
+    if args.skip_damaged {
+        return member.salvage(policy, None, false, &args.file).map_err(stopped_failure);
     }
-    for KeyRange { key, range_end } in &side_effects.unwritten {
-        let text =
-            "a recent write changed nothing when it was replayed; it may have succeeded originally";
-        let fields = [("key", &*escaped(key)), ("range-end", &*escaped(range_end))];
-        log("warn", text, if range_end.is_empty() { &fields[..1] } else { &fields });
-    }
-    for key in &side_effects.expired {
-        log("warn", "deleted a key whose lease no longer exists", &[("key", &escaped(key))]);
-    }
-    if !skipped.is_empty() {
-        let text = "the snapshot is incomplete. Each key above may have an older value, be missing, or exist \
-            although it was deleted. A probable key is read from damaged data, so it may be wrong. Restore with \
-            --bump-revision 1000000000 --mark-compacted, then check those keys";
-        log("warn", text, &[("skipped", &skipped.len().to_string())]);
+    member.export(policy, &args.file).map_err(|error| {
+        let is_damage = match &error {
+            StoppedError::Files(error) => error.is_data_loss() || error.is_not_found(),
+            other => matches!(other, StoppedError::State(_)) && !other.is_in_use(),
+        };
+        match is_damage
+            && !error.to_string().contains("--skip-damaged")
+            && member.salvage_outline().is_ok()
+        {
+            true => Failure::new(
+                exit::ERROR,
+                format!("{error}. To save what is readable, add --skip-damaged."),
+            ),
+            false => stopped_failure(error),
+        }
+    })
+}
+
+fn warn_of_damage(findings: &Findings) {
+    findings.damage.iter().chain(&findings.missing).for_each(|line| log("warn", line, &[]));
+    if !findings.missing.is_empty() {
+        let text = "the snapshot is incomplete. Restore it with --bump-revision 1000000000 \
+            --mark-compacted, then check what is listed above";
+        log("warn", text, &[]);
+    } else if !findings.damage.is_empty() {
+        log("info", "the damage left no gap in the database", &[]);
     }
 }
 

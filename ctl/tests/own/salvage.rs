@@ -49,6 +49,16 @@ impl Member {
         fs::write(self.values(), values).unwrap();
     }
 
+    /// Like [`Member::crash`], but also damages the marker in the log, which could replace the value.
+    fn lose(&mut self, marker: &str, damage: impl FnOnce(&mut Vec<u8>, usize)) {
+        self.crash(marker, damage);
+        let path = self.path("m1/member/wal/0000000000000000-0000000000000000.wal");
+        let mut log = fs::read(&path).unwrap();
+        let position = log.windows(marker.len()).position(|bytes| bytes == marker.as_bytes());
+        log[position.unwrap()] ^= 1;
+        fs::write(path, log).unwrap();
+    }
+
     fn values(&self) -> PathBuf {
         self.dir.path().join("m1/member/snap/state/000001.values")
     }
@@ -71,6 +81,22 @@ impl Member {
 }
 
 #[test]
+fn the_log_replaces_a_damaged_value() {
+    let mut member = Member::start();
+    member.run(&["put", "intact", "1"]);
+    member.run(&["put", "victim", "rotting"]);
+    member.commit();
+    member.crash("rotting", |values, position| values[position] ^= 1);
+
+    let (is_saved, refusal) = member.export(&[]);
+    assert!(!is_saved && !member.dir.path().join("saved.db").exists());
+    assert!(refusal.contains("revision 3") && refusal.contains("--skip-damaged"), "{refusal}");
+    let (messages, saved) = member.salvage();
+    assert!(messages.contains("left no gap"), "{messages}");
+    assert_eq!(saved, (3, 2));
+}
+
+#[test]
 fn damage_to_the_newest_revision_does_not_affect_later_transactions() {
     let mut member = Member::start();
     member.run(&["put", "intact", "1"]);
@@ -79,11 +105,8 @@ fn damage_to_the_newest_revision_does_not_affect_later_transactions() {
     for revision in [0, 4, 5] {
         member.update("unrelated", revision, "1");
     }
-    member.crash("rotting", |values, position| values[position] ^= 1);
+    member.lose("rotting", |values, position| values[position] ^= 1);
 
-    let (is_saved, refusal) = member.export(&[]);
-    assert!(!is_saved && !member.dir.path().join("saved.db").exists());
-    assert!(refusal.contains("revision 3") && refusal.contains("--skip-damaged"), "{refusal}");
     let (messages, saved) = member.salvage();
     assert!(messages.contains("victim") && !messages.contains("unrelated"), "{messages}");
     assert_eq!(saved, (6, 2));
@@ -97,7 +120,7 @@ fn writes_that_are_lost_in_the_replay_are_listed() {
     member.update("victim", 2, "new");
     member.update("unrelated", 0, "1");
     member.update("unrelated", 4, "2");
-    member.crash("rotting", |values, position| values[position] ^= 1);
+    member.lose("rotting", |values, position| values[position] ^= 1);
     let (messages, _) = member.salvage();
     let lost = messages.lines().filter(|line| line.contains("may have succeeded"));
     let lost: Vec<_> = lost.collect();
@@ -112,7 +135,7 @@ fn a_lock_does_not_outlive_its_lease() {
     member.run(&["put", "/lock/holder", "", "--lease", lease]);
     member.run(&["lease", "revoke", lease]);
     member.commit();
-    member.crash("/lock/holder", |values, position| values[position] ^= 1);
+    member.lose("/lock/holder", |values, position| values[position] ^= 1);
     let (messages, (_, n_keys)) = member.salvage();
     assert!(messages.contains("lease no longer exists"), "{messages}");
     assert_eq!(n_keys, 0);
@@ -125,9 +148,9 @@ fn a_truncated_value_log_is_salvaged_after_it_is_extended() {
     member.run(&["put", "intact", "1"]);
     member.run(&["put", "victim", "cut off"]);
     member.commit();
-    member.crash("cut off", Vec::truncate);
+    member.lose("cut off", Vec::truncate);
     let (_, refusal) = member.export(&["--skip-damaged"]);
-    let needed = refusal.split_once("but needs ").unwrap().1.split('.').next().unwrap();
+    let needed = refusal.split_once("but needs ").unwrap().1.split(['.', ';']).next().unwrap();
     let file = fs::OpenOptions::new().write(true).open(member.values()).unwrap();
     file.set_len(needed.parse().unwrap()).unwrap();
     let (messages, saved) = member.salvage();

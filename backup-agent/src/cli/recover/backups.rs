@@ -139,7 +139,7 @@ async fn timeline_by_content<'a>(
     let spool = Spool::open(&std::env::temp_dir())?;
     let file = spool.path().join("survivor.db");
     let (data_dir, target) = (DataDir::new(path, wal_dir.as_deref()), file.clone());
-    let export = move || export_survivor(&data_dir, Tail::CommittedOnly, &target);
+    let export = move || export_survivor(&data_dir, Tail::CommittedOnly, None, &target);
     tokio::task::spawn_blocking(export).await.map_err(|_| AgentError::Cancelled)??;
     let history = SnapshotHistory::open(&file, &inspect(&file).await?)?;
     timeline_of_survivor(catalogue, &survivor.cluster_id, &history)

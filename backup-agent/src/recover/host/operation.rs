@@ -112,7 +112,8 @@ impl Operation {
             Self::Read { member } => json!(read_stopped(&member.data_dir(), Values::Ignore)?),
             Self::Export { member, tail } => {
                 let missing = || AgentError::host("the export has no target file", "Report this.");
-                json!(export_survivor(&member.data_dir(), tail, output.ok_or_else(missing)?)?)
+                let output = output.ok_or_else(missing)?;
+                json!(export_survivor(&member.data_dir(), tail, None, output)?.revision)
             }
             Self::Stop { id, member } => json!(driver::stop(&id, &member)?),
             Self::SetAside { id, member, log_end } => {

@@ -66,7 +66,7 @@ impl Step for Rescue {
         }
         let (data_dir, tail) = (DataDir::new(path, wal_dir.as_deref()), *tail);
         let exported =
-            tokio::task::spawn_blocking(move || export_survivor(&data_dir, tail, &target));
+            tokio::task::spawn_blocking(move || export_survivor(&data_dir, tail, None, &target));
         exported.await.map_err(|_| AgentError::Cancelled)?.map(drop)
     }
 

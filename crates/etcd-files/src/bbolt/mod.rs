@@ -10,6 +10,7 @@ mod check;
 mod page;
 mod reader;
 mod rewrite;
+mod salvage;
 #[cfg(test)]
 mod tests;
 mod tree;
@@ -19,4 +20,5 @@ pub use check::{Check, Finding};
 pub use page::PAGE_SIZE;
 pub use reader::{Bucket, Database, Row, Rows};
 pub use rewrite::{BucketPlan, Changes, RewritePlan, rewrite, rewrite_validated};
+pub(crate) use salvage::{Gap, Readable};
 pub use writer::{ImageWriter, Layout, write_file};

@@ -143,6 +143,21 @@ impl Page {
         Ok(page)
     }
 
+    /// Whether the data directly follows the elements, without gaps, as every writer lays it out.
+    /// A changed count, position or size breaks this.
+    pub(super) fn is_packed(&self) -> bool {
+        let mut end = Some(self.element(self.count));
+        (0..self.count).all(|index| {
+            let start = self.element(index) + self.parts(index).0;
+            std::mem::replace(&mut end, self.element_end(index)) == Some(start)
+        })
+    }
+
+    /// An empty leaf, in place of page `id`.
+    pub(super) fn empty(id: u64) -> Page {
+        Page { id, is_leaf: true, count: 0, bytes: Bytes::new() }
+    }
+
     fn element(&self, index: usize) -> usize {
         PAGE_HEADER + index * ELEMENT
     }

@@ -4,6 +4,7 @@
 //! corruption causes an error with the page's offset, never a panic or an infinite loop. `check`
 //! validates a whole file.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -29,6 +30,8 @@ pub struct Database {
     file: Arc<dyn File>,
     path: Arc<Path>,
     pub(super) meta: Meta,
+    /// The elements, as page and index, that lead to damaged pages. Reads skip them.
+    pub(super) omitted: Arc<BTreeSet<(u64, usize)>>,
 }
 
 impl Database {
@@ -41,7 +44,7 @@ impl Database {
 
     /// Reads the first `length` bytes of an open file as a database; `path` is for messages.
     pub fn from_file(file: Arc<dyn File>, path: &Path, length: u64) -> Result<Database> {
-        let meta = find_meta(file.as_ref(), path, length)?;
+        let meta = find_metas(file.as_ref(), path, length)?[0];
         let size = meta.high_water.checked_mul(u64::from(meta.page_size));
         if size.is_none_or(|size| size > length) {
             let what = format!(
@@ -50,7 +53,11 @@ impl Database {
             );
             return Err(Error::damaged(path, length, what));
         }
-        Ok(Database { file, path: path.into(), meta })
+        Ok(Database::at(file, path, meta))
+    }
+
+    pub(super) fn at(file: Arc<dyn File>, path: &Path, meta: Meta) -> Database {
+        Database { file, path: path.into(), meta, omitted: Arc::default() }
     }
 
     /// Page size in bytes.
@@ -74,11 +81,16 @@ impl Database {
 
     /// The top-level buckets, sorted by name.
     pub fn buckets(&self) -> Result<Vec<(Bytes, Bucket)>> {
+        let open = |(name, page, index)| Ok((name, self.bucket_of(&Element { page, index })?));
+        self.bucket_elements()?.into_iter().map(open).collect()
+    }
+
+    /// The name, page and element of each top-level bucket.
+    pub(super) fn bucket_elements(&self) -> Result<Vec<(Bytes, Page, usize)>> {
         let mut elements = Elements::new(self.clone(), self.root(), None)?;
         let mut buckets = Vec::new();
         while let Some(element) = elements.next()? {
-            let name = element.key();
-            buckets.push((name, self.bucket_of(&element)?));
+            buckets.push((element.key(), element.page, element.index));
         }
         Ok(buckets)
     }
@@ -97,15 +109,22 @@ impl Database {
     }
 
     fn bucket_of(&self, element: &Element) -> Result<Bucket> {
-        if !element.page.is_bucket(element.index) {
-            return Err(self.damaged(element.page.id, "row outside any bucket"));
-        }
-        let root = self.bucket_root(&element.page, element.index)?;
+        let root = match self.is_omitted(&element.page, element.index) {
+            true => Root::Inline(Page::empty(element.page.id)),
+            false => self.bucket_root(&element.page, element.index)?,
+        };
         Ok(Bucket { database: self.clone(), root })
+    }
+
+    fn is_omitted(&self, page: &Page, index: usize) -> bool {
+        self.omitted.contains(&(page.id, index))
     }
 
     /// Where the tree of the bucket in a leaf element starts.
     pub(super) fn bucket_root(&self, page: &Page, index: usize) -> Result<Root> {
+        if !page.is_bucket(index) {
+            return Err(self.damaged(page.id, "row outside any bucket"));
+        }
         let value = page.value(index);
         if value.len() < BUCKET_HEADER {
             return Err(self.damaged(page.id, "truncated bucket header"));
@@ -166,8 +185,8 @@ impl Database {
     }
 }
 
-/// Finds the newest valid meta, and with it the page size.
-fn find_meta(file: &dyn File, path: &Path, length: u64) -> Result<Meta> {
+/// Finds the valid metas, and with them the page size. There is at least one; the newest is first.
+pub(super) fn find_metas(file: &dyn File, path: &Path, length: u64) -> Result<Vec<Meta>> {
     let read = |offset: u64| {
         let mut bytes = [0; Meta::PREFIX];
         if offset + Meta::PREFIX as u64 > length {
@@ -191,9 +210,10 @@ fn find_meta(file: &dyn File, path: &Path, length: u64) -> Result<Meta> {
             found
         }
     };
-    let newest = [first, second].into_iter().flatten().max_by_key(|meta| meta.transaction_id);
-    match newest {
-        Some(meta) if meta.page_size >= 1024 && meta.page_size.is_power_of_two() => Ok(meta),
+    let mut metas: Vec<Meta> = [second, first].into_iter().flatten().collect();
+    metas.sort_by_key(|meta| std::cmp::Reverse(meta.transaction_id));
+    match metas.first() {
+        Some(meta) if meta.page_size >= 1024 && meta.page_size.is_power_of_two() => Ok(metas),
         Some(_) => Err(Error::damaged(path, 0, "invalid page size")),
         None => match first.err() {
             Some(NO_MAGIC) => Err(Error::unsupported(path, "not a bbolt database")),
@@ -240,18 +260,27 @@ impl Bucket {
 
     /// The row with the highest key.
     pub fn last(&self) -> Result<Option<Row>> {
-        let mut page = match &self.root {
-            Root::Inline(page) => page.clone(),
-            Root::Page(id) => self.database.page(*id)?,
-        };
-        for _ in 0..DEPTH_MAX {
-            let Some(last) = page.count.checked_sub(1) else { return Ok(None) };
-            if page.is_leaf {
-                return Ok(Some((page.key(last), page.value(last))));
-            }
-            page = self.database.page(page.child(last))?;
+        match &self.root {
+            Root::Inline(page) => self.last_below(page, 0),
+            Root::Page(id) => self.last_below(&self.database.page(*id)?, 0),
         }
-        Err(self.database.damaged(page.id, "the tree is too deep"))
+    }
+
+    fn last_below(&self, page: &Page, depth: usize) -> Result<Option<Row>> {
+        if page.is_leaf {
+            return Ok(page.count.checked_sub(1).map(|last| (page.key(last), page.value(last))));
+        }
+        if depth >= DEPTH_MAX {
+            return Err(self.database.damaged(page.id, "the tree is too deep"));
+        }
+        for index in (0..page.count).rev().filter(|index| !self.database.is_omitted(page, *index)) {
+            let row = self.last_below(&self.database.page(page.child(index))?, depth + 1)?;
+            // Only a subtree whose leaves are all omitted is empty.
+            if row.is_some() || self.database.omitted.is_empty() {
+                return Ok(row);
+            }
+        }
+        Ok(None)
     }
 }
 
@@ -327,7 +356,7 @@ impl Elements {
             }
             let branch = up_to.saturating_sub(1);
             *next = branch + 1;
-            if page.count == 0 {
+            if page.count == 0 || self.database.is_omitted(page, branch) {
                 return Ok(());
             }
             let child = page.child(branch);
@@ -368,7 +397,9 @@ impl Elements {
             *next += 1;
             if !page.is_leaf {
                 let child = page.child(index);
-                self.descend(child)?;
+                if !self.database.is_omitted(page, index) {
+                    self.descend(child)?;
+                }
                 continue;
             }
             let element = Element { page: page.clone(), index };

@@ -97,7 +97,9 @@ impl Survivor {
             let what = "no membership found in the log, the .snap files or the database";
             return Err(Error::unsupported(self.data_dir().root(), what));
         }
-        Ok(Membership { index: self.consistent_index(), term: self.term()?, members, removed })
+        // Without its log, the database of etcd 3.4 has no term.
+        let term = self.term().unwrap_or_default();
+        Ok(Membership { index: self.consistent_index(), term, members, removed })
     }
 
     fn member_rows(&self) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>)> {
@@ -141,7 +143,7 @@ impl Survivor {
 
 impl Membership {
     /// Applies an entry's membership change, unless etcd would have rejected it.
-    fn apply_conf_change(&mut self, entry: &Entry, survivor: &Survivor) -> Result<()> {
+    pub(crate) fn apply_conf_change(&mut self, entry: &Entry, survivor: &Survivor) -> Result<()> {
         if entry.r#type() == EntryType::EntryNormal {
             self.record_attributes(entry);
             return Ok(());

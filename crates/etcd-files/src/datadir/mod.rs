@@ -29,4 +29,5 @@ pub use release::Release;
 pub use restore::{
     RestoreOptions, Restored, UNFINISHED, has_only_unfinished, restore, restore_for,
 };
+pub(crate) use survivor::consistent_index;
 pub use survivor::{Survivor, TailPolicy};

@@ -181,7 +181,7 @@ impl Target {
             bump(&mut plan, revision);
         }
         let (database_bytes, lock_file) = self.write_database(source, plan)?;
-        self.write_snap(cluster, count)?;
+        self.write_snap(source, cluster, count)?;
         let inside = self.data_dir.wal_in_member().map(|below| self.building.join(below));
         let wal = inside.unwrap_or_else(|| self.data_dir.wal());
         if let Some(parent) = wal.parent() {
@@ -207,13 +207,23 @@ impl Target {
         Ok((layout.size(), file))
     }
 
-    fn write_snap(&self, cluster: &InitialCluster, index: u64) -> Result<()> {
+    fn write_snap(&self, source: &Database, cluster: &InitialCluster, index: u64) -> Result<()> {
         let metadata = raftpb::SnapshotMetadata {
             conf_state: Some(cluster.conf_state()),
             index: Some(index),
             term: Some(FIRST_TERM),
         };
-        let data = Some(Bytes::from(snap::v2_store(&cluster.members, index)));
+        let mut store = snap::v2_store(&cluster.members, index);
+        if let Some(keys) = source
+            .bucket(bucket::ETCD_V2)?
+            .map(|rows| rows.get(meta::V2_STORE))
+            .transpose()?
+            .flatten()
+        {
+            let invalid = || Error::unsupported(source.path(), "its v2 store is not valid");
+            store = snap::with_v2_keys(&store, &keys).ok_or_else(invalid)?;
+        }
+        let data = Some(Bytes::from(store));
         let bytes = snap::encode(&raftpb::Snapshot { data, metadata: Some(metadata) });
         let path = self.building.join("snap").join(snap::file_name(FIRST_TERM, index));
         let file = create(&path)?;
@@ -290,6 +300,9 @@ fn plan(
     let members = BucketPlan { drops_rows: true, changes: members.collect() };
     plan.insert(bucket::MEMBERS.to_owned(), members);
     let removed = BucketPlan { drops_rows: true, ..BucketPlan::default() };
+    if source.bucket(bucket::ETCD_V2)?.is_some() {
+        plan.insert(bucket::ETCD_V2.to_owned(), removed.clone());
+    }
     plan.insert(bucket::MEMBERS_REMOVED.to_owned(), removed);
     let marks = BucketPlan { drops_rows: false, changes: Changes::from(marks) };
     plan.insert(bucket::META.to_owned(), marks);

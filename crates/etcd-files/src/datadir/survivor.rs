@@ -13,7 +13,7 @@ use crate::bbolt::Database;
 use crate::disk::{Disk, OsDisk};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
-use crate::wal::{EntryReader, EntryRef, Reader, Replay, Tail};
+use crate::wal::{EntryReader, EntryRef, Reader, Replay};
 
 /// Entries read from disk at a time.
 const READ_BATCH: usize = 256;
@@ -36,7 +36,8 @@ pub struct Survivor {
     replay: Replay,
     entries: EntryReader,
     consistent_index: u64,
-    tail: Tail,
+    /// The file and offset at which the log ends.
+    end: (PathBuf, u64),
     /// This member was the only voter, so every entry in its log was committed.
     is_sole_voter: bool,
 }
@@ -62,13 +63,25 @@ impl Survivor {
         let tail = reader.tail();
         let entries = EntryReader::open(&disk, &wal)?;
         let (database, consistent_index) = newest_database(data_dir, &replay)?;
-        let data_dir = data_dir.clone();
-        let is_sole_voter = false;
         let mut survivor =
-            Survivor { data_dir, database, replay, entries, consistent_index, tail, is_sole_voter };
+            Survivor::of_parts(data_dir, database, consistent_index, replay, entries);
+        survivor.end = (tail.segment.path, tail.offset);
         survivor.check_no_gap(&wal)?;
-        survivor.is_sole_voter = survivor.is_only_voter();
         Ok(survivor)
+    }
+
+    pub(crate) fn of_parts(
+        data_dir: &DataDir,
+        database: Database,
+        consistent_index: u64,
+        replay: Replay,
+        entries: EntryReader,
+    ) -> Survivor {
+        let (end, data_dir, is_sole_voter) = ((data_dir.wal(), 0), data_dir.clone(), false);
+        let mut survivor =
+            Survivor { data_dir, database, replay, entries, consistent_index, end, is_sole_voter };
+        survivor.is_sole_voter = survivor.is_only_voter();
+        survivor
     }
 
     /// Whether this member was the only voter through the end of its readable log.
@@ -104,7 +117,7 @@ impl Survivor {
                  entries in between, and possibly later ones, are lost",
                 self.consistent_index
             );
-            Error::damaged(&self.tail.segment.path, self.tail.offset, what)
+            Error::damaged(&self.end.0, self.end.1, what)
         })
     }
 
@@ -170,15 +183,25 @@ impl Survivor {
     }
 
     /// Entries of indexes `first..=last`.
-    pub(super) fn range(
+    pub(crate) fn range(
         &self,
         first: u64,
         last: u64,
     ) -> impl Iterator<Item = Result<raftpb::Entry>> + '_ {
-        let base = self.replay.first_index;
-        let at = |index: u64| (index.saturating_sub(base) as usize).min(self.replay.entries.len());
+        self.range_of(&self.replay, first, last)
+    }
+
+    /// Like [`Survivor::range`], for any part of this member's log.
+    pub(crate) fn range_of<'a>(
+        &'a self,
+        replay: &'a Replay,
+        first: u64,
+        last: u64,
+    ) -> impl Iterator<Item = Result<raftpb::Entry>> + 'a {
+        let base = replay.first_index;
+        let at = |index: u64| (index.saturating_sub(base) as usize).min(replay.entries.len());
         let refs: &[EntryRef] = match first <= last {
-            true => &self.replay.entries[at(first)..at(last + 1)],
+            true => &replay.entries[at(first)..at(last + 1)],
             false => &[],
         };
         refs.chunks(READ_BATCH).flat_map(|run| match self.entries.read_run(run) {
@@ -215,7 +238,7 @@ fn newest_database(data_dir: &DataDir, replay: &Replay) -> Result<(Database, u64
     Ok((database, index))
 }
 
-fn consistent_index(database: &Database) -> Result<u64> {
+pub(crate) fn consistent_index(database: &Database) -> Result<u64> {
     let row = match database.bucket(bucket::META)? {
         Some(marks) => marks.get(meta::CONSISTENT_INDEX)?,
         None => None,

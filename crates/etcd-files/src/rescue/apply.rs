@@ -160,7 +160,7 @@ fn grant_lease(state: &mut State<'_>, request: &LeaseGrantRequest) -> Option<Rej
     None
 }
 
-fn put_lease(state: &mut State<'_>, lease: leasepb::Lease) {
+pub(super) fn put_lease(state: &mut State<'_>, lease: leasepb::Lease) {
     state.change(bucket::LEASE, &lease_key(lease.id), Some(lease.encode_to_vec()));
     state.leases.insert(lease.id, lease);
 }

@@ -1,55 +1,71 @@
-//! Rescues a database from which damaged rows were removed, and limits what their absence does to other keys.
+//! Replays the log on a database that lacks rows, and limits what their absence does to other keys.
 
 use std::collections::BTreeSet;
-use std::path::Path;
 
 use bytes::Bytes;
+use quorate_proto::leasepb;
 
-use super::describe::{KeyRange, affected_keys};
+use super::apply::put_lease;
+use super::describe::{affected_keys, quote};
+use super::fill::Filled;
 use super::state::State;
 use super::store::Changes;
-use super::write::{Rescued, replay, write};
+use super::write::{Replayed, replay};
 use crate::datadir::{Survivor, TailPolicy};
 use crate::error::Result;
 
-/// The keys that the missing rows may have affected, besides their own.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct SideEffects {
-    /// The targets of replayed writes that changed nothing. A write may have succeeded originally, because it compared a
-    /// missing row, or a revision that an earlier such write has shifted.
-    pub unwritten: BTreeSet<KeyRange>,
-    /// Keys that were deleted because their lease no longer exists. They would otherwise never expire.
-    pub expired: Vec<Bytes>,
-}
+/// The TTL of a lease that is known only from its keys, in seconds.
+const LOST_LEASE_TTL: i64 = 3600;
 
-/// Like [`super::rescue`], for a database that lacks rows. `newest_missing` is the highest main revision among them.
-pub fn rescue_incomplete(
+/// Adds the keys that the missing rows may have affected to `filled.missing`.
+pub(super) fn replay_on(
+    state: &mut State<'_>,
     survivor: &Survivor,
     policy: TailPolicy,
-    target: &Path,
-    newest_missing: i64,
-) -> Result<(Rescued, SideEffects)> {
-    let mut state = State::load(survivor.database())?;
+    filled: &mut Filled,
+) -> Result<Replayed> {
+    if filled.lacks_leases {
+        for (_, id) in without_lease(state) {
+            put_lease(state, leasepb::Lease { id, ttl: LOST_LEASE_TTL, remaining_ttl: 0 });
+        }
+    }
     // Replayed writes must get their original revisions, because later transactions compare them.
     let stored = state.revision;
-    let original = stored.max(newest_missing);
+    let original = stored.max(filled.revision);
     state.revision = original;
+    // Such a write may have succeeded originally, because it compared a missing row, or a revision
+    // that an earlier such write has shifted.
     let mut unwritten = BTreeSet::new();
-    let replayed =
-        replay(&mut state, survivor, policy, |entry| unwritten.extend(affected_keys(entry)))?;
-    let expired = delete_expired(&mut state);
+    let replayed = replay(state, survivor, policy, |entry| unwritten.extend(affected_keys(entry)))?;
+    filled.missing.extend(unwritten.iter().map(|range| {
+        let end = if range.range_end.is_empty() {
+            String::new()
+        } else {
+            format!(" to {}", quote(&range.range_end))
+        };
+        format!(
+            "key {}{end}: a recent write changed nothing, but may have succeeded originally",
+            quote(&range.key)
+        )
+    }));
+    // These keys would never expire.
+    let expired = without_lease(state);
+    let mut changes = Changes::begin(state);
+    for (key, _) in expired {
+        changes.delete(&key, &Bytes::new());
+        filled
+            .missing
+            .push(format!("key {}: deleted, because its lease no longer exists", quote(&key)));
+    }
+    changes.finish();
     if state.revision == original {
         state.revision = stored;
     }
-    Ok((write(state, replayed, survivor, target)?, SideEffects { unwritten, expired }))
+    Ok(replayed)
 }
 
-fn delete_expired(state: &mut State<'_>) -> Vec<Bytes> {
-    let leased = state.live.iter().filter(|(_, live)| live.lease != 0);
-    let expired = leased.filter(|(_, live)| !state.leases.contains_key(&live.lease));
-    let expired: Vec<Bytes> = expired.map(|(key, _)| key.clone()).collect();
-    let mut changes = Changes::begin(state);
-    expired.iter().for_each(|key| changes.delete(key, &Bytes::new()));
-    changes.finish();
-    expired
+/// The live keys whose lease does not exist, with its ID.
+fn without_lease(state: &State<'_>) -> Vec<(Bytes, i64)> {
+    let leased = state.live.iter().map(|(key, live)| (key.clone(), live.lease));
+    leased.filter(|(_, id)| *id != 0 && !state.leases.contains_key(id)).collect()
 }

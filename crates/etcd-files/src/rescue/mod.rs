@@ -6,14 +6,18 @@
 mod apply;
 mod auth;
 mod describe;
+mod etcd_v2;
+mod fill;
 mod incomplete;
 mod permission;
+mod rebuild;
+mod salvage;
 mod state;
 mod store;
 mod txn;
 mod v2;
 mod write;
 
-pub use describe::{KeyRange, affected_keys};
-pub use incomplete::{SideEffects, rescue_incomplete};
+pub use describe::{KeyRange, affected_keys, describe, may_write, request_of};
+pub use salvage::{Findings, Salvage, SalvageOptions, Salvaged, Staged};
 pub use write::{Rescued, rescue};

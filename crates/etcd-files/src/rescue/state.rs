@@ -25,7 +25,7 @@ pub(super) struct Live {
 
 #[derive(Debug)]
 pub(super) struct State<'a> {
-    database: &'a Database,
+    pub(super) database: &'a Database,
     keys: Bucket,
     pub(super) live: BTreeMap<Bytes, Live>,
     pub(super) leases: BTreeMap<i64, leasepb::Lease>,
@@ -44,6 +44,11 @@ pub(super) struct State<'a> {
 impl<'a> State<'a> {
     /// Builds the index from a database. Memory grows with the number of live keys, as in etcd.
     pub(super) fn load(database: &'a Database) -> Result<State<'a>> {
+        State::load_up_to(database, i64::MAX)
+    }
+
+    /// Like [`State::load`], with the keys as of a main revision.
+    pub(super) fn load_up_to(database: &'a Database, revision: i64) -> Result<State<'a>> {
         let Some(keys) = database.bucket(bucket::KEY)? else {
             return Err(Error::unsupported(database.path(), "the database has no key bucket"));
         };
@@ -64,12 +69,12 @@ impl<'a> State<'a> {
             let begun = Revision::decode(&begun).map_or(-1, |revision| revision.main);
             state.compact_revision = state.compact_revision.max(begun);
         }
-        state.load_keys()?;
+        state.load_keys(revision)?;
         state.load_others()?;
         Ok(state)
     }
 
-    fn load_keys(&mut self) -> Result<()> {
+    fn load_keys(&mut self, revision: i64) -> Result<()> {
         for row in self.keys.rows()? {
             let (key, value) = row?;
             let wrong = || {
@@ -77,6 +82,9 @@ impl<'a> State<'a> {
                 Error::unsupported(self.database.path(), what)
             };
             let row = RevisionKey::decode(&key).ok_or_else(wrong)?;
+            if row.revision.main > revision {
+                break;
+            }
             let pair = mvccpb::KeyValue::decode(value).map_err(|_| wrong())?;
             if row.is_tombstone {
                 self.live.remove(&pair.key);
@@ -110,7 +118,7 @@ impl<'a> State<'a> {
         for (key, value) in self.rows(bucket::V2)? {
             self.v2.restore(&key, &value).map_err(|_| wrong(bucket::V2))?;
         }
-        let enabled = self.row(bucket::AUTH, b"authEnabled")?;
+        let enabled = self.row(bucket::AUTH, meta::AUTH_ENABLED)?;
         self.auth.is_enabled = enabled.is_some_and(|value| value[..] == [1]);
         let revision = self.row(bucket::AUTH, meta::AUTH_REVISION)?;
         self.auth.revision = revision.and_then(|v| meta::decode_number(&v)).unwrap_or(0);
@@ -127,12 +135,19 @@ impl<'a> State<'a> {
         Ok(())
     }
 
-    /// Rows of a small bucket of the database.
-    fn rows(&self, name: &str) -> Result<Vec<(Bytes, Bytes)>> {
-        match self.database.bucket(name)? {
-            Some(bucket) => bucket.rows()?.collect(),
-            None => Ok(Vec::new()),
+    /// Rows of a small bucket, including pending changes.
+    pub(super) fn rows(&self, name: &str) -> Result<BTreeMap<Bytes, Bytes>> {
+        let mut rows = match self.database.bucket(name)? {
+            Some(bucket) => bucket.rows()?.collect::<Result<_>>()?,
+            None => BTreeMap::new(),
+        };
+        for (key, value) in self.plan.get(name).into_iter().flat_map(|plan| &plan.changes) {
+            match value {
+                Some(value) => rows.insert(Bytes::from(key.clone()), Bytes::from(value.clone())),
+                None => rows.remove(&key[..]),
+            };
         }
+        Ok(rows)
     }
 
     /// Reads a row, including pending changes.

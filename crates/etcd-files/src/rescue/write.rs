@@ -10,7 +10,7 @@ use sha2::{Digest, Sha256};
 
 use super::apply::{Applied, apply};
 use super::state::State;
-use crate::bbolt::{RewritePlan, rewrite};
+use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::datadir::{Survivor, TailPolicy};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
@@ -35,7 +35,7 @@ pub struct Rescued {
 pub fn rescue(survivor: &Survivor, policy: TailPolicy, target: &Path) -> Result<Rescued> {
     let mut state = State::load(survivor.database())?;
     let replayed = replay(&mut state, survivor, policy, |_| {})?;
-    write(state, replayed, survivor, target)
+    write(state, replayed, target)
 }
 
 /// The part of [`Rescued`] that the log determines.
@@ -84,17 +84,16 @@ pub(super) fn replay(
 pub(super) fn write(
     state: State<'_>,
     Replayed { applied_index, entries, refused }: Replayed,
-    survivor: &Survivor,
     target: &Path,
 ) -> Result<Rescued> {
     if target.exists() {
         return Err(Error::Refused(format!("{} already exists", target.display())));
     }
-    let size = write_file(survivor, state.plan, target)?;
+    let size = write_file(state.database, state.plan, target)?;
     Ok(Rescued { revision: state.revision, applied_index, entries, refused, size })
 }
 
-fn write_file(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u64> {
+fn write_file(database: &Database, plan: RewritePlan, target: &Path) -> Result<u64> {
     let mut building = target.as_os_str().to_owned();
     building.push(".part");
     let building = PathBuf::from(building);
@@ -103,7 +102,7 @@ fn write_file(survivor: &Survivor, plan: RewritePlan, target: &Path) -> Result<u
     let mut file = options.open(&building).map_err(Error::io("create", &building))?;
     // A file left by an interrupted rescue may be world-readable.
     quorate_files::protect(&file).map_err(Error::io("protect", &building))?;
-    let layout = rewrite(survivor.database(), plan, &file, &building)?;
+    let layout = rewrite(database, plan, &file, &building)?;
     let digest = digest(&mut file).map_err(Error::io("read", &building))?;
     file.write_all(&digest).map_err(Error::io("write", &building))?;
     file.sync_all().map_err(Error::io("sync", &building))?;

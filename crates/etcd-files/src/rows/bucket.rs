@@ -23,6 +23,8 @@ pub const META: &str = "meta";
 
 /// v2 API keys. Specific to Quorate, and present only if that API was used.
 pub const V2: &str = "quorate_v2";
+/// etcd's v2 store as JSON. Only in the export of a survivor; a restore moves it to the `.snap` file.
+pub const ETCD_V2: &str = "etcd_v2";
 
 /// All buckets that etcd 3.4 to 3.7 create, sorted.
 pub const ALL: [&str; 10] =

@@ -20,6 +20,10 @@ pub const FINISHED_COMPACT: &[u8] = b"finishedCompactRev";
 pub const CLUSTER_VERSION: &[u8] = b"clusterVersion";
 /// In bucket `auth`: a counter of changes to users and roles.
 pub const AUTH_REVISION: &[u8] = b"authRevision";
+/// In bucket `auth`: one byte, 1 if authentication is on.
+pub const AUTH_ENABLED: &[u8] = b"authEnabled";
+/// The only row of bucket `etcd_v2`.
+pub const V2_STORE: &[u8] = b"store";
 
 /// The storage version that Quorate writes, that of etcd 3.7.
 pub const STORAGE_VERSION_WRITTEN: &str = "3.7.0";

@@ -69,11 +69,18 @@ impl Hole {
 }
 
 /// A frame that looks complete. Its checksum is not verified yet.
-struct ScannedRecord {
-    kind: u8,
-    crc: u32,
+pub(super) struct ScannedRecord {
+    pub(super) kind: u8,
+    pub(super) crc: u32,
     data: Bytes,
-    frame_len: u64,
+    pub(super) frame_len: u64,
+}
+
+impl ScannedRecord {
+    /// Whether its checksum continues `previous_crc`.
+    pub(super) fn follows(&self, previous_crc: u32) -> bool {
+        self.crc == crc32c::crc32c_append(previous_crc, &self.data)
+    }
 }
 
 /// The evidence for a hole collected so far.
@@ -120,6 +127,28 @@ impl Reader {
         }
     }
 
+    /// Finds the first record at or after `at` whose stored checksum verifies the next record.
+    pub(super) fn find_chain(&mut self, mut at: u64) -> Result<Option<(u64, ScannedRecord)>> {
+        loop {
+            let chunk = self.read(at, CHUNK)?;
+            if chunk.len() < HEADER {
+                return Ok(None);
+            }
+            let words = if is_zero(&chunk) { &[] } else { &chunk[..] };
+            for (word, here) in words.chunks_exact(HEADER).zip((at..).step_by(HEADER)) {
+                if is_length(word)
+                    && let Some(first) = self.record_at(here)?
+                    && self
+                        .record_at(here + first.frame_len)?
+                        .is_some_and(|next| next.follows(first.crc))
+                {
+                    return Ok(Some((here, first)));
+                }
+            }
+            at += chunk.len() as u64 / ALIGNMENT * ALIGNMENT;
+        }
+    }
+
     /// Follows the checksum chain that begins at `start`. Returns the offset at which the chain ends, and the
     /// offset of the record that proves a hole, if there is one.
     fn follow(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
@@ -128,7 +157,7 @@ impl Reader {
         proof.take(first.kind);
         let (mut crc, mut at, mut end) = (first.crc, start + first.frame_len, start + ALIGNMENT);
         while let Some(seen) = self.record_at(at)? {
-            if seen.crc != crc32c::crc32c_append(crc, &seen.data) {
+            if !seen.follows(crc) {
                 break;
             }
             // Any segment but the last was synced completely.
@@ -144,7 +173,7 @@ impl Reader {
     }
 
     /// The frame at `at`, if the bytes there form a plausible one.
-    fn record_at(&mut self, at: u64) -> Result<Option<ScannedRecord>> {
+    pub(super) fn record_at(&mut self, at: u64) -> Result<Option<ScannedRecord>> {
         let head = self.read(at, HEAD_MAX)?;
         let Some(parsed) = parse(&head) else { return Ok(None) };
         let body_len = parsed.frame_len - HEADER as u64;

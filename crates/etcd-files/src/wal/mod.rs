@@ -16,6 +16,7 @@ mod preallocation;
 mod reader;
 mod repair;
 mod replay;
+mod salvage;
 mod segment;
 #[cfg(test)]
 mod tests;
@@ -27,5 +28,6 @@ pub use frame::{Position, Record};
 pub use hole::Hole;
 pub use reader::{Reader, Tail};
 pub use replay::{EntryRef, Repair, Replay};
+pub(crate) use salvage::SalvagedLog;
 pub use segment::{Segment, list_segments};
 pub use writer::{Options, SEGMENT_BYTES, SEGMENTS_KEPT, Writer};

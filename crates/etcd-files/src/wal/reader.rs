@@ -9,7 +9,8 @@ use bytes::Bytes;
 use quorate_proto::walpb;
 
 use super::frame::{HEADER, Kind, Position, RECORD_MAX, Record, decode, looks_torn, split_length};
-use super::hole::Hole;
+use super::hole::{Hole, is_zero};
+use super::salvage::UNBOUNDED;
 use super::segment::{Segment, list_segments};
 use crate::disk::{Disk, File};
 use crate::error::{Error, Result};
@@ -62,8 +63,12 @@ enum Frame {
 impl Reader {
     /// Opens the log in `dir` at its first record. Only lists the directory.
     pub fn open(disk: &Arc<dyn Disk>, dir: &Path) -> Result<Reader> {
-        let segments = list_segments(disk.as_ref(), dir)?;
-        Ok(Reader {
+        Ok(Reader::of_segments(disk, list_segments(disk.as_ref(), dir)?))
+    }
+
+    /// `segments` must not be empty.
+    pub(super) fn of_segments(disk: &Arc<dyn Disk>, segments: Vec<Segment>) -> Reader {
+        Reader {
             disk: disk.clone(),
             segments,
             current: 0,
@@ -76,7 +81,7 @@ impl Reader {
             is_torn: false,
             hole: None,
             is_done: false,
-        })
+        }
     }
 
     /// The segments being read, in order.
@@ -131,6 +136,43 @@ impl Reader {
             }
         }
         Ok(None)
+    }
+
+    /// Skips the damage at the current position. Returns the most entries that it can hide, and
+    /// whether it is only that the segment's checksums do not continue those before it.
+    pub(super) fn resume(&mut self) -> (u64, bool) {
+        (self.is_done, self.is_torn, self.hole) = (false, false, None);
+        let start = self.offset;
+        let damaged = self.record_at(start).ok().flatten();
+        let n_hidden = match damaged.as_ref().map(|record| record.kind) {
+            Some(kind) if kind != Kind::Crc as u8 => u64::from(kind == Kind::Entry as u8),
+            _ => UNBOUNDED,
+        };
+        let is_foreign = damaged
+            .as_ref()
+            .is_some_and(|record| record.kind == Kind::Metadata as u8 && record.follows(self.crc));
+        // A read error ends the segment too.
+        if let Some((at, anchor)) = self.find_chain(start).ok().flatten().filter(|_| !is_foreign) {
+            (self.offset, self.crc) = (at + anchor.frame_len, anchor.crc);
+            return (if at == start { n_hidden } else { UNBOUNDED }, at == 0);
+        }
+        if !self.is_last() {
+            self.next_segment();
+            self.crc = 0;
+            return (UNBOUNDED, false);
+        }
+        self.is_done = true;
+        let rest = damaged.and_then(|record| self.read(start + record.frame_len, CHUNK).ok());
+        (if rest.is_some_and(|rest| is_zero(&rest)) { n_hidden } else { UNBOUNDED }, false)
+    }
+
+    pub(super) fn is_done(&self) -> bool {
+        self.is_done
+    }
+
+    /// The position of the segment being read in [`Reader::segments`].
+    pub(super) fn current(&self) -> usize {
+        self.current
     }
 
     /// Advances to the next segment after the last record of this one, or ends the log.

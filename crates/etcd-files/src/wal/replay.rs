@@ -112,7 +112,11 @@ impl Replay {
         self.snapshots.iter().rev().find(|snapshot| snapshot.index() <= commit)
     }
 
-    fn index_entry(&mut self, entry: &raftpb::Entry, position: Position) -> Result<(), String> {
+    pub(super) fn index_entry(
+        &mut self,
+        entry: &raftpb::Entry,
+        position: Position,
+    ) -> Result<(), String> {
         let index = entry.index();
         if index == 0 {
             return Err("an entry with index 0".to_owned());

@@ -1,0 +1,307 @@
+//! Opens a member whose files may be damaged, and exports whatever can be recovered.
+//!
+//! The first of these that the log can bring up to date is used: the database, its previous
+//! transaction, or an empty database. All three lose nothing. Otherwise the readable part of the
+//! database is used, and `fill` repairs it as far as it can.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::path::{Path, PathBuf};
+
+use bytes::Bytes;
+use prost::Message;
+use quorate_proto::mvccpb;
+
+use super::fill::{Filled, fill};
+use super::state::State;
+use super::write::{Rescued, replay, write};
+use super::{etcd_v2, incomplete};
+use crate::bbolt::{Database, Gap, Readable, write_file};
+use crate::datadir::{DataDir, Survivor, TailPolicy, consistent_index};
+use crate::error::{Error, Result};
+use crate::rows::{self, RevisionKey, bucket, meta};
+use crate::snap;
+use crate::snapfile::{self, SnapshotFile};
+use crate::wal::SalvagedLog;
+
+/// What [`Salvage::open`] reads.
+#[derive(Clone, Debug, Default)]
+pub struct SalvageOptions {
+    /// An empty directory for temporary files, which can be twice as large as the database.
+    pub scratch: PathBuf,
+    /// Leave the keys unchecked, unless something else is damaged. Not for an export.
+    pub is_outline: bool,
+    /// A snapshot file of the same history, from which to fill gaps.
+    pub backup: Option<PathBuf>,
+    /// Set if the database is a copy of Quorate's state.
+    pub staged: Option<Staged>,
+}
+
+/// What went wrong while Quorate's state was copied to a bbolt file.
+#[derive(Clone, Debug, Default)]
+pub struct Staged {
+    /// Describes the damage. If there is no copy, this is why.
+    pub damage: Option<String>,
+    /// The rows of bucket `key` that the copy lacks, each with the key that it probably changed.
+    pub skipped: BTreeMap<Bytes, Option<Bytes>>,
+}
+
+/// A member's recoverable data.
+#[derive(Debug)]
+pub struct Salvage {
+    pub(super) survivor: Survivor,
+    pub(super) log: SalvagedLog,
+    pub(super) gaps: BTreeMap<String, Vec<Gap>>,
+    pub(super) options: SalvageOptions,
+    damage: Vec<String>,
+}
+
+/// The result of [`Salvage::export`].
+#[derive(Clone, Debug)]
+pub struct Salvaged {
+    pub rescued: Rescued,
+    pub findings: Findings,
+}
+
+/// What a salvage found.
+#[derive(Clone, Debug, Default)]
+pub struct Findings {
+    /// One line for each damaged file, also if nothing is lost.
+    pub damage: Vec<String>,
+    /// One line for each key, revision range or bucket that the snapshot lacks or may have wrong.
+    pub missing: Vec<String>,
+    /// The number of revisions in those ranges. An open range counts as one.
+    pub n_missing_revisions: u64,
+    /// The number of v2 API keys in the snapshot.
+    pub n_v2_keys: u64,
+}
+
+impl Salvage {
+    /// Takes no lock. Fails, naming the damage, only if nothing can be recovered.
+    pub fn open(data_dir: &DataDir, options: SalvageOptions) -> Result<Salvage> {
+        let log = SalvagedLog::read(&data_dir.wal())?;
+        let (mut versions, mut damage) = read_database(data_dir, &log, &options)?;
+        let applied = versions.first().map_or(0, |(_, index)| *index);
+        let whole = versions.iter().enumerate().position(|(age, (version, index))| {
+            version.gaps.is_empty() && (age == 0 || log.covers(*index, applied))
+        });
+        let (Readable { database, gaps, .. }, index) = match whole {
+            Some(age) => versions.swap_remove(age),
+            None if log.is_complete(applied) => (empty_database(&options.scratch, &[])?, 0),
+            None if !versions.is_empty() => versions.swap_remove(0),
+            None if options.backup.is_some() => {
+                let commit = log.replay_after(u64::MAX).hard_state.commit();
+                (empty_database(&options.scratch, &bucket::ALL)?, commit)
+            }
+            None => {
+                let what = format!(
+                    "nothing can be recovered: {}; the log does not have the whole history",
+                    damage.join("; ")
+                );
+                return Err(Error::unsupported(data_dir.root(), what));
+            }
+        };
+        let mut replay = log.replay_after(index);
+        let commit = replay.hard_state.commit().max(applied.min(replay.last_index()));
+        replay.hard_state.commit = Some(commit);
+        let survivor = Survivor::of_parts(data_dir, database, index, replay, log.entries.clone());
+        damage.extend(log.damage.iter().map(|(path, what)| damaged(path, what)));
+        Ok(Salvage { survivor, log, gaps, options, damage })
+    }
+
+    /// The usable database and log. The database may be empty or lack rows.
+    pub fn survivor(&self) -> &Survivor {
+        &self.survivor
+    }
+
+    /// The size of the database, or an estimate if it is rebuilt from the log.
+    pub fn size_bytes(&self) -> u64 {
+        let is_rebuilt = self.survivor.consistent_index() == 0;
+        let entries = self.survivor.replay().entries.iter().filter(|_| is_rebuilt);
+        self.survivor.database().size()
+            + entries.map(|entry| u64::from(entry.position.length)).sum::<u64>()
+    }
+
+    /// Says which writes may be lost with the end of the log, if any.
+    pub fn lost(&self) -> Option<String> {
+        self.log.lost_after(self.survivor.consistent_index())
+    }
+
+    /// Writes a snapshot file at `target`, which must not exist. With `keeps_v2`, it includes
+    /// etcd's v2 keys, and etcd 3.6 and later cannot start from it if there are any.
+    pub fn export(&self, policy: TailPolicy, keeps_v2: bool, target: &Path) -> Result<Salvaged> {
+        let backup = self.options.backup.as_ref().filter(|_| !self.gaps.is_empty());
+        let backup = backup.map(|path| SnapshotFile::open(path)?.database()).transpose()?;
+        let mut filled = fill(self, backup.as_ref())?;
+        let database = filled.database.clone();
+        let is_exact = filled.missing.is_empty();
+        // The rows are checked already, so only a replay needs the index of the keys.
+        let needs_keys = !is_exact || self.survivor.pending(policy).next().is_some();
+        let mut state = State::load_up_to(&database, if needs_keys { i64::MAX } else { 0 })?;
+        let replayed = match is_exact {
+            true => replay(&mut state, &self.survivor, policy, |_| {})?,
+            false => incomplete::replay_on(&mut state, &self.survivor, policy, &mut filled)?,
+        };
+        let Filled { mut missing, n_missing_revisions, .. } = filled;
+        let mut n_v2_keys = etcd_v2::count(state.v2.tree());
+        if self.options.staged.is_none() {
+            n_v2_keys = match keeps_v2 {
+                true => etcd_v2::add(self, policy, &mut state, &mut missing)?,
+                false => 0,
+            };
+        }
+        let rescued = write(state, replayed, target)?;
+        let mut damage = self.damage.clone();
+        let snaps = snap::list(&self.survivor.data_dir().snap()).unwrap_or_default();
+        damage
+            .extend(snaps.iter().filter_map(|(_, path)| Some(snap::read(path).err()?.to_string())));
+        Ok(Salvaged {
+            rescued,
+            findings: Findings { damage, missing, n_missing_revisions, n_v2_keys },
+        })
+    }
+}
+
+fn damaged(path: &Path, what: &str) -> String {
+    format!("{} is damaged: {what}", path.display())
+}
+
+/// The usable transactions with their consistent indexes, newest first, and the damage.
+type Versions = (Vec<(Readable, u64)>, Vec<String>);
+
+fn read_database(
+    data_dir: &DataDir,
+    log: &SalvagedLog,
+    options: &SalvageOptions,
+) -> Result<Versions> {
+    let mut found = read_file(&data_dir.database(), log, options)?;
+    // A database that was received from the leader may not have been moved into place yet.
+    let received = log.replay_after(u64::MAX).last_snapshot().map_or(0, |record| record.index());
+    let path = data_dir.received_database(received);
+    if found.0.first().is_none_or(|(_, index)| *index < received) && path.exists() {
+        let (mut versions, damage) = read_file(&path, log, options)?;
+        versions.iter_mut().for_each(|(_, index)| *index = received.max(*index));
+        versions.append(&mut found.0);
+        found = (versions, [found.1, damage].concat());
+    }
+    let Some(staged) = &options.staged else { return Ok(found) };
+    let (mut versions, damage) = found;
+    // Both meta pages of a copy describe the same rows.
+    versions.truncate(1);
+    if let Some((version, _)) = versions.first_mut().filter(|_| !staged.skipped.is_empty()) {
+        let gaps =
+            staged.skipped.keys().map(|key| Gap { from: Some(key.clone()), to: Some(key.clone()) });
+        version.gaps.entry(bucket::KEY.to_owned()).or_default().extend(gaps);
+    }
+    let unknown = || damage.first().map(|_| "Quorate's database is damaged or empty".to_owned());
+    Ok((versions, staged.damage.clone().or_else(unknown).into_iter().collect()))
+}
+
+fn read_file(path: &Path, log: &SalvagedLog, options: &SalvageOptions) -> Result<Versions> {
+    let transactions = match Database::transactions(path) {
+        Ok(transactions) => transactions,
+        Err(error) if error.is_not_found() => {
+            return Ok((Vec::new(), vec![format!("{} is missing", path.display())]));
+        }
+        Err(error) if error.is_data_loss() => {
+            return Ok((Vec::new(), vec![damaged(path, "it has no valid meta page")]));
+        }
+        Err(error) => return Err(error),
+    };
+    let mut damage = (transactions.len() < 2).then(|| damaged(path, "a meta page is invalid"));
+    let mut versions = Vec::new();
+    for database in transactions {
+        let outline = options.is_outline.then(|| read_version(&database, Some(bucket::KEY), log));
+        let outline = outline.and_then(Result::ok).filter(|(version, _)| version.gaps.is_empty());
+        let (version, index) = match outline.map_or_else(|| read_version(&database, None, log), Ok)
+        {
+            Ok(version) => version,
+            Err(error) => {
+                damage.get_or_insert_with(|| describe(path, &error));
+                continue;
+            }
+        };
+        let is_whole = version.gaps.is_empty();
+        damage = damage.or_else(|| version.damage.as_ref().map(|error| describe(path, error)));
+        versions.push((version, index));
+        if is_whole {
+            break;
+        }
+    }
+    Ok((versions, damage.into_iter().collect()))
+}
+
+fn describe(path: &Path, error: &Error) -> String {
+    match error {
+        Error::Io { source, .. } if source.kind() == std::io::ErrorKind::UnexpectedEof => {
+            damaged(path, "it is truncated")
+        }
+        Error::Io { source, .. } => damaged(path, &source.to_string()),
+        Error::Unsupported { what, .. } => damaged(path, what),
+        other => other.to_string(),
+    }
+}
+
+/// Fails if the transaction's position in the log is unknown.
+fn read_version(
+    database: &Database,
+    unchecked: Option<&str>,
+    log: &SalvagedLog,
+) -> Result<(Readable, u64)> {
+    let path = database.path();
+    let mut version =
+        database.readable(unchecked, &|name, key, value| check_row(path, name, key, value))?;
+    let index = consistent_index(&version.database)?;
+    if version.gaps.contains_key(bucket::META) || (index == 0 && !log.is_complete(0)) {
+        let empty = || Error::unsupported(path, "it records no position in the log");
+        return Err(version.damage.unwrap_or_else(empty));
+    }
+    for name in [bucket::AUTH, bucket::AUTH_ROLES, bucket::AUTH_USERS, bucket::KEY, bucket::LEASE] {
+        if version.database.bucket(name)?.is_none() {
+            version.gaps.insert(name.to_owned(), vec![Gap::default()]);
+            version
+                .damage
+                .get_or_insert(Error::unsupported(path, format!("it has no bucket {name}")));
+        }
+    }
+    snapfile::current_revision(&version.database)?;
+    Ok((version, index))
+}
+
+/// Like [`rows::check`], but also rejects rows that a server would read and misinterpret.
+pub(super) fn check_row(path: &Path, name: &str, key: &[u8], value: &Bytes) -> Result<()> {
+    let is_plausible = match name {
+        bucket::KEY => {
+            let row = RevisionKey::decode(key).zip(mvccpb::KeyValue::decode(value.clone()).ok());
+            // A revision bump leaves an empty row.
+            row.is_some_and(|(row, pair)| {
+                row.is_tombstone || value.is_empty() || pair.mod_revision == row.revision.main
+            })
+        }
+        bucket::AUTH if key == meta::AUTH_ENABLED => matches!(value[..], [0 | 1]),
+        bucket::AUTH => key == meta::AUTH_REVISION && value.len() == 8,
+        _ => return rows::check(path, name, key, value),
+    };
+    let what = "its value does not belong to its key";
+    let error =
+        || Error::DamagedRow { path: path.into(), bucket: name.into(), key: key.into(), what };
+    is_plausible.then_some(()).ok_or_else(error)
+}
+
+/// The database of a member that has applied nothing. The buckets in `lost` count as gaps.
+fn empty_database(scratch: &Path, lost: &[&str]) -> Result<Readable> {
+    let path = scratch.join("empty.db");
+    let file = File::create(&path).map_err(Error::io("create", &path))?;
+    write_file(file, &path, |image| {
+        let written = bucket::ALL.iter().try_for_each(|name| {
+            image.begin_bucket(name)?;
+            match *name {
+                bucket::AUTH => image.push(meta::AUTH_REVISION, &1_u64.to_be_bytes()),
+                _ => Ok(()),
+            }
+        });
+        written.map_err(Error::io("write", &path))
+    })?;
+    let gaps = lost.iter().map(|name| ((*name).to_owned(), vec![Gap::default()])).collect();
+    Ok(Readable { database: Database::open(&path)?, gaps, damage: None })
+}
