@@ -6,7 +6,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Process, Version, output, reference, repository, shell_blocks, thorough, wait_for};
+use testbed::{Version, output, reference, repository, shell_blocks, thorough, wait_for};
 
 use super::quorate_server;
 
@@ -21,7 +21,7 @@ fn the_images_back_up_and_replace_kubeadms_etcd() -> Result<()> {
     let lab = Lab::start(Plan { members: thorough(1, 3), controllers: true, ..plan })?;
     let all: Vec<usize> = (0..lab.hosts.len()).collect();
     build_images(&lab)?;
-    let _store = start_store(&lab)?;
+    let _store = lab.start_s3()?;
     let keys = lab.write_keys(0, 3)?;
 
     deploy_agents(&lab)?;
@@ -95,20 +95,6 @@ fn build_images(lab: &Lab) -> Result<()> {
     lab.hosts.iter().try_for_each(|host| host.run(import).map(drop))
 }
 
-fn start_store(lab: &Lab) -> Result<Process> {
-    let root = lab.dir().join("s3");
-    fs::create_dir_all(root.join("backups"))?;
-    let arguments = format!(
-        "--access id --secret secret --port {}:9000 posix {}",
-        lab.gateway(),
-        root.display()
-    );
-    let arguments: Vec<String> = arguments.split(' ').map(str::to_owned).collect();
-    let mut store = Process::new("s3", lab.dir(), &testbed::versitygw(), &arguments);
-    store.start()?;
-    Ok(store)
-}
-
 fn deploy_agents(lab: &Lab) -> Result<()> {
     for host in &lab.hosts {
         host.run("kubeadm init phase mark-control-plane --config /root/kubeadm.yaml")?;
@@ -117,8 +103,8 @@ fn deploy_agents(lab: &Lab) -> Result<()> {
     host.run("mkdir -p packaging/kubernetes; echo id > s3-access-key-id; echo secret > s3-secret-access-key")?;
     fs::copy(repository().join(manifest), host.path("/root").join(manifest))?;
     let variables = format!(
-        "IMAGE=localhost/quorate-tools:latest STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT=http://{}:9000",
-        lab.gateway()
+        "IMAGE=localhost/quorate-tools:latest STORE=s3://backups/prod S3_REGION=us-east-1 S3_ENDPOINT={}",
+        lab.s3_endpoint()
     );
     follow(lab, "Run the agent as a DaemonSet", &variables)?;
     let ready = host.run(&format!(

@@ -4,8 +4,8 @@ use std::io::Write;
 use std::process::Stdio;
 
 use anyhow::Result;
-use testbed::hosts::{Lab, Layout, Plan};
-use testbed::{Version, reference};
+use testbed::hosts::{Host, Lab, Layout, Plan};
+use testbed::{Version, reference, wait_for};
 
 use super::quorate_server;
 
@@ -22,6 +22,48 @@ fn every_layout_runs_every_server() -> Result<()> {
         }
     }
     Ok(())
+}
+
+#[test]
+#[ignore = "runs with --full; the recovery tests use every layout too"]
+fn every_hand_written_layout_runs_every_server() -> Result<()> {
+    let releases = [Version::V3_5_1, Version::V3_7_4].map(|version| reference(version, "etcd"));
+    for server in [quorate_server()].into_iter().chain(releases) {
+        for layout in
+            [Layout::DockerScript, Layout::PlainUnit, Layout::CfsslUnit, Layout::TunedUnit]
+        {
+            println!("{layout:?}: {}", server.display());
+            let mut lab = Lab::start(Plan { api_servers: 0, ..Plan::new(layout, server.clone()) })?;
+            lab.hosts[2].power_off()?;
+            let keys = lab.write_keys(0, 1)?;
+            lab.hosts[2].power_on()?;
+            assert_eq!(lab.missing_keys(2, &keys)?, [""; 0]);
+
+            let replacement = lab.add_replacement()?;
+            for host in [2, replacement] {
+                check_particulars(&lab.hosts[host], layout)?;
+            }
+        }
+    }
+    Ok(())
+}
+
+/// Checks what makes a layout hard to recover, where a mistake in its script would not show.
+fn check_particulars(host: &Host, layout: Layout) -> Result<()> {
+    let script = match layout {
+        Layout::DockerScript => {
+            "systemctl is-active k3s
+             if ! grep ^CLUSTER=.*$(hostname) /srv/etcd/start.sh; then
+                 exec test $(docker inspect --format '{{.RestartCount}}' etcd) -gt 0
+             fi
+             test -d /var/lib/docker/volumes/etcd-data/_data/etcd/member
+             grep start.sh /proc/$(docker inspect --format '{{.State.Pid}}' etcd)/cmdline"
+        }
+        Layout::PlainUnit => "[[ $(systemctl cat etcd; ps -eww -o args) != *--initia[l]-* ]]",
+        Layout::CfsslUnit => "grep 'BEGIN EC PRIVATE' /etc/kubernetes/pki/etcd/client-key.pem",
+        _ => return Ok(()),
+    };
+    wait_for("the layout's particulars", || host.run(script)).map(drop)
 }
 
 fn check(plan: Plan) -> Result<()> {

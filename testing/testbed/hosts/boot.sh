@@ -37,7 +37,7 @@ fi
 mkdir -p "$root" "$dir"/disk/{upper,work}
 mount -t overlay overlay -o "lowerdir=$lower,upperdir=$dir/disk/upper,workdir=$dir/disk/work,redirect_dir=on" "$root"
 # Container runtimes create overlays, which cannot be stored on another overlay.
-for name in containerd containers kubelet; do
+for name in containerd containers docker kubelet; do
     mkdir -p "$dir/disk/$name" "$root/var/lib/$name"
     mount --bind "$dir/disk/$name" "$root/var/lib/$name"
 done

@@ -5,8 +5,7 @@ set -euo pipefail
 address=$1 initial_cluster=$2
 pki=/etc/etcd/pki
 
-cp /opt/server/* /usr/bin/
-if [ ! -e /usr/bin/etcd ]; then ln -s quorate-server /usr/bin/etcd; fi
+bash /opt/lab/server.sh /usr/bin
 cp /opt/debian-etcd/lib/systemd/system/etcd.service /lib/systemd/system/
 useradd --system --user-group --home-dir /var/lib/etcd --shell /usr/sbin/nologin etcd
 install --directory --owner etcd --group etcd --mode 700 /var/lib/etcd

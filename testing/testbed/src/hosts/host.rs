@@ -19,6 +19,7 @@ pub struct Host {
     pub name: String,
     pub address: Ipv4Addr,
     pub(super) has_api_server: bool,
+    scheme: &'static str,
     dir: PathBuf,
     lower_dirs: String,
     port: Port,
@@ -33,17 +34,23 @@ struct Running {
 
 impl Host {
     /// Returns a host that is powered off.
-    pub(super) fn new(name: String, lab_dir: &Path, lower_dirs: String, port: Port) -> Self {
+    pub(super) fn new(
+        name: String,
+        scheme: &'static str,
+        lab_dir: &Path,
+        lower_dirs: String,
+        port: Port,
+    ) -> Self {
         let (dir, address) = (lab_dir.join(&name), port.address);
-        Self { name, address, has_api_server: false, dir, lower_dirs, port, running: None }
+        Self { name, address, has_api_server: false, scheme, dir, lower_dirs, port, running: None }
     }
 
     pub fn client_url(&self) -> String {
-        format!("https://{}:2379", self.address)
+        format!("{}://{}:2379", self.scheme, self.address)
     }
 
     pub fn peer_url(&self) -> String {
-        format!("https://{}:2380", self.address)
+        format!("{}://{}:2380", self.scheme, self.address)
     }
 
     pub fn is_on(&self) -> bool {

@@ -20,6 +20,22 @@ pub enum Layout {
     Systemd,
     Podman,
     Kubeadm,
+    /// A hand-written unit without TLS, whose `--initial-*` flags are removed after the first start.
+    PlainUnit,
+    /// A hand-written unit that expands two custom variables, with certificates as cfssl writes
+    /// them and no loopback listener.
+    CfsslUnit,
+    /// A hand-written unit with limits for Kubernetes, one certificate, and plain HTTP on loopback.
+    TunedUnit,
+    /// A Docker container without TLS, whose command is a shell script. Its client is a k3s unit.
+    DockerScript,
+}
+
+impl Layout {
+    /// The scheme of the advertised URLs.
+    pub(super) fn scheme(self) -> &'static str {
+        if matches!(self, Self::PlainUnit | Self::DockerScript) { "http" } else { "https" }
+    }
 }
 
 /// The cluster to start.
@@ -46,14 +62,14 @@ impl Plan {
 /// Hosts with a running cluster. Methods take a host's index in [`Lab::hosts`].
 pub struct Lab {
     // The order of the fields is the order of the teardown.
-    /// The API server of the systemd and Podman layouts. It runs outside the hosts, and knows the address of every possible
+    /// The API server, except with kubeadm. It runs outside the hosts, and knows the address of every possible
     /// replacement. Nothing restarts it unless the test does.
     pub api_server: Option<ApiServer>,
     pub hosts: Vec<Host>,
     pub(super) plan: Plan,
     /// The etcd version that the server reports.
     pub(super) version: String,
-    /// The CA of the systemd and Podman layouts.
+    /// The CA, except with kubeadm.
     pub(super) pki: Pki,
     pub(super) balancer: Balancer,
     pub(super) network: Network,
@@ -69,7 +85,7 @@ impl Lab {
         let version = etcd_version(&plan.server)?;
         let layer = workspace.dir.join("layer");
         let lower_dirs = system::create_layer(&layer, &network, &plan.server)?;
-        if plan.layout != Layout::Systemd {
+        if matches!(plan.layout, Layout::Podman | Layout::Kubeadm | Layout::DockerScript) {
             system::add_image(&layer, &plan.server, &version)?;
         }
         fs::create_dir(workspace.dir.join("shared"))?;
@@ -97,6 +113,9 @@ impl Lab {
         let members = members.collect::<Result<Vec<_>>>()?;
         self.create_cluster()?;
         self.wait_for_voters(&members)?;
+        if self.plan.layout == Layout::PlainUnit {
+            self.remove_initial_flags(&members)?;
+        }
         match (self.plan.api_servers, self.plan.layout) {
             (0, _) => Ok(()),
             (_, Layout::Kubeadm) => self.kubeconfig().wait_ready(),
@@ -110,9 +129,14 @@ impl Lab {
     /// itself. Its member is enabled but not running, because it would bootstrap a new cluster: the unit `etcd`, the
     /// container `etcd` or the unit `kubelet` is stopped. With kubeadm it gets an API server if fewer than
     /// [`Plan::api_servers`] running hosts have one.
+    ///
+    /// In the hand-written layouts, the configuration is a copy with the host's own name and address.
+    /// It lists the original cluster, or none with [`Layout::PlainUnit`]. Docker's container is
+    /// started, and keeps restarting because its name is not in that list. After [`Lab::wipe`] the
+    /// name is listed, so the member runs without a leader.
     pub fn add_replacement(&mut self) -> Result<usize> {
         let index = self.boot_new_host()?;
-        self.prepare(index, &[index])?;
+        self.prepare_replacement(index)?;
         Ok(index)
     }
 
@@ -120,7 +144,7 @@ impl Lab {
     pub fn wipe(&mut self, host: usize) -> Result<()> {
         self.hosts[host].erase_disk()?;
         self.hosts[host].power_on()?;
-        self.prepare(host, &[host])
+        self.prepare_replacement(host)
     }
 
     /// The test's address, as the hosts see it.
@@ -137,7 +161,8 @@ impl Lab {
         let index = self.hosts.len();
         ensure!(index < HOSTS_MAX, "a lab has at most {HOSTS_MAX} hosts");
         let (name, port) = (system::host_name(index), self.network.port(index));
-        let mut host = Host::new(name, self.dir(), self.lower_dirs.clone(), port);
+        let mut host =
+            Host::new(name, self.plan.layout.scheme(), self.dir(), self.lower_dirs.clone(), port);
         let api_servers = self.hosts.iter().filter(|host| host.is_on() && host.has_api_server);
         if self.plan.layout == Layout::Kubeadm && api_servers.count() < self.plan.api_servers {
             host.has_api_server = true;

@@ -1,10 +1,12 @@
 //! Installs and starts the members in each layout. The scripts in `testing/testbed/hosts` do the work on the hosts.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 
+use super::host::Host;
 use super::lab::{Lab, Layout};
 use super::network::HOSTS_MAX;
 use crate::{ApiServer, Kubeconfig, Leaf, wait_for};
@@ -30,7 +32,7 @@ impl Lab {
         match self.plan.layout {
             Layout::Kubeadm => ["pki/etcd/ca.crt", KUBEADM_CREDENTIALS[0], KUBEADM_CREDENTIALS[1]]
                 .map(|file| self.kubeadm_dir().join(file)),
-            Layout::Systemd | Layout::Podman => ["ca.pem", "client-test.pem", "client-test.key"]
+            _ => ["ca.pem", "client-test.pem", "client-test.key"]
                 .map(|file| self.dir().join("pki").join(file)),
         }
     }
@@ -43,10 +45,20 @@ impl Lab {
         }
     }
 
+    /// Whether the members serve the v2 API, which etcd 3.6 removed.
+    pub fn has_v2_api(&self) -> bool {
+        let has_flag =
+            self.version.starts_with("3.5.") || self.plan.server.ends_with("quorate-server");
+        self.plan.layout == Layout::PlainUnit && has_flag
+    }
+
     /// Starts a host's member with its current configuration, without waiting for it.
     pub fn start_member(&self, host: usize) -> Result<()> {
         let start = match self.plan.layout {
-            Layout::Systemd => "systemctl start --no-block etcd",
+            Layout::Systemd | Layout::PlainUnit | Layout::CfsslUnit | Layout::TunedUnit => {
+                "systemctl start --no-block etcd"
+            }
+            Layout::DockerScript => "docker start etcd",
             Layout::Podman => "podman start etcd",
             Layout::Kubeadm => "systemctl start kubelet",
         };
@@ -88,7 +100,7 @@ impl Lab {
         })
     }
 
-    /// Installs the member on a host without starting it. `initial` lists the hosts of its initial cluster.
+    /// Installs the member on a host. Only Docker starts it. `initial` lists the hosts of its initial cluster.
     pub(super) fn prepare(&self, index: usize, initial: &[usize]) -> Result<()> {
         let host = &self.hosts[index];
         let (address, version) = (host.address, &self.version);
@@ -101,16 +113,64 @@ impl Lab {
             Layout::Kubeadm => {
                 return self.prepare_kubeadm(index, if initial == [index] { "" } else { &cluster });
             }
+            Layout::PlainUnit => {
+                let flag = if self.has_v2_api() { "--enable-v2" } else { "" };
+                format!("plain-unit.sh {address} '{cluster}' {flag}")
+            }
+            Layout::CfsslUnit => format!("cfssl-unit.sh {address} {cluster}"),
+            Layout::TunedUnit => format!("tuned-unit.sh {address} {cluster}"),
+            Layout::DockerScript => {
+                let urls: Vec<_> = initial.iter().map(|&n| self.hosts[n].client_url()).collect();
+                host.run(&format!("bash /opt/lab/k3s-client.sh {}", urls.join(",")))?;
+                format!("docker-script.sh {address} {cluster} {version}")
+            }
         };
-        let (name, names) =
-            (&host.name, [&host.name, &address.to_string(), "localhost", "127.0.0.1"]);
+        self.install_certificates(host)?;
+        host.run(&format!("bash /opt/lab/{script}")).map(drop)
+    }
+
+    pub(super) fn prepare_replacement(&self, index: usize) -> Result<()> {
+        let initial = match self.plan.layout {
+            Layout::Systemd | Layout::Podman | Layout::Kubeadm => vec![index],
+            Layout::PlainUnit => Vec::new(),
+            Layout::CfsslUnit | Layout::TunedUnit | Layout::DockerScript => {
+                (0..self.plan.members).collect()
+            }
+        };
+        self.prepare(index, &initial)
+    }
+
+    /// Restarts the members too, so that the flags are also gone from their command lines.
+    pub(super) fn remove_initial_flags(&self, members: &[usize]) -> Result<()> {
+        for &member in members {
+            self.prepare(member, &[])?;
+            self.hosts[member].run("systemctl daemon-reload; systemctl restart etcd")?;
+        }
+        self.wait_for_voters(members)
+    }
+
+    fn install_certificates(&self, host: &Host) -> Result<()> {
+        let (dir, files, [cert_ending, key_ending]): (_, &[&str], _) = match self.plan.layout {
+            Layout::Systemd | Layout::Podman => ("/etc/etcd/pki", &["server"], [".crt", ".key"]),
+            Layout::CfsslUnit => {
+                ("/etc/kubernetes/pki/etcd", &["server", "peer", "client"], [".pem", "-key.pem"])
+            }
+            Layout::TunedUnit => ("/etc/kubernetes/ssl", &["etcd"], [".pem", "-key.pem"]),
+            Layout::Kubeadm | Layout::PlainUnit | Layout::DockerScript => return Ok(()),
+        };
+        let (name, dir) = (&host.name, host.path(dir));
+        let names = [name, &host.address.to_string(), "localhost", "127.0.0.1"];
         let leaf = Leaf { file: name, common_name: name, names: &names, ..Leaf::default() };
-        let pair = self.pki.issue(&leaf)?;
-        let pki = host.path("/etc/etcd/pki");
-        copy(&self.pki.ca(), &pki.join("ca.crt"))?;
-        copy(&pair.cert, &pki.join("server.crt"))?;
-        copy(&pair.key, &pki.join("server.key"))?;
-        host.run(&format!("chmod 600 /etc/etcd/pki/server.key; bash /opt/lab/{script}")).map(drop)
+        copy(&self.pki.ca(), &dir.join(format!("ca{cert_ending}")))?;
+        for &file in files {
+            let pair =
+                if file == "client" { self.pki.client(file) } else { self.pki.issue(&leaf) }?;
+            let key = dir.join(format!("{file}{key_ending}"));
+            copy(&pair.cert, &dir.join(format!("{file}{cert_ending}")))?;
+            copy(&pair.key, &key)?;
+            fs::set_permissions(key, Permissions::from_mode(0o600))?;
+        }
+        Ok(())
     }
 
     fn prepare_kubeadm(&self, index: usize, cluster: &str) -> Result<()> {
@@ -145,7 +205,8 @@ impl Lab {
     }
 
     pub(super) fn start_api_server(&mut self) -> Result<()> {
-        let urls = (0..HOSTS_MAX).map(|n| format!("https://{}:2379", self.network.address(n)));
+        let scheme = self.plan.layout.scheme();
+        let urls = (0..HOSTS_MAX).map(|n| format!("{scheme}://{}:2379", self.network.address(n)));
         let [ca, cert, key] = self.credentials();
         let flags = [
             format!("--etcd-servers={}", urls.collect::<Vec<_>>().join(",")),

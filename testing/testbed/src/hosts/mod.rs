@@ -33,13 +33,17 @@
 //!
 //! # Layouts
 //!
-//! Each [`Layout`] runs etcd 3.5 or newer, or `quorate-server`, with mutual TLS. A member is named after its host.
+//! Each [`Layout`] runs etcd 3.5 or newer, or `quorate-server`. A member is named after its host.
 //!
 //! | Layout | Configuration | Data | Certificates | API server |
 //! |---|---|---|---|---|
 //! | `Systemd` | Debian's `etcd.service`, `/etc/default/etcd` | `/var/lib/etcd/default`, user `etcd` | `/etc/etcd/pki/{ca.crt,server.crt,server.key}` | [`Lab::api_server`] |
 //! | `Podman` | the flags of the container `etcd` | `/var/lib/etcd`, mounted at `/etcd-data` | the same, mounted at `/pki` | [`Lab::api_server`] |
 //! | `Kubeadm` | `/etc/kubernetes/manifests/etcd.yaml` | `/var/lib/etcd` | `/etc/kubernetes/pki/etcd` | static pods |
+//! | `PlainUnit` | `/lib/systemd/system/etcd.service` | `/opt/etcd` | none | [`Lab::api_server`] |
+//! | `CfsslUnit` | `/etc/systemd/system/etcd.service`, `/etc/etcd.env` | `/var/lib/etcd` | `/etc/kubernetes/pki/etcd/{ca,server,peer,client}.pem` | [`Lab::api_server`] |
+//! | `TunedUnit` | `/etc/systemd/system/etcd.service` | `/var/lib/etcd` | `/etc/kubernetes/ssl/{ca,etcd}.pem` | [`Lab::api_server`] |
+//! | `DockerScript` | `/srv/etcd/start.sh`, mounted in the container `etcd` | `etcd` in the volume `etcd-data` | none | [`Lab::api_server`] |
 //!
 //! In the kubeadm layout, the real kubeadm writes all certificates and manifests, and a real kubelet runs them with containerd. The
 //! members join one at a time, so `--initial-cluster` lists only the earlier ones. `kubectl` and `ctr` work on every host, but
@@ -58,6 +62,7 @@ mod informer;
 mod lab;
 mod layouts;
 mod network;
+mod s3;
 mod system;
 mod workspace;
 

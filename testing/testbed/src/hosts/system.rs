@@ -50,8 +50,9 @@ pub(super) fn create_layer(layer: &Path, network: &Network, server: &Path) -> Re
         link(&repository().join("packaging/agent").join(name), &layer.join(path))?;
     }
     link(server, &layer.join("opt/server").join(server.file_name().context("no server")?))?;
-    for name in ["kubeadm.sh", "podman.sh", "systemd.sh"] {
-        link(&script(name), &layer.join("opt/lab").join(name))?;
+    for entry in fs::read_dir(script(""))? {
+        let entry = entry?;
+        link(&entry.path(), &layer.join("opt/lab").join(entry.file_name()))?;
     }
     Ok(format!("{}:{}", layer.display(), system.canonicalize()?.display()))
 }
