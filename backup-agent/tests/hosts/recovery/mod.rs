@@ -6,3 +6,4 @@ mod guards;
 mod mistakes;
 mod operator;
 mod rancher;
+mod user_setups;

@@ -48,26 +48,36 @@ pub fn fails(host: &Host, arguments: &str, code: i32, message: &str) -> Result<(
 /// Runs the agent on a terminal. Types `typos`, and then the word that it asks for. Any further prompt reads the end of
 /// the input.
 pub fn confirm_once(host: &Host, arguments: &str, typos: &[&str]) -> Result<String> {
-    let mut terminal = host.terminal(&format!("{AGENT} {arguments}"));
+    confirm_script(host, &format!("{AGENT} {arguments}"), typos)
+}
+
+/// Like [`confirm_once`], for a script that runs the agent.
+pub fn confirm_script(host: &Host, script: &str, typos: &[&str]) -> Result<String> {
+    let mut terminal = host.terminal(script);
     let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
     let (mut keyboard, mut screen) =
         (child.stdin.take(), child.stdout.take().context("no screen")?);
     let (mut shown, mut n_answers, mut buffer) = (String::new(), 0, [0; 4096]);
     while let n_read @ 1.. = screen.read(&mut buffer)? {
         shown.push_str(&String::from_utf8_lossy(&buffer[..n_read]));
-        let questions: Vec<_> = shown.split(" to continue, or no to cancel: ").collect();
-        if questions.len() - 1 > n_answers {
-            let word = questions[n_answers].rsplit(' ').next().context("no word")?;
+        // For each prompt, the word and all later output.
+        let prompts = shown.match_indices("Type ").filter_map(|(start, text)| {
+            let (word, rest) = shown[start + text.len()..].split_once(' ')?;
+            rest.starts_with("to continue").then_some((word, rest))
+        });
+        let prompts: Vec<_> = prompts.collect();
+        if let Some(&(word, _)) = prompts.get(n_answers) {
             let keys =
                 keyboard.as_mut().with_context(|| format!("a second confirmation:\n{shown}"))?;
             writeln!(keys, "{}", typos.get(n_answers).unwrap_or(&word))?;
             n_answers += 1;
         }
-        if n_answers > typos.len() && shown.contains("\n[1/") {
+        // The first line is the echo. A second one shows that the agent has read the answer.
+        if prompts.get(typos.len()).is_some_and(|(_, rest)| rest.matches('\n').count() > 1) {
             keyboard = None;
         }
     }
-    println!("{}$ {AGENT} {arguments}\n{shown}", host.name);
+    println!("{}$ {script}\n{shown}", host.name);
     ensure!(child.wait()?.success() && n_answers == typos.len() + 1, "{shown}");
     Ok(shown)
 }

@@ -1,0 +1,313 @@
+//! The whole life of a cluster that was set up by hand: scheduled backups to S3, the loss of two
+//! hosts, a recovery without flags, its rollback, and two replacements.
+
+use std::fs::{self, File};
+use std::path::PathBuf;
+use std::process::Stdio;
+
+use anyhow::{Context, Result, ensure};
+use serde_json::Value;
+use testbed::hosts::{Host, Lab, Layout, Plan};
+use testbed::{Process, Version, wait_for};
+
+use super::operator::{
+    AGENT, NONE, confirm_script, etcd, power_off, replicated_keys, run, wait_for_no_quorum,
+};
+use crate::quorate_server;
+
+const LOST: [usize; 2] = [0, 1];
+const SURVIVOR: usize = 2;
+const COLUMNS: usize = 100;
+const PLAN_ROWS_MAX: usize = 24;
+const ROWS_MAX: usize = 45;
+/// The commands get no `--wait`, and would wait for half an hour if a member did not start.
+const TIMEOUT: &str = "timeout --foreground 240";
+const V2_KEY: &str = "http://127.0.0.1:2379/v2/keys/network/config";
+
+/// A cluster with scheduled backups, and the writes that it has acknowledged.
+struct Site {
+    _s3: Process,
+    lab: Lab,
+    layout: Layout,
+    keys: Vec<String>,
+}
+
+impl Site {
+    /// The last keys are newer than the backup, so only the survivor's data has them.
+    fn start(layout: Layout, server: PathBuf) -> Result<Self> {
+        let lab = Lab::start(Plan { api_servers: 0, ..Plan::new(layout, server) })?;
+        if matches!(layout, Layout::TunedUnit | Layout::DockerScript) {
+            let object = r#"{"apiVersion":"v1","kind":"Namespace","metadata":{"name":"default"}}"#;
+            lab.etcdctl(0, &["put", "/registry/namespaces/default", object])?;
+        }
+        let mut keys = replicated_keys(&lab, 2)?;
+        let s3 = lab.start_s3()?;
+        set_up_backups(&lab, SURVIVOR, &keys)?;
+        if lab.has_v2_api() {
+            lab.hosts[0].run(&format!("curl -fsS -X PUT {V2_KEY} -d value=10.1.0.0/16"))?;
+        }
+        keys.extend(replicated_keys(&lab, 2)?);
+        Ok(Self { _s3: s3, lab, layout, keys })
+    }
+
+    fn survivor(&self) -> &Host {
+        &self.lab.hosts[SURVIVOR]
+    }
+
+    fn lose(&mut self, hosts: &[usize]) -> Result<()> {
+        power_off(&mut self.lab, hosts)?;
+        wait_for_no_quorum(&self.lab, SURVIVOR)
+    }
+
+    /// Everything that tells the survivor's host how to run the member and its client.
+    fn settings(&self) -> Result<String> {
+        self.survivor().run(match self.layout {
+            Layout::DockerScript => {
+                "cat /srv/etcd/start.sh; systemctl cat k3s; docker ps --all --no-trunc --quiet
+                 docker inspect --format '{{.HostConfig.RestartPolicy.Name}}' etcd"
+            }
+            Layout::CfsslUnit => "systemctl cat etcd; systemctl is-enabled etcd; cat /etc/etcd.env",
+            _ => "systemctl cat etcd; systemctl is-enabled etcd",
+        })
+    }
+
+    /// Exactly these hosts vote, under their own names and URLs, and each has all the data.
+    fn check_voters(&self, voters: &[usize]) -> Result<()> {
+        self.lab.wait_for_voters(voters)?;
+        voters.iter().try_for_each(|&host| self.check_data(host))
+    }
+
+    fn check_data(&self, host: usize) -> Result<()> {
+        assert_eq!(self.lab.missing_keys(host, &self.keys)?, NONE);
+        if self.lab.has_v2_api() {
+            let node = self.lab.hosts[host].run(&format!("curl -sS {V2_KEY}"))?;
+            ensure!(node.contains(r#""value":"10.1.0.0/16""#), "the v2 key is lost: {node}");
+        }
+        Ok(())
+    }
+
+    /// Returns the screen.
+    fn recover(&self) -> Result<String> {
+        let (settings, earlier) = (self.settings()?, backups(self.survivor())?);
+        let script = format!(
+            "stty columns {COLUMNS}; cd /home/admin
+             setpriv --reuid admin --regid admin --init-groups {TIMEOUT} sudo {AGENT} recover"
+        );
+        let shown = confirm_script(self.survivor(), &script, &[])?;
+        self.check_voters(&[SURVIVOR])?;
+        check_new_backup(&self.lab, SURVIVOR, &earlier, &self.keys)?;
+        if self.layout == Layout::DockerScript {
+            assert_eq!(self.settings()?, settings);
+            ensure!(shown.contains("systemctl restart k3s"), "k3s is not mentioned");
+        }
+        Ok(shown)
+    }
+
+    fn restart_member_and_host(&mut self) -> Result<()> {
+        self.survivor().run(match self.layout {
+            // The script does not pass SIGTERM on, so a longer wait would end in SIGKILL too.
+            Layout::DockerScript => "docker restart --time 1 etcd",
+            _ => "systemctl restart etcd",
+        })?;
+        self.check_voters(&[SURVIVOR])?;
+        self.lab.hosts[SURVIVOR].power_off()?;
+        self.lab.hosts[SURVIVOR].power_on()?;
+        self.check_voters(&[SURVIVOR])
+    }
+
+    /// The old data can be read only with a quorum, so one lost host returns for a while.
+    fn undo(&mut self, old_settings: &str) -> Result<()> {
+        let discarded = self.lab.write_keys(SURVIVOR, 1)?;
+        run(self.survivor(), "recover --undo --yes")?;
+        assert_eq!(self.settings()?, old_settings);
+        self.lab.hosts[LOST[0]].power_on()?;
+        self.check_data(LOST[0])?;
+        self.check_data(SURVIVOR)?;
+        assert_eq!(self.lab.missing_keys(SURVIVOR, &discarded)?, discarded);
+        // The next recovery must not reuse the first one's export, which lacks this key.
+        self.keys.extend(self.lab.write_keys(SURVIVOR, 1)?);
+        self.lose(&LOST[..1])
+    }
+
+    /// Returns the output.
+    fn rejoin(&self, host: usize) -> Result<String> {
+        let (host, url) = (&self.lab.hosts[host], self.survivor().client_url());
+        let command = format!("{AGENT} rejoin --endpoints {url} --yes");
+        let log = self.lab.dir().join("rejoin.log");
+        let mut rejoin = host.command(&format!("exec {TIMEOUT} {command} 2>&1"));
+        let mut child = rejoin.stdin(Stdio::null()).stdout(File::create(&log)?).spawn()?;
+        if self.layout == Layout::DockerScript {
+            let mut previous = String::new();
+            let printed = wait_for("the lines to change", || {
+                let printed = fs::read_to_string(&log)?;
+                let is_complete = printed.contains("--- /") && printed == previous;
+                previous.clone_from(&printed);
+                ensure!(is_complete || child.try_wait()?.is_some(), "{printed}");
+                Ok(printed)
+            })?;
+            ensure!(child.try_wait()?.is_none(), "rejoin did not wait for an edit:\n{printed}");
+            apply_diff(host, &printed).context(printed)?;
+        }
+        let (status, printed) = (child.wait()?, fs::read_to_string(&log)?);
+        println!("{}$ {command}\n{printed}", host.name);
+        ensure!(status.success(), "rejoin failed: {status}");
+        Ok(printed)
+    }
+}
+
+fn set_up_backups(lab: &Lab, index: usize, keys: &[String]) -> Result<()> {
+    let (host, endpoint) = (&lab.hosts[index], lab.s3_endpoint());
+    host.run("umask 077; echo id > key-id; echo secret > secret-key")?;
+    let store = format!(
+        "--store s3://backups/prod --s3-endpoint {endpoint} --s3-region us-east-1 \
+         --s3-access-key-id-file key-id --s3-secret-access-key-file secret-key"
+    );
+    run(host, &format!("setup --yes {store}"))?;
+    host.run(&format!("systemctl is-enabled {AGENT}; systemctl is-active {AGENT}"))?;
+    check_new_backup(lab, index, &[], keys)
+}
+
+/// The manifests in the service's store.
+fn backups(host: &Host) -> Result<Vec<Value>> {
+    let listing: Value = serde_json::from_str(&host.run(&format!("{AGENT} list --output json"))?)?;
+    listing["backups"].as_array().cloned().context("no list of backups")
+}
+
+/// The store has a backup of the running cluster that is not in `earlier`, and includes `keys`.
+fn check_new_backup(lab: &Lab, host: usize, earlier: &[Value], keys: &[String]) -> Result<()> {
+    let last_key = keys.last().context("no keys")?;
+    let read: Value = serde_json::from_str(&lab.etcdctl(host, &["get", last_key, "-w", "json"])?)?;
+    let cluster_id = read["header"]["cluster_id"].as_u64().context("no cluster ID")?;
+    let revision = read["kvs"][0]["mod_revision"].as_u64().context("no revision")?;
+    let is_new = |backup: &Value| {
+        let source = backup["cluster_id"].as_str().map(|id| u64::from_str_radix(id, 16));
+        earlier.iter().all(|old| old["id"] != backup["id"])
+            && source == Some(Ok(cluster_id))
+            && backup["snapshot"]["revision"].as_u64() >= Some(revision)
+    };
+    let stored = backups(&lab.hosts[host])?;
+    ensure!(stored.iter().any(is_new), "no new backup of {cluster_id:x} in {stored:#?}");
+    Ok(())
+}
+
+/// Edits a file as the last diff in `printed` says: each `+` line replaces one `-` line.
+fn apply_diff(host: &Host, printed: &str) -> Result<()> {
+    let (before, diff) = printed.rsplit_once("--- /").context("no diff")?;
+    let indent = before.rsplit('\n').next().unwrap_or_default();
+    let (path, changes) = diff.split_once('\n').context("no lines")?;
+    let changes = changes.lines().map_while(|line| line.strip_prefix(indent));
+    let changes: Vec<_> = changes.take_while(|line| line.starts_with(['-', '+'])).collect();
+    let [old, new] = ['-', '+']
+        .map(|sign| changes.iter().filter_map(|line| line.strip_prefix(sign)).collect::<Vec<_>>());
+    ensure!(!old.is_empty() && old.len() == new.len(), "the lines do not form pairs");
+    let text = fs::read_to_string(host.path(path))?;
+    let mut lines: Vec<&str> = text.lines().collect();
+    for (old, new) in old.into_iter().zip(new) {
+        let line = lines.iter_mut().find(|line| **line == old);
+        *line.with_context(|| format!("/{path} has no line {old:?}"))? = new;
+    }
+    Ok(fs::write(host.path(path), lines.join("\n") + "\n")?)
+}
+
+/// How many rows of the terminal the output fills. Text that was overwritten does not count.
+fn rows(output: &str) -> usize {
+    let rows_of = |line: &str| {
+        let visible = line.trim_end_matches('\r').rsplit('\r').next().unwrap_or_default();
+        let mut parts = visible.split("\x1b[");
+        let start = parts.next().unwrap_or_default().chars().count();
+        let after_escape =
+            |part: &str| part.chars().skip_while(|c| !c.is_ascii_alphabetic()).skip(1).count();
+        (start + parts.map(after_escape).sum::<usize>()).div_ceil(COLUMNS).max(1)
+    };
+    output.lines().map(rows_of).sum()
+}
+
+fn check_lengths(recovery: &str, rejoins: &[String]) -> Result<()> {
+    let prompt = recovery.find("\nType ").context("no prompt")?;
+    let prompt_end = prompt + recovery[prompt + 1..].find('\n').context("no answer")?;
+    let (plan, all) = (rows(&recovery[..=prompt_end]), rows(recovery));
+    let rejoins: Vec<_> = rejoins.iter().map(|printed| rows(printed)).collect();
+    ensure!(
+        plan <= PLAN_ROWS_MAX && all <= ROWS_MAX && rejoins.iter().all(|&n| n <= ROWS_MAX),
+        "too many lines: recover has {plan} up to the prompt and {all} in all, rejoin {rejoins:?}"
+    );
+    Ok(())
+}
+
+fn two_hosts_are_lost(layout: Layout, server: PathBuf) -> Result<()> {
+    let mut site = Site::start(layout, server)?;
+    let settings = site.settings()?;
+    site.lose(&LOST)?;
+    let shown = site.recover()?;
+    site.restart_member_and_host()?;
+    site.undo(&settings)?;
+    site.recover()?;
+
+    // One replacement has the name and address of a lost host, and the other has new ones.
+    site.lab.wipe(LOST[0])?;
+    let fourth = site.lab.add_replacement()?;
+    let rejoins = [site.rejoin(LOST[0])?, site.rejoin(fourth)?];
+    site.keys.extend(site.lab.write_keys(fourth, 1)?);
+    site.check_voters(&[SURVIVOR, LOST[0], fourth])?;
+    check_lengths(&shown, &rejoins)
+}
+
+/// Generates one test for each layout and server.
+macro_rules! cases {
+    ($($(#[$ignore:meta])? $name:ident: $layout:ident, $server:expr;)*) => {
+        $(#[test]
+        $(#[$ignore])?
+        fn $name() -> Result<()> {
+            two_hosts_are_lost(Layout::$layout, $server)
+        })*
+    };
+}
+
+cases! {
+    docker_script_etcd_3_5: DockerScript, etcd(Version::V3_5_1);
+    #[ignore = "runs with --full"] docker_script_etcd_3_7: DockerScript, etcd(Version::V3_7_4);
+    #[ignore = "runs with --full"] docker_script_quorate: DockerScript, quorate_server();
+    plain_unit_etcd_3_5: PlainUnit, etcd(Version::V3_5_1);
+    #[ignore = "runs with --full"] plain_unit_etcd_3_7: PlainUnit, etcd(Version::V3_7_4);
+    #[ignore = "runs with --full"] plain_unit_quorate: PlainUnit, quorate_server();
+    #[ignore = "runs with --full"] cfssl_unit_etcd_3_5: CfsslUnit, etcd(Version::V3_5_1);
+    #[ignore = "runs with --full"] cfssl_unit_etcd_3_7: CfsslUnit, etcd(Version::V3_7_4);
+    #[ignore = "runs with --full"] cfssl_unit_quorate: CfsslUnit, quorate_server();
+    #[ignore = "runs with --full"] tuned_unit_etcd_3_5: TunedUnit, etcd(Version::V3_5_1);
+    #[ignore = "runs with --full"] tuned_unit_etcd_3_7: TunedUnit, etcd(Version::V3_7_4);
+    #[ignore = "runs with --full"] tuned_unit_quorate: TunedUnit, quorate_server();
+}
+
+/// No process shows how the member runs, so the container and its script are the only evidence.
+#[test]
+fn a_stopped_container_is_recovered() -> Result<()> {
+    let mut site = Site::start(Layout::DockerScript, etcd(Version::V3_5_1))?;
+    site.lose(&LOST)?;
+    site.survivor().run("docker stop --time 1 etcd")?;
+    let shown = site.recover()?;
+    site.restart_member_and_host()?;
+    check_lengths(&shown, &[])
+}
+
+#[test]
+fn a_member_under_nohup_is_backed_up() -> Result<()> {
+    let plan = Plan::new(Layout::CfsslUnit, etcd(Version::V3_5_1));
+    let lab = Lab::start(Plan { members: 1, api_servers: 0, ..plan })?;
+    // The hosts have no logind, which would create the scope of a login session.
+    lab.hosts[0].run(
+        r#"member=$(ps -ww -o args= -C etcd)
+        systemctl disable --now etcd
+        rm -r /etc/systemd/system/etcd.service /etc/etcd.env /var/lib/etcd
+        systemctl daemon-reload
+        login='systemd-run --scope --slice user-0.slice --unit session-1.scope'
+        ssh node1 "$login nohup $member > nohup.out 2>&1 < /dev/null &""#,
+    )?;
+    let mut keys = lab.write_keys(0, 1)?;
+    let _s3 = lab.start_s3()?;
+    set_up_backups(&lab, 0, &keys)?;
+
+    let earlier = backups(&lab.hosts[0])?;
+    keys.extend(lab.write_keys(0, 1)?);
+    run(&lab.hosts[0], "backup now")?;
+    check_new_backup(&lab, 0, &earlier, &keys)
+}
