@@ -4,13 +4,12 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
-use serde_yaml_ng::Value;
 
 use crate::detection::host_root;
 use crate::host::{Host, file_name};
-use crate::installation::{Setting, SettingSource};
-use crate::launch::{Launch, scalar};
-use crate::sources::{Service, start_command, unit_files};
+use crate::installation::{Product, SettingSource};
+use crate::launch::Launch;
+use crate::sources::{ProductSettings, Service, start_command, unit_files};
 use crate::syntax::parse_flags;
 
 const PROGRAMS: [&str; 3] = ["k3s", "rke2", "kube-apiserver"];
@@ -42,7 +41,8 @@ pub fn local_clients_in(root: &Path) -> Vec<LocalClient> {
 }
 
 fn program(command: &[String]) -> Option<&str> {
-    command.first().map(file_name).filter(|name| PROGRAMS.contains(name))
+    let is_agent = command.get(1).is_some_and(|subcommand| subcommand == "agent");
+    command.first().map(file_name).filter(|name| PROGRAMS.contains(name) && !is_agent)
 }
 
 /// `None` if the unit is not a client of an external etcd cluster.
@@ -50,10 +50,15 @@ pub(crate) fn client(host: &Host, unit: &str) -> Option<LocalClient> {
     let service = Service::load(host, unit, &[]).filter(|service| !service.is_masked)?;
     let launch = service.launch(host)?;
     let name = program(&launch.args)?;
-    let (list, file) = match name {
-        "kube-apiserver" => flag(host, &launch, &["etcd-servers"])?,
-        _ => datastore(host, name, &launch)?,
+    let (list, config_file) = match name {
+        "k3s" => datastore(host, Product::K3s, &service)?,
+        "rke2" => datastore(host, Product::Rke2, &service)?,
+        _ => {
+            let mut flags = parse_flags(&launch.args).into_iter();
+            (flags.rfind(|flag| flag.name == "etcd-servers")?.value, None)
+        }
     };
+    let file = config_file.or_else(|| file_with(host, &launch, &list))?;
     // Any other scheme is an SQL or NATS data source, which may contain a password.
     let endpoint = |url: &str| {
         let (scheme, rest) = url.split_once("://")?;
@@ -66,54 +71,24 @@ pub(crate) fn client(host: &Host, unit: &str) -> Option<LocalClient> {
     (!endpoints.is_empty()).then_some(LocalClient { name, unit, endpoints, file })
 }
 
-/// The datastore endpoint of a k3s or RKE2 server, and the file that sets it.
-fn datastore(host: &Host, product: &str, launch: &Launch) -> Option<(String, PathBuf)> {
-    launch.args.iter().find(|arg| *arg == "server")?;
-    let given = |flags: &[&str], suffix: &str| {
-        flag(host, launch, flags).or_else(|| {
-            let variable =
-                launch.environment.get(&format!("{}_{suffix}", product.to_uppercase()))?;
-            Some((variable.value.clone(), source_file(variable)?))
-        })
-    };
-    let config = given(&["config", "c"], "CONFIG_FILE")
-        .map_or_else(|| format!("/etc/rancher/{product}/config.yaml"), |(path, _)| path);
-    let setting = |flags: &[&str], suffix| {
-        given(flags, suffix).or_else(|| configured(host, &config, flags[0]))
-    };
-    let data_dir = setting(&["data-dir", "d"], "DATA_DIR")
-        .map_or_else(|| format!("/var/lib/rancher/{product}"), |(path, _)| path);
+/// The datastore endpoint of a k3s or RKE2 server, and its config file unless the unit sets it.
+fn datastore(host: &Host, product: Product, unit: &Service) -> Option<(String, Option<PathBuf>)> {
+    let settings = ProductSettings::of(host, product, Some(unit));
     // A server that has embedded etcd's data on disk ignores the endpoint.
-    let is_embedded = host.exists(&host.path(data_dir).join("server/db/etcd/member/wal"));
-    setting(&["datastore-endpoint"], "DATASTORE_ENDPOINT").filter(|_| !is_embedded)
+    let is_embedded =
+        host.exists(&host.path(settings.data_dir()).join("server/db/etcd/member/wal"));
+    let list = settings.get("datastore-endpoint").filter(|_| !is_embedded)?;
+    Some((list.to_owned(), settings.config_file("datastore-endpoint")))
 }
 
-/// A flag's value and its file, which is a variable's file if `ExecStart=` only expands that variable.
-fn flag(host: &Host, launch: &Launch, names: &[&str]) -> Option<(String, PathBuf)> {
-    let flag = parse_flags(&launch.args).into_iter().rfind(|flag| names.contains(&&*flag.name))?;
-    let unit = launch.file.clone()?;
-    let is_literal = host.peek(&unit).contains(&flag.value);
-    let mut variables = launch.environment.values().filter(|_| !is_literal);
-    let variable = variables.find(|variable| variable.value.contains(&flag.value));
-    Some((flag.value, variable.and_then(source_file).unwrap_or(unit)))
-}
-
-fn source_file(variable: &Setting) -> Option<PathBuf> {
-    match &variable.source {
-        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
-        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
-            Some(file.clone())
-        }
+/// The file of `ExecStart=` if it has this text, or else the file of a variable that has it.
+fn file_with(host: &Host, launch: &Launch, text: &str) -> Option<PathBuf> {
+    let is_literal = launch.args.iter().any(|arg| arg.contains(text))
+        && launch.file.as_ref().is_some_and(|unit| host.peek(unit).contains(text));
+    let variable = launch.environment.values().find(|variable| variable.value.contains(text));
+    match variable.filter(|_| !is_literal).map(|variable| &variable.source) {
+        Some(SettingSource::Variable { file }) => file.clone(),
+        Some(SettingSource::EnvironmentFile { file }) => Some(file.clone()),
+        _ => launch.file.clone(),
     }
-}
-
-/// Files in `config.yaml.d` override `config.yaml`, in alphabetical order.
-fn configured(host: &Host, config: &str, key: &str) -> Option<(String, PathBuf)> {
-    let mut files = host.list(&host.path(format!("{config}.d"))).unwrap_or_default();
-    files.retain(|file| file_name(file).ends_with(".yaml") || file_name(file).ends_with(".yml"));
-    files.insert(0, host.path(config));
-    files.into_iter().rev().find_map(|file| {
-        let document: Value = serde_yaml_ng::from_str(&host.read(&file, None).ok()?).ok()?;
-        Some((scalar(document.get(key)?)?, file))
-    })
 }

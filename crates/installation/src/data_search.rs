@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use crate::candidate::Candidate;
 use crate::host::{Host, file_name, ownership};
-use crate::installation::{Owner, Setting, SettingSource};
+use crate::installation::{Kind, Owner, Setting, SettingSource};
 use crate::launch::is_unknown;
 
 /// How far below a mount or a working directory the data directory may be.
@@ -53,7 +53,8 @@ fn search(host: &Host, candidate: &Candidate, root: &Path) -> Vec<(PathBuf, Owne
         return Vec::new();
     };
     // Any user could create a data directory below a mount such as /home, but not in a named volume.
-    let is_volume = top.ancestors().any(|dir| dir.ends_with("_data"));
+    let is_volume =
+        candidate.kind == Kind::Container && top.ancestors().any(|dir| dir.ends_with("_data"));
     let is_trusted = |owner: &Owner| is_volume || host.trusts(owner.uid, candidate.launch.owner);
     let (mut found, mut budget) = (Vec::new(), MAX_ENTRIES);
     let mut pending = VecDeque::from([PathBuf::new()]);

@@ -28,8 +28,8 @@ pub struct ProductSettings {
     pub program: &'static str,
     /// What the unit sets through variables and then flags, by long flag name. The last one wins.
     pub flags: Vec<(String, String)>,
-    /// From `config.yaml` and its `.d` directory.
-    configured: BTreeMap<String, String>,
+    /// From `config.yaml` and its `.d` directory, each with its file.
+    configured: BTreeMap<String, (String, PathBuf)>,
     /// Whether the unit starts a server, and all of its files could be read.
     is_known_server: bool,
 }
@@ -44,10 +44,23 @@ impl ProductSettings {
     /// The effective value of a setting. A list in a config file yields its first entry.
     pub fn get(&self, name: &str) -> Option<&str> {
         let flag = self.flags.iter().rfind(|(flag, _)| flag == name).map(|(_, value)| value);
-        flag.or(self.configured.get(name)).map(String::as_str).filter(|value| !value.is_empty())
+        let configured = self.configured.get(name).map(|(value, _)| value);
+        flag.or(configured).map(String::as_str).filter(|value| !value.is_empty())
     }
 
-    fn of(host: &Host, product: Product, service: Option<&Service>) -> Self {
+    /// The config file that decides a setting. `None` if the unit sets it.
+    pub(crate) fn config_file(&self, name: &str) -> Option<PathBuf> {
+        let is_overridden = self.flags.iter().any(|(flag, _)| flag == name);
+        self.configured.get(name).filter(|_| !is_overridden).map(|(_, file)| file.clone())
+    }
+
+    /// The product's data directory, as the host writes it.
+    pub(crate) fn data_dir(&self) -> PathBuf {
+        let default = Path::new("/var/lib/rancher").join(self.program);
+        self.get("data-dir").map_or(default, PathBuf::from)
+    }
+
+    pub(crate) fn of(host: &Host, product: Product, service: Option<&Service>) -> Self {
         let program = if product == Product::K3s { "k3s" } else { "rke2" };
         let launch = service.and_then(|service| service.launch(host)).unwrap_or_default();
         let variables = VARIABLES.iter().filter_map(|(name, suffix)| {
@@ -85,7 +98,9 @@ impl ProductSettings {
                     self.is_known_server &= parsed.is_ok();
                     let entries = parsed.ok().flatten().into_iter().flatten();
                     self.configured
-                        .extend(entries.filter_map(|(key, value)| Some((key, first(&value)?))));
+                        .extend(entries.filter_map(|(key, value)| {
+                            Some((key, (first(&value)?, file.clone())))
+                        }));
                 }
                 Err(ReadError::Missing) => {}
                 Err(error) => {
@@ -118,8 +133,7 @@ fn find(host: &Host, product: Product) -> Option<Candidate> {
     };
     let service = Service::load(host, unit, &[]);
     let settings = ProductSettings::of(host, product, service.as_ref());
-    let default = Path::new("/var/lib/rancher").join(settings.program);
-    let data_dir = settings.get("data-dir").map_or(default, PathBuf::from);
+    let data_dir = settings.data_dir();
     let config = data_dir.join("server/db/etcd/config");
     let file = host.path(&config);
     let (origin, args) = if !matches!(host.trusted(&file, None), Err(ReadError::Missing)) {
