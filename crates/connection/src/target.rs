@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use quorate_client::{Client, Config, Obstacle, Patience, Tls, diagnose};
 use quorate_installation::{
-    DetectError, Detection, Installation, ProblemKind, UntrustedListener, detect, foreign_listener,
-    untrusted_listener,
+    DetectError, Detection, HELD_BY_RECOVERY, Installation, ProblemKind, UntrustedListener, detect,
+    foreign_listener, host_root, is_held_by_recovery, untrusted_listener,
 };
 
 use crate::etcdctl::EtcdctlVariables;
@@ -98,6 +98,9 @@ impl Target {
         }
         let mut notes = vec![format!("using this host's member {member} at {endpoint}")];
         notes.extend(warnings);
+        if member.pid.is_none() && is_held_by_recovery(&host_root()) {
+            notes.push(HELD_BY_RECOVERY.to_owned());
+        }
         Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
     }
 

@@ -4,7 +4,9 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer};
 use crate::terminal::print_line;
 use quorate_cluster::plan::shell_word;
-use quorate_installation::{Control, Detection, Installation, Server};
+use quorate_installation::{
+    Control, Detection, HELD_BY_RECOVERY, Installation, Server, host_root, is_held_by_recovery,
+};
 use std::path::Path;
 
 /// Shows the members on this host: endpoints, credentials, data directory and service
@@ -40,6 +42,9 @@ fn print_text(detection: &Detection) {
             print_line(format!("  {label:<12} {}", value.replace(char::is_control, "\u{fffd}")));
         }
     }
+    if is_held_by_recovery(&host_root()) {
+        print_line(format!("\n{HELD_BY_RECOVERY}"));
+    }
     // Without a member, the error lists the problems.
     if !detection.installations.is_empty() && !detection.problems.is_empty() {
         print_line("\nNotes:");
@@ -54,17 +59,21 @@ fn rows(member: &Installation) -> Vec<(&'static str, String)> {
         Server::Unknown => "",
     };
     let quota = member.quota_bytes.map(|bytes| format!("{bytes} bytes"));
+    let default_quota = if member.has_unknown_settings { "" } else { "2 GiB (default)" };
+    let unknown = "unknown until the member runs, because its start-up is not understood";
     let owner = member.owner.map(|owner| format!("user {}, group {}", owner.uid, owner.gid));
     let (stop, start) = commands(member);
     vec![
         ("server", server.to_owned()),
         ("found in", member.evidence.join(", ")),
+        ("script", member.start_script.as_deref().map(quote).unwrap_or_default()),
+        ("settings", if member.has_unknown_settings { unknown } else { "" }.to_owned()),
         ("endpoints", member.endpoints.join(", ")),
         ("peer URLs", member.peer_urls.join(", ")),
         ("metrics", member.metrics_urls.join(", ")),
         ("WAL", member.wal_dir.as_deref().map(quote).unwrap_or_default()),
         ("runs as", owner.unwrap_or_default()),
-        ("quota", quota.unwrap_or_else(|| "2 GiB (default)".to_owned())),
+        ("quota", quota.unwrap_or_else(|| default_quota.to_owned())),
         ("stop", stop),
         ("start", start),
         ("connect", flags(member)),

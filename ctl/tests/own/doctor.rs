@@ -444,3 +444,17 @@ fn failure_to_check_exits_with_3() {
         assert_eq!(ctl(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
     }
 }
+
+#[test]
+fn an_unfinished_recovery_explains_a_silent_member() {
+    let root = tempfile::tempdir().unwrap();
+    let drop_ins = root.path().join("etc/systemd/system/etcd.service.d");
+    std::fs::create_dir_all(&drop_ins).unwrap();
+    std::fs::write(drop_ins.join("zz-quorate-stopped.conf"), "").unwrap();
+    let endpoint = format!("--endpoints=127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
+    command.args(["doctor", "-w", "json", &endpoint]).env("QUORATE_HOST_ROOT", root.path());
+    let report: Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();
+    let advice = entry(&report, "findings", "reachable").unwrap()["advice"].as_str().unwrap();
+    assert!(advice.contains("sudo quorate-backup-agent recover"), "{advice}");
+}

@@ -9,8 +9,9 @@ use crate::terminal;
 use quorate_cluster::audit::{
     AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method,
 };
-use quorate_cluster::findings::{Report, Thresholds, evaluate};
+use quorate_cluster::findings::{Finding, Report, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
+use quorate_installation::{HELD_BY_RECOVERY, host_root, is_held_by_recovery};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -69,7 +70,15 @@ pub(super) struct Diagnosis<'a> {
 
 impl<'a> Diagnosis<'a> {
     pub(super) fn of(cluster: &'a ClusterSnapshot, thresholds: &Thresholds) -> Self {
-        let report = evaluate(cluster, thresholds);
+        let mut report = evaluate(cluster, thresholds);
+        let is_silence = |finding: &&mut Finding| {
+            (finding.rule, finding.subject.as_str()) == ("reachable", "silent")
+        };
+        if let Some(finding) = report.findings.iter_mut().find(is_silence)
+            && is_held_by_recovery(&host_root())
+        {
+            HELD_BY_RECOVERY.clone_into(&mut finding.advice);
+        }
         let exit_code = report.exit_code(cluster);
         let verdict = match exit_code {
             0 => "healthy",
