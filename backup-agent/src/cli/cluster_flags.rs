@@ -125,11 +125,6 @@ async fn client(config: Config) -> Result<Client> {
 }
 
 impl AccessFlags {
-    /// Creates a client for other endpoints.
-    pub async fn connect(&self, endpoints: Vec<String>) -> Result<Client> {
-        client(self.config(endpoints)?).await
-    }
-
     /// The client configuration for other endpoints. `ETCDCTL_*` variables fill in missing TLS files and credentials.
     pub fn config(&self, endpoints: Vec<String>) -> Result<Config> {
         Ok(EtcdctlVariables::from_env().complete(self.own_config(endpoints)?))

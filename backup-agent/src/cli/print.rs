@@ -2,7 +2,10 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+use quorate_cluster::text::is_drawn;
 use serde::Serialize;
+
+const WIDTH: usize = 100;
 
 pub fn json(value: &impl Serialize) {
     match serde_json::to_string_pretty(value) {
@@ -36,6 +39,27 @@ pub fn table_text<const N: usize>(header: [&str; N], rows: &[[String; N]]) -> St
     text
 }
 
+/// Wraps a paragraph at the terminal's width, or at 100 columns. Further lines are indented as far as
+/// `label` reaches. A word is never split, so paths and URLs can be copied.
+pub fn wrap(label: &str, text: &str) -> String {
+    let columns = rustix::termios::tcgetwinsize(std::io::stdout()).map_or(0, |size| size.ws_col);
+    let width = if columns == 0 { WIDTH } else { usize::from(columns).min(WIDTH) };
+    let indent = label.chars().count();
+    let (mut wrapped, mut column) = (label.to_owned(), indent);
+    for word in text.split_whitespace() {
+        let word: String = word.chars().filter(|letter| is_drawn(*letter)).collect();
+        let length = word.chars().count();
+        if column > indent {
+            let fits = column + 1 + length <= width;
+            wrapped.push_str(&if fits { " ".to_owned() } else { format!("\n{:indent$}", "") });
+            column = if fits { column + 1 } else { indent };
+        }
+        wrapped.push_str(&word);
+        column += length;
+    }
+    wrapped + "\n"
+}
+
 /// Formats a size, such as `20.5 KiB`.
 pub fn bytes(size: u64) -> String {
     const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
@@ -61,6 +85,15 @@ mod tests {
     fn aligns_columns() {
         let rows = [["a".into(), "bbbb".into()], ["cccc".into(), "d".into()]];
         assert_eq!(table_text(["X", "Y"], &rows), "X     Y\na     bbbb\ncccc  d\n");
+    }
+
+    #[test]
+    fn wraps_between_words_under_the_label() {
+        let path = "p".repeat(120);
+        assert_eq!(
+            wrap("To  ", &format!("a b {path} \x1bc")),
+            format!("To  a b\n    {path}\n    c\n")
+        );
     }
 
     #[test]

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use serde::Serialize;
 
 use super::flags::{OptionalStoreFlags, Output};
@@ -19,7 +18,7 @@ use crate::format::manifest::Manifest;
 use crate::format::timeline_name::selector;
 use crate::resolve::{self, Materialized, resolve};
 use crate::restore::data_dir::{
-    RestoredMember, Target, bind_to_state, quota_for, restore, token_for,
+    RestoredMember, Target, bind_to_state, parse_initial_cluster, quota_for, restore, token_for,
 };
 use crate::store::SnapshotStore;
 use crate::system::spool::Spool;
@@ -159,16 +158,6 @@ fn member_path(own: &Path, target: &Target, name: &str) -> String {
         () => own.clone(),
     };
     path.display().to_string()
-}
-
-/// Reads `name=url,name=url`.
-pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
-    InitialCluster::parse(text).map_err(|error| {
-        AgentError::configuration(
-            format!("--initial-cluster: {error}"),
-            "Specify name=http://host:2380 for every member, separated by commas.",
-        )
-    })
 }
 
 /// The arguments that select `revision`, built on `base`.

@@ -207,9 +207,9 @@ fn uses_settings(command: &Command, name: &str, matches: &ArgMatches) -> bool {
     match name {
         "setup" => false,
         "rejoin" => true,
-        "recover" => {
-            !RecoverCommand::from_arg_matches(matches).is_ok_and(|it| it.is_manual_without_backup())
-        }
+        "recover" => RecoverCommand::from_arg_matches(matches)
+            .ok()
+            .is_none_or(|it| it.may_use_service_store()),
         _ => command.find_subcommand(name).is_some_and(|it| has_flag(it, "store")),
     }
 }

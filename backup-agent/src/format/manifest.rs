@@ -202,6 +202,12 @@ pub struct MemberFacts {
     pub is_learner: bool,
 }
 
+impl MemberFacts {
+    pub fn numeric_id(&self) -> u64 {
+        u64::from_str_radix(&self.id, 16).unwrap_or_default()
+    }
+}
+
 #[derive(Serialize)]
 struct EnvelopeOut<'a> {
     format: &'a str,

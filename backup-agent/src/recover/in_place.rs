@@ -2,11 +2,12 @@
 
 use std::path::PathBuf;
 
-use quorate_installation::{Control, Product};
+use quorate_cluster::membership::is_majority;
+use quorate_installation::LocalClient;
 use serde::{Deserialize, Serialize};
 
 use super::edit::{Change, Reconfiguration};
-use super::host::{ControlPlane, Destination, MemberSetup, kept_path, old_name};
+use super::host::{ControlPlane, Destination, MemberSetup};
 use super::inventory::Inventory;
 use super::request::{MemberTarget, RecoverRequest};
 use crate::error::Result;
@@ -43,6 +44,11 @@ pub struct HostPlan {
     pub log_end: Option<(u64, u64)>,
     /// The member was started without data and has formed a new cluster. That cluster's quorum does not block the recovery.
     pub is_standalone: bool,
+    /// The services on this host that use the lost cluster.
+    #[serde(default)]
+    pub clients: Vec<LocalClient>,
+    #[serde(default)]
+    pub has_backup_service: bool,
 }
 
 /// A new ID for a recovery or a rejoin.
@@ -88,20 +94,17 @@ impl InPlace {
         self.members().nth(index).expect("the request has one member for each of these")
     }
 
+    /// This host's member, which is restored.
+    pub fn first(&self) -> &MemberSetup {
+        self.member(0).1
+    }
+
     pub fn source(&self) -> Option<(&HostPlan, &MemberSetup)> {
         self.members().find(|(_, member)| Some(member.name()) == self.source_member.as_deref())
     }
 
     pub fn control_planes(&self) -> impl Iterator<Item = (&HostPlan, &ControlPlane)> {
         self.hosts.iter().filter_map(|host| Some((host, host.control_plane.as_ref()?)))
-    }
-
-    /// The product that embeds etcd, and therefore has to restore it.
-    pub fn product(&self) -> Option<Product> {
-        match self.member(0).1.installation.control {
-            Control::Embedded { product, .. } => Some(product),
-            _ => None,
-        }
     }
 
     /// The edits of the member at `index`.
@@ -111,20 +114,11 @@ impl InPlace {
         index: usize,
     ) -> Result<Reconfiguration> {
         let (_, member) = self.member(index);
+        if member.is_embedded() {
+            return Ok(Reconfiguration::default());
+        }
         let cluster = request.initial_cluster(index + 1);
         Reconfiguration::plan(member, &Change::for_member(member, cluster, request.quota_bytes))
-    }
-
-    /// The edits of all members, as diffs.
-    pub fn edits(&self, request: &RecoverRequest) -> Result<Vec<String>> {
-        let mut lines = Vec::new();
-        for (index, (_, member)) in self.members().enumerate().filter(|_| self.product().is_none())
-        {
-            let diff = self.reconfiguration(request, index)?.diff(member);
-            lines.extend((!diff.is_empty()).then(|| format!("on {}:", member.name())));
-            lines.extend(diff.into_iter().map(|line| format!("  {line}")));
-        }
-        Ok(lines)
     }
 
     /// The old members whose addresses are on none of the hosts.
@@ -138,73 +132,6 @@ impl InPlace {
     /// Whether these old members are a majority of the old voters.
     pub fn is_majority<'a>(&self, members: impl IntoIterator<Item = &'a MemberFacts>) -> bool {
         let n_voters = self.old_members.iter().filter(|member| !member.is_learner).count();
-        members.into_iter().filter(|member| !member.is_learner).count() * 2 > n_voters
+        is_majority(members.into_iter().filter(|member| !member.is_learner).count(), n_voters)
     }
-
-    /// A member that does not respond may be down or cut off, and only the operator can tell which.
-    pub fn partition_warning(&self) -> Option<String> {
-        let unreached = self.unreached();
-        let names: Vec<_> = unreached.iter().map(|member| member.name.as_str()).collect();
-        self.is_majority(unreached.iter().copied()).then(|| {
-            format!(
-                "Warning: make sure that these members are down, and not just cut off from this host: {}. If they are running, they still have \
-                 a quorum, and two clusters would accept writes.",
-                names.join(", ")
-            )
-        })
-    }
-
-    /// What is left for the operator to do.
-    pub fn afterwards(&self) -> Vec<String> {
-        let mut lines = Vec::new();
-        let lost = self.unreached();
-        let names: Vec<_> = lost.iter().map(|member| member.name.as_str()).collect();
-        let n_members = self.members().count();
-        if n_members < self.inventory.members().len() {
-            let endpoint = self.member(0).1.client_url().map_or("URL", String::as_str);
-            lines.push(format!(
-                "The cluster has {n_members} of its former {} members. To add a host, run this on it: sudo quorate-backup-agent rejoin \
-                 --endpoints {endpoint}",
-                self.inventory.members().len()
-            ));
-        }
-        if !lost.is_empty() {
-            lines.push(format!(
-                "Not reached: {}. Their old members start again when their hosts boot, and a majority of them would accept writes to the \
-                 old data. Keep those hosts off, or bring them back one at a time and run `rejoin` on each.",
-                names.join(", ")
-            ));
-            lines.push(
-                "Remove the lost members from the endpoints of your clients. For the backup service, run `quorate-backup-agent setup \
-                 --endpoints URLS`."
-                    .to_owned(),
-            );
-        }
-        if self.control_planes().next().is_some() {
-            lines.push(
-                "Kubernetes: restart the kubelet on every worker, and the API server, controller manager and scheduler on every control \
-                 plane host that was not reached. Remove the nodes that are gone with `kubectl delete node`."
-                    .to_owned(),
-            );
-        }
-        lines.extend(self.members().flat_map(|(_, member)| leftovers(&self.id, member)));
-        lines
-    }
-}
-
-/// Notes for the operator: which of the member's old files are kept, and what could restore its old settings.
-pub fn leftovers(id: &str, member: &MemberSetup) -> Vec<String> {
-    let name = member.name();
-    let mut lines = vec![format!(
-        "On {name}, any old data is in {}: keep it until a fresh backup has passed a drill. If a tool generates the settings, make \
-         the same edits there.",
-        kept_path(id, member).display()
-    )];
-    if let Control::Container { name: container, .. } = &member.installation.control {
-        let old = old_name(id, container);
-        lines.push(format!(
-            "On {name}, remove the container {old} then, if it exists. Never start it."
-        ));
-    }
-    lines
 }

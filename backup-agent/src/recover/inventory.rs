@@ -131,7 +131,7 @@ impl Inventory {
     /// Term and index of the last entry of a survivor's log.
     pub fn log_end(&self) -> Option<(u64, u64)> {
         match self {
-            Self::Survivor(survivor) => Some((survivor.last_term, survivor.last_index)),
+            Self::Survivor(survivor) => Some(survivor.log_end()),
             Self::Backup(_) => None,
         }
     }
@@ -154,6 +154,16 @@ impl Inventory {
 }
 
 impl SurvivorFacts {
+    /// Term and index of the last entry.
+    pub fn log_end(&self) -> (u64, u64) {
+        (self.last_term, self.last_index)
+    }
+
+    /// The member's own record.
+    pub fn own(&self) -> Option<&MemberFacts> {
+        self.members.iter().find(|member| member.id == self.member_id)
+    }
+
     /// The highest revision that replaying the log may reach.
     pub fn revision_max(&self) -> i64 {
         self.database_revision.unwrap_or_default().saturating_add_unsigned(self.n_writes)

@@ -10,17 +10,26 @@ use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
 use super::request::{MemberTarget, RecoverRequest};
-use super::steps::{STOPPING, build};
+use super::steps::StepId;
 use crate::error::{AgentError, Result};
 use crate::system::durable::sync_parent;
 
 /// Version 2 is written only for an in-place recovery, which a release that knows only version 1 must not resume.
 const FORMAT_VERSION: u32 = 2;
-/// The pseudo-step that records the rollback of an in-place recovery.
-pub(super) const ROLLBACK: &str = "rollback";
-/// The pseudo-step that marks an in-place recovery as finished. The last real step cannot do that, because the list of
-/// steps depends on whether a run has a store.
-pub(super) const FINISH: &str = "finish";
+
+/// How far a recovery has come.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Phase {
+    /// Nothing outside the work directory has changed.
+    Preparing,
+    /// Members have been stopped, or a data directory has been written.
+    Restoring,
+    /// The recovered cluster has started, and may have writes that a rollback would discard.
+    Serving,
+    Finished,
+    RollingBack,
+    RolledBack,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -44,7 +53,7 @@ enum Line {
 /// A step's state according to the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepRecord {
-    pub id: String,
+    id: String,
     pub progress: Progress,
     /// When the last attempt started.
     pub started_at: Timestamp,
@@ -108,21 +117,20 @@ impl Journal {
     fn allows(&self, new: &RecoverRequest) -> bool {
         let old = &self.request;
         let is_same_target = old.data_dir == new.data_dir && old.bump_revision == new.bump_revision;
-        let is_closed = self.progress("confirm") == Some(Progress::Checked);
         old.source == new.source
             && old.token == new.token
-            && (is_same_target || self.has_changed_nothing())
-            && (new.members.len() <= old.members.len() || !is_closed)
+            && (is_same_target || self.phase() == Phase::Preparing)
+            && (new.members.len() <= old.members.len() || !self.is_done(&StepId::Confirm))
     }
 
     /// Members that are part of the new cluster must keep their name, peer URLs and position. The others may change.
     fn check_members(&self, new: &RecoverRequest) -> Result<()> {
         for (index, old) in self.request.members.iter().enumerate() {
             let has_joined = match index {
-                0 => !self.has_changed_nothing(),
+                0 => self.phase() != Phase::Preparing,
                 // An in-place recovery removes a voter that is left out, if it is down.
                 _ if new.in_place.is_some() => false,
-                _ => self.progress(&format!("join-{}", old.name)) == Some(Progress::Checked),
+                _ => self.is_done(&StepId::Join(old.name.clone())),
             };
             if has_joined && !new.members.get(index).is_some_and(|new| new.is_same_member(old)) {
                 return Err(MemberTarget::has_joined(&old.name, &old.peer_urls));
@@ -131,19 +139,36 @@ impl Journal {
         Ok(())
     }
 
-    /// True until the first member's data directory has been written.
-    pub fn has_changed_nothing(&self) -> bool {
-        match self.progress("restore") {
-            None => true,
-            Some(Progress::Checked) => false,
-            Some(_) => !self.request.data_dir.join("member").exists(),
+    pub fn phase(&self) -> Phase {
+        let has_begun = |step| self.record(&step).is_some();
+        let last_step = match &self.request {
+            // The list of steps depends on whether a run has a store, so its end is marked.
+            RecoverRequest { in_place: Some(_), .. } => StepId::Finish,
+            request if request.is_online() => StepId::Confirm,
+            _ => StepId::Restore,
+        };
+        let is_undone = |step: &StepRecord| step.progress == Progress::Undone;
+        match self.progress(&StepId::Rollback) {
+            Some(Progress::Undone) => Phase::RolledBack,
+            Some(_) => Phase::RollingBack,
+            None if !self.steps.is_empty() && self.steps.iter().all(is_undone) => Phase::RolledBack,
+            None if self.is_done(&last_step) => Phase::Finished,
+            None if self.is_done(&StepId::StartFirst) => Phase::Serving,
+            None if has_begun(StepId::StopKubernetes)
+                || has_begun(StepId::Stop)
+                || self.is_done(&StepId::Restore)
+                || (has_begun(StepId::Restore)
+                    && self.request.data_dir.join("member").exists()) =>
+            {
+                Phase::Restoring
+            }
+            None => Phase::Preparing,
         }
     }
 
-    /// Whether the backup or file has been read into the work directory and verified.
-    pub fn has_snapshot(&self) -> bool {
-        let mut steps = ["fetch", "read-file"].into_iter();
-        steps.any(|id| self.progress(id) == Some(Progress::Checked))
+    /// Whether the source's data is in the work directory, and verified.
+    pub fn has_source(&self) -> bool {
+        [StepId::Fetch, StepId::ReadFile, StepId::Rescue].iter().any(|step| self.is_done(step))
     }
 
     /// The lock excludes other runs until this process exits. Some shared file systems do not support locks.
@@ -216,53 +241,17 @@ impl Journal {
     }
 
     /// `None` if the step has not started.
-    pub fn progress(&self, step: &str) -> Option<Progress> {
+    pub fn record(&self, step: &StepId) -> Option<&StepRecord> {
+        let id = step.to_string();
+        self.steps.iter().find(|record| record.id == id)
+    }
+
+    pub fn progress(&self, step: &StepId) -> Option<Progress> {
         self.record(step).map(|record| record.progress)
     }
 
-    /// Whether the source's data is in the work directory.
-    pub fn has_source(&self) -> bool {
-        self.has_snapshot() || self.progress("rescue") == Some(Progress::Checked)
-    }
-
-    /// Whether an in-place recovery has begun to stop anything, and has not been rolled back.
-    pub fn holds_hosts(&self) -> bool {
-        STOPPING.iter().any(|id| self.progress(id).is_some()) && !self.is_undone()
-    }
-
-    /// Whether the recovered cluster has started, and may therefore have writes that a rollback would discard.
-    pub fn has_served(&self) -> bool {
-        self.progress("start-first") == Some(Progress::Checked)
-    }
-
-    /// Whether the recovery has tried to start its cluster, and no rollback has stopped it since.
-    pub fn may_be_serving(&self) -> bool {
-        self.progress("start-first").is_some_and(|progress| progress != Progress::Undone)
-    }
-
-    pub fn is_undoing(&self) -> bool {
-        self.progress(ROLLBACK) == Some(Progress::Begun)
-    }
-
-    pub fn is_undone(&self) -> bool {
-        if self.request.in_place.is_some() {
-            return self.progress(ROLLBACK) == Some(Progress::Undone);
-        }
-        !self.steps.is_empty() && self.steps.iter().all(|step| step.progress == Progress::Undone)
-    }
-
-    pub fn is_finished(&self, has_store: bool) -> bool {
-        if self.request.in_place.is_some() {
-            return self.progress(FINISH).is_some() && self.progress(ROLLBACK).is_none();
-        }
-        let steps = build(&self.request, has_store);
-        let mut ids = steps.iter().map(|step| step.describe(&self.request).id);
-        ids.all(|id| self.progress(&id) == Some(Progress::Checked))
-    }
-
-    /// `None` if the step has not started.
-    pub fn record(&self, step: &str) -> Option<&StepRecord> {
-        self.steps.iter().find(|record| record.id == step)
+    pub fn is_done(&self, step: &StepId) -> bool {
+        self.progress(step) == Some(Progress::Checked)
     }
 
     pub fn started_at(&self) -> Timestamp {
@@ -270,16 +259,21 @@ impl Journal {
     }
 
     /// Appends an event and syncs it.
-    pub fn note(&mut self, step: &str, progress: Progress, detail: &str) -> Result<()> {
+    pub fn note(&mut self, step: &StepId, progress: Progress, detail: &str) -> Result<()> {
+        self.note_id(step.to_string(), progress, detail)
+    }
+
+    /// Marks every step as undone, including those that this run's list lacks.
+    pub fn note_rolled_back(&mut self) -> Result<()> {
+        let open = self.steps.iter().filter(|step| step.progress != Progress::Undone);
+        let ids: Vec<_> = open.map(|step| step.id.clone()).collect();
+        ids.into_iter().try_for_each(|id| self.note_id(id, Progress::Undone, ""))
+    }
+
+    fn note_id(&mut self, step: String, progress: Progress, detail: &str) -> Result<()> {
         let at = Timestamp::now();
-        self.append(&Line::Event {
-            at,
-            step: step.to_owned(),
-            progress,
-            detail: detail.to_owned(),
-        })?;
-        note(&mut self.steps, step, progress, at, detail);
-        Ok(())
+        note(&mut self.steps, &step, progress, at, detail);
+        self.append(&Line::Event { at, step, progress, detail: detail.to_owned() })
     }
 
     fn append(&mut self, line: &Line) -> Result<()> {
@@ -318,37 +312,19 @@ fn note(steps: &mut Vec<StepRecord>, id: &str, progress: Progress, at: Timestamp
 
 #[cfg(test)]
 mod tests {
-    use super::super::inventory::ServerKind;
-    use super::super::request::{SourceRequest, Tail};
+    use serde_json::json;
+
+    use super::StepId::{Fence, Rescue, Restore};
     use super::*;
 
     fn request(token: &str) -> RecoverRequest {
-        RecoverRequest {
-            source: SourceRequest::DataDir {
-                path: "/var/lib/etcd".into(),
-                wal_dir: None,
-                server: ServerKind::Etcd,
-                tail: Tail::Keep,
-            },
-            members: vec![MemberTarget {
-                name: "m1".into(),
-                peer_urls: vec!["http://127.0.0.1:2380".into()],
-                client_url: None,
-            }],
-            dropped: Vec::new(),
-            data_dir: "/var/lib/etcd-new".into(),
-            token: token.into(),
-            bump_revision: None,
-            quota_bytes: None,
-            known_revision: 0,
-            server_binary: "etcd".into(),
-            start_hook: None,
-            wait_seconds: 60,
-            is_fenced: false,
-            log_end: None,
-            is_later_lost: false,
-            in_place: None,
-        }
+        let request = json!({
+            "source": {"backup": {"id": "b", "cluster_id": "c"}},
+            "members": [{"name": "m1", "peer_urls": ["http://127.0.0.1:2380"]}],
+            "data_dir": "/nonexistent", "token": token, "server_binary": "etcd",
+            "wait_seconds": 60, "is_fenced": false,
+        });
+        serde_json::from_value(request).expect("a request")
     }
 
     #[test]
@@ -357,23 +333,23 @@ mod tests {
         let path = directory.path().join("journal");
         std::fs::write(&path, "\n{\"line\":\"head").expect("a recovery that was killed at once");
         let mut journal = Journal::open(&path, &request("t")).expect("a journal");
-        journal.note("copy", Progress::Begun, "").expect("noted");
-        journal.note("copy", Progress::Checked, "3 files").expect("noted");
-        journal.note("replay", Progress::Begun, "").expect("noted");
+        journal.note(&Fence, Progress::Begun, "").expect("noted");
+        journal.note(&Fence, Progress::Checked, "3 files").expect("noted");
+        journal.note(&Rescue, Progress::Begun, "").expect("noted");
         drop(journal);
         let mut file = OpenOptions::new().append(true).open(&path).expect("the file");
         file.write_all(b"{\"line\":\"event\",\"at\":\"2026").expect("a torn line");
 
         let mut journal = Journal::open(&path, &request("t")).expect("the journal");
-        assert_eq!(journal.progress("copy"), Some(Progress::Checked));
-        assert_eq!(journal.progress("replay"), Some(Progress::Begun));
-        assert_eq!(journal.progress("restore"), None);
-        journal.note("replay", Progress::Checked, "").expect("noted");
+        assert_eq!(journal.progress(&Fence), Some(Progress::Checked));
+        assert_eq!(journal.progress(&Rescue), Some(Progress::Begun));
+        assert_eq!(journal.progress(&Restore), None);
+        journal.note(&Rescue, Progress::Checked, "").expect("noted");
         drop(journal);
         let journal = Journal::open(&path, &request("t")).expect("the journal");
-        let replay = journal.record("replay").expect("a record");
+        let replay = journal.record(&Rescue).expect("a record");
         assert_eq!((replay.progress, replay.n_tries), (Progress::Checked, 1));
-        assert_eq!(journal.record("copy").expect("a record").detail, "3 files");
+        assert_eq!(journal.record(&Fence).expect("a record").detail, "3 files");
         assert_eq!(Journal::open(&path, &request("other")).expect_err("refused").exit_code(), 7);
         let again = Journal::open(&path, &request("t")).expect_err("one run at a time");
         assert!(again.to_string().contains("already running"), "{again}");
@@ -383,9 +359,10 @@ mod tests {
         let again = RecoverRequest { start_hook: hook.clone(), ..request("t") };
         Journal::open(&path, &again).expect("the journal");
         let mut journal = Journal::load(&path).expect("the journal");
-        assert_eq!((&journal.request().start_hook, journal.is_undone()), (&hook, false));
-        journal.note("copy", Progress::Undone, "").expect("noted");
-        journal.note("replay", Progress::Undone, "").expect("noted");
-        assert!(journal.is_undone() && !journal.is_finished(false));
+        assert_eq!((&journal.request().start_hook, journal.phase()), (&hook, Phase::Preparing));
+        journal.note(&Restore, Progress::Checked, "").expect("noted");
+        assert_eq!(journal.phase(), Phase::Finished);
+        journal.note_rolled_back().expect("noted");
+        assert_eq!(journal.phase(), Phase::RolledBack);
     }
 }

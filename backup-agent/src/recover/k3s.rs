@@ -5,9 +5,9 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use quorate_cluster::plan::shell_word;
 use quorate_installation::{Control, Installation, Product, ProductSettings, host_root};
 
+use super::host::word;
 use super::urls::is_loopback;
 
 /// Unit flags that the reset omits: they join a cluster, hold a secret, or have no effect on it.
@@ -102,8 +102,4 @@ pub fn snapshots(installation: &Installation) -> Vec<PathBuf> {
     files.retain(|file| file.is_file() && file.extension().is_none_or(|end| end != "part"));
     files.sort_by_cached_key(|file| Reverse(file.metadata().and_then(|data| data.modified()).ok()));
     files
-}
-
-fn word(text: impl AsRef<Path>) -> String {
-    shell_word(text.as_ref().as_os_str().as_encoded_bytes())
 }

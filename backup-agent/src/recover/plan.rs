@@ -1,31 +1,22 @@
-//! The recovery plan: findings, expected data loss and steps. It is a pure function of the request and the inventory.
+//! The plan that the operator confirms: what was found, what is lost, and every edit and step.
+
+use std::fmt;
 
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::inventory::{BackupFacts, Inventory, SurvivorFacts};
-use super::request::{RecoverRequest, SourceRequest, Tail};
-use super::steps::{build, reset_procedure};
+use super::afterwards::{leftovers, next_steps};
+use super::inventory::Inventory;
+use super::recovery::Recovery;
+use super::request::{SourceRequest, Tail};
+use super::steps::{PlannedStep, steps_of};
+use super::summary::Summary;
+use super::workspace::Workspace;
 use crate::error::Result;
-use crate::format::manifest::{Manifest, Verdict};
-
-/// One step, as shown to the operator.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct PlannedStep {
-    pub id: String,
-    /// What the step does.
-    pub title: String,
-    /// The check that follows the step.
-    pub check: String,
-    /// The equivalent manual commands.
-    pub equivalent: Vec<String>,
-    /// How the step is rolled back.
-    pub undo: String,
-}
+use crate::format::manifest::Verdict;
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
-    /// What was found.
     pub found: Vec<String>,
     /// What would be lost, and what clients will notice.
     pub losses: Vec<String>,
@@ -34,214 +25,202 @@ pub struct Plan {
     pub steps: Vec<PlannedStep>,
     /// What the operator does afterwards.
     pub afterwards: Vec<String>,
+    /// The part of `afterwards` that cannot wait.
+    #[serde(skip)]
+    pub next: Vec<String>,
+    #[serde(skip)]
+    pub summary: Summary,
 }
 
-/// # Errors
-/// A member's settings cannot be edited.
-pub fn make_plan(request: &RecoverRequest, inventory: &Inventory, has_store: bool) -> Result<Plan> {
-    let (steps, in_place) = (build(request, has_store), request.in_place.as_deref());
-    let hosts = in_place
-        .into_iter()
-        .flat_map(|it| it.findings.iter().cloned().chain(it.partition_warning()));
-    Ok(Plan {
-        found: found(inventory).into_iter().chain(hosts).collect(),
-        edits: in_place.map(|it| it.edits(request)).transpose()?.unwrap_or_default(),
-        losses: losses(request, inventory),
-        steps: steps.iter().map(|step| step.describe(request)).collect(),
-        afterwards: match in_place {
-            Some(in_place) if in_place.product().is_some() => reset_procedure(in_place),
-            Some(in_place) => in_place.afterwards(),
-            None => afterwards(request, inventory),
-        },
-    })
+impl Recovery {
+    pub fn plan(&self) -> Result<Plan> {
+        let (workspace, request) = (&self.workspace, &self.workspace.request);
+        let summary = Summary::of(workspace, self.sources.as_ref())?;
+        let (mut found, mut edits) = (found(workspace), Vec::new());
+        if let Some(in_place) = &request.in_place {
+            found.extend(in_place.findings.iter().cloned());
+            for (index, (_, member)) in in_place.members().enumerate() {
+                let diff = in_place.reconfiguration(request, index)?.diff(member);
+                edits.extend((!diff.is_empty()).then(|| format!("on {}:", member.name())));
+                edits.extend(diff.into_iter().map(|line| format!("  {line}")));
+            }
+        }
+        found.extend(summary.warnings.iter().map(|warning| format!("Warning: {warning}")));
+        found.extend(summary.precaution.clone());
+        let next = next_steps(workspace)?;
+        Ok(Plan {
+            found,
+            losses: [known_losses(workspace), side_effects(workspace)].concat(),
+            edits,
+            steps: steps_of(workspace).into_iter().map(|step| step.planned).collect(),
+            afterwards: [next.clone(), leftovers(workspace)].concat(),
+            next,
+            summary,
+        })
+    }
 }
 
-fn found(inventory: &Inventory) -> Vec<String> {
+impl fmt::Display for Plan {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let mut steps =
+            vec!["After =, the equivalent manual command. WORK is the work directory.".into()];
+        for (number, step) in (1..).zip(&self.steps) {
+            steps.push(format!("{number}. {}", step.title));
+            steps.extend(step.equivalent.iter().map(|line| format!("     = {line}")));
+            steps.extend([format!("   check: {}", step.check), format!("   undo:  {}", step.undo)]);
+        }
+        let sections = [("Found", &self.found), ("Lost", &self.losses), ("Edits", &self.edits)];
+        let mut sections =
+            sections.into_iter().chain([("Steps", &steps), ("Afterwards", &self.afterwards)]);
+        sections.try_for_each(|(title, lines)| f.write_str(&section(title, lines)))
+    }
+}
+
+/// A heading with indented lines. Empty if there are no lines.
+pub fn section(title: &str, lines: &[String]) -> String {
+    let body: String =
+        lines.iter().map(|line| format!("  {}\n", line.replace('\n', "\n    "))).collect();
+    if body.is_empty() { body } else { format!("{title}\n{body}") }
+}
+
+fn found(workspace: &Workspace) -> Vec<String> {
+    let inventory = &workspace.inventory;
     let mut lines = vec![format!("cluster {}", inventory.cluster_id())];
     match inventory {
         Inventory::Survivor(survivor) => {
-            let SurvivorFacts {
-                member_id,
-                database_revision,
-                n_pending,
-                commit_index,
-                last_index,
-                ..
-            } = &**survivor;
-            let name = inventory.source_member().map_or("", |member| member.name.as_str());
-            lines.push(format!("survivor {name} (member {member_id})"));
-            if let (Some(revision), Some(n_pending)) = (database_revision, n_pending) {
-                lines.push(format!(
-                    "database up to revision {revision}, {n_pending} log entries not yet applied"
-                ));
-            }
-            lines.push(format!("log committed up to entry {commit_index}, last {last_index}"));
-        }
-        Inventory::Backup(backup) if backup.manifest.import.is_some() => {
-            lines = vec![external_file(&backup.manifest)];
+            let name = survivor.own().map_or("", |own| &own.name);
+            lines.push(format!("survivor {name} (member {})", survivor.member_id));
+            lines.push(format!(
+                "database up to revision {}, {} log entries not yet applied",
+                survivor.database_revision.unwrap_or_default(),
+                survivor.n_pending.unwrap_or_default()
+            ));
+            let (committed, last) = (survivor.commit_index, survivor.last_index);
+            lines.push(format!("log committed up to entry {committed}, last {last}"));
         }
         Inventory::Backup(backup) => {
-            let BackupFacts { manifest, age_seconds, recorded } = &**backup;
-            lines.push(format!(
-                "backup {} of revision {}, {} keys, taken at {}",
-                manifest.id,
-                manifest.snapshot.revision,
-                manifest.snapshot.total_keys,
-                time(manifest.started_at)
-            ));
-            if let Some(recorded) = recorded {
-                lines.push(format!(
-                    "deltas up to revision {}, {} ago",
-                    recorded.revision,
-                    duration(*age_seconds)
-                ));
-            }
-            let verdict = match manifest.proof.verdict {
-                Verdict::Confirmed => "other members had the same hash",
-                Verdict::Unconfirmed => "no other member could be compared",
-                Verdict::Disputed => "other members had a different hash",
-            };
-            lines.push(format!("cross-check at backup time: {verdict}"));
-            lines.push("members that were added after the backup are not known: make sure that none of them runs".to_owned());
+            let (manifest, snapshot) = (&backup.manifest, &backup.manifest.snapshot);
+            let (revision, n_keys, at) =
+                (snapshot.revision, snapshot.total_keys, time(manifest.started_at));
+            let content = format!("of revision {revision}, {n_keys} keys, taken at {at}");
+            lines.push(match (&manifest.import, manifest.proof.verdict) {
+                (Some(import), _) => {
+                    let (file, dated_by) = (&manifest.source.endpoint, import.dated_by.describe());
+                    format!("snapshot file {file} {content} according to {dated_by}")
+                }
+                (None, verdict) => {
+                    let others = match verdict {
+                        Verdict::Confirmed => "other members had the same hash",
+                        Verdict::Unconfirmed => "no other member could be compared",
+                        Verdict::Disputed => "other members had a different hash",
+                    };
+                    format!("backup {} {content}; {others}", manifest.id)
+                }
+            });
+            lines.extend(
+                backup.recorded.map(|deltas| format!("deltas up to revision {}", deltas.revision)),
+            );
+            lines.push(
+                "members that were added after the backup are not known: make sure that none runs"
+                    .into(),
+            );
         }
     }
     if inventory.has_nospace_alarm() {
         lines.push(
-            "alarm NOSPACE: the database had reached its quota. The alarm is cleared once the first member runs with enough room; \
-             --quota-backend-bytes sets a larger quota"
-                .to_owned(),
+            "alarm NOSPACE: it is cleared if --quota-backend-bytes leaves enough room".into(),
         );
     }
     for member in inventory.members() {
         let learner = if member.is_learner { " (learner)" } else { "" };
+        let (peers, clients) = (member.peer_urls.join(","), member.client_urls.join(","));
         lines.push(format!(
-            "member {} {}{learner}: peers {}, clients {}",
-            member.id,
-            member.name,
-            member.peer_urls.join(","),
-            member.client_urls.join(",")
+            "member {} {}{learner}: peers {peers}, clients {clients}",
+            member.id, member.name
         ));
     }
     lines
 }
 
-fn external_file(manifest: &Manifest) -> String {
-    let dated_by = manifest.import.as_ref().map_or("", |import| import.dated_by.describe());
-    format!(
-        "snapshot file {} of revision {}, {} keys, taken at {} according to {dated_by}",
-        manifest.source.endpoint,
-        manifest.snapshot.revision,
-        manifest.snapshot.total_keys,
-        time(manifest.started_at)
-    )
+/// The losses for which there is evidence.
+pub fn known_losses(workspace: &Workspace) -> Vec<String> {
+    let (request, revision) = (&workspace.request, workspace.revision());
+    let mut lines = Vec::new();
+    match &workspace.inventory {
+        Inventory::Backup(backup) => {
+            let (until, ago) = (time(backup.as_of()), duration(backup.age_seconds));
+            lines.push(format!(
+                "from revision {} on: all writes after {until} ({ago} ago)",
+                revision + 1
+            ));
+            lines.extend(backup.manifest.import_warning());
+        }
+        Inventory::Survivor(survivor) => {
+            lines.extend(
+                survivor.lost.iter().map(|lost| format!("what this disk has lost: {lost}")),
+            );
+            let drops_tail =
+                matches!(request.source, SourceRequest::DataDir { tail: Tail::CommittedOnly, .. });
+            let n_dropped =
+                Some(survivor.n_tail()).filter(|n_entries| drops_tail && *n_entries > 0);
+            lines.extend(
+                n_dropped.map(|n| format!("{n} log entries, left out by --tail committed-only")),
+            );
+        }
+    }
+    if request.known_revision > revision {
+        let known = request.known_revision;
+        lines.push(format!("writes up to revision {known} that another source may have"));
+    }
+    lines.extend(request.exported.iter().flat_map(|exported| exported.missing.clone()));
+    lines
 }
 
-fn losses(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
-    let mut lines = Vec::new();
-    match (inventory, &request.source) {
-        (Inventory::Survivor(survivor), SourceRequest::DataDir { tail, .. }) => {
-            let n_tail = survivor.n_tail();
-            lines.push(
-                "writes that reached only the other members: they are not on this disk".to_owned(),
-            );
-            if let Some(lost) = &survivor.lost {
-                lines.push(format!(
-                    "acknowledged writes that this disk has lost: {lost}; prefer another survivor"
-                ));
-            }
-            match tail {
-                Tail::Keep | Tail::CommittedOnly if n_tail == 0 && survivor.lost.is_some() => {}
-                Tail::Keep if n_tail > 0 => lines.push(format!(
-                    "none of the writes that this survivor has; the last {n_tail} log entries are kept, although they may never have been acknowledged:"
-                )),
-                Tail::CommittedOnly if n_tail > 0 => lines.push(format!(
-                    "{n_tail} entries at the end of its log, some of which the old leader may have acknowledged:"
-                )),
-                Tail::Keep | Tail::CommittedOnly => {
-                    lines.push("none of the writes that this survivor has: its whole log is committed".to_owned());
-                }
-            }
-            let shown = survivor.tail.iter();
-            lines.extend(shown.map(|entry| format!("  entry {}: {}", entry.index, entry.what)));
-            let n_hidden = n_tail.saturating_sub(survivor.tail.len() as u64);
-            if n_hidden > 0 {
-                lines.push(format!("  and {n_hidden} more"));
-            }
-        }
-        (Inventory::Backup(backup), _) => lines.push(format!(
-            "every write after revision {}: those of the last {}",
-            backup.revision(),
-            duration(backup.age_seconds)
-        )),
-        (Inventory::Survivor(_), _) => {}
-    }
-    if let Inventory::Backup(backup) = inventory {
-        lines.extend(backup.manifest.import_warning());
-    }
-    if request.known_revision > inventory.revision_max() {
+/// The loss that nothing on this side can show.
+pub fn possible_loss(workspace: &Workspace) -> Option<String> {
+    let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
+    let has_others =
+        survivor.members.iter().any(|old| !old.is_learner && old.id != survivor.member_id);
+    let until = survivor.written_at.map_or_else(|| "an unknown time".to_owned(), time);
+    has_others.then(|| {
+        format!(
+            "from revision {} on: writes that reached only the other members, if there were any. The \
+             survivor's log ends at {until}",
+            workspace.revision() + 1
+        )
+    })
+}
+
+fn side_effects(workspace: &Workspace) -> Vec<String> {
+    let mut lines = Vec::from_iter(possible_loss(workspace));
+    if let Inventory::Survivor(survivor) = &workspace.inventory
+        && survivor.n_tail() > 0
+    {
+        let n_tail = survivor.n_tail();
         lines.push(format!(
-            "writes up to revision {} that another source may have; see the source list",
-            request.known_revision
+            "the last {n_tail} log entries may or may not have been acknowledged; see --tail"
         ));
+        lines.extend(
+            survivor.tail.iter().map(|entry| format!("  entry {}: {}", entry.index, entry.what)),
+        );
     }
-    match request.bump_revision {
-        Some(amount) => lines.push(format!(
-            "the revision is bumped by {amount}, so client watches and caches resync automatically"
-        )),
-        None if matches!(inventory, Inventory::Backup(_)) => lines
-            .push("the revision goes back: restart every client that watches or caches".to_owned()),
-        None => {}
-    }
+    lines.push(revision_change(workspace));
     lines.push("cluster and member IDs change, so a member with old data cannot join".to_owned());
     lines
 }
 
-fn afterwards(request: &RecoverRequest, inventory: &Inventory) -> Vec<String> {
-    let mut lines = Vec::new();
-    for learner in inventory.members().iter().filter(|member| member.is_learner) {
-        let is_back = request.members.iter().any(|member| member.name == learner.name);
-        lines.push(match is_back {
-            true => format!("{} was a learner and is now a voter.", learner.name),
-            false => {
-                format!("Add the learner {} again, with an empty data directory.", learner.name)
-            }
-        });
-    }
-    for unnamed in inventory.members().iter().filter(|it| it.name.is_empty() && !it.is_learner) {
-        if !request.members.iter().any(|member| member.has_peer_urls(&unnamed.peer_urls)) {
-            lines.push(format!(
-                "The member at {} is left out because the source does not record its name. To include it, name all members in --initial-cluster.",
-                unnamed.peer_urls.join(",")
-            ));
+/// What becomes of the clients' watches and caches.
+pub fn revision_change(workspace: &Workspace) -> String {
+    match (workspace.request.bump_revision, &workspace.inventory) {
+        (Some(amount), _) => format!(
+            "the revision is bumped by {amount}, so watches and caches resync automatically; restart \
+             clients that store revisions on disk"
+        ),
+        (None, Inventory::Backup(_)) => {
+            "the revision goes back: restart every client that watches or caches".into()
         }
+        (None, Inventory::Survivor(_)) => "revisions continue, and so do watches".into(),
     }
-    if !request.is_online() {
-        let unknown = request.members.iter().filter(|member| member.client_url.is_none());
-        let unknown: Vec<_> = unknown.map(|member| format!("{}=URL", member.name)).collect();
-        lines.push(format!(
-            "No member is started, because client URLs are missing. Run this command again with --client-urls {}, or continue by hand:",
-            unknown.join(",")
-        ));
-        lines.push(format!(
-            "Start {} from {}, then for every other member: add it as a learner, start it with an empty data \
-             directory and --initial-cluster-state=existing, promote it.",
-            request.first().name,
-            request.data_dir.display()
-        ));
-        if inventory.has_nospace_alarm() {
-            lines.push(
-                "Clear the NOSPACE alarm with `etcdctl alarm disarm` once the first member runs."
-                    .to_owned(),
-            );
-        }
-    }
-    lines.push(
-        "Set --initial-cluster-state=existing and remove --force-new-cluster in every unit file. Otherwise a \
-         member that loses its data could form a new, empty cluster."
-            .to_owned(),
-    );
-    lines.push("Keep the old data directories until a fresh backup has passed a drill.".to_owned());
-    lines
 }
 
 /// Formats a time in UTC, to the second.

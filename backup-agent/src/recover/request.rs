@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use super::in_place::InPlace;
 use super::inventory::ServerKind;
+use super::survivor::Exported;
 use super::urls::is_loopback;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
@@ -43,13 +44,12 @@ pub enum SourceRequest {
 }
 
 /// What to do with log entries that are not known to be committed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Tail {
-    /// Keep them: the old leader may have acknowledged some. Others may never have been acknowledged
+    /// The old leader may have acknowledged some of them.
     #[default]
     Keep,
-    /// Drop them and recover only committed entries. An acknowledged write may be lost
     CommittedOnly,
 }
 
@@ -136,20 +136,44 @@ pub struct RecoverRequest {
     /// Discard what the survivor has written since then.
     #[serde(default)]
     pub is_later_lost: bool,
+    /// What the survivor's export held when the plan was made.
+    #[serde(default)]
+    pub exported: Option<Exported>,
+    /// What the operator must know before confirming.
+    #[serde(default)]
+    pub warnings: Vec<String>,
+    #[serde(default)]
+    pub has_store: bool,
+    /// The store's URL, if the operator typed it at a prompt.
+    #[serde(default)]
+    pub typed_store: Option<String>,
     /// Present if the recovery stops, configures and starts the members itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub in_place: Option<Box<InPlace>>,
 }
 
+/// Each mode has its own list of steps.
+#[derive(Clone, Copy)]
+pub enum Mode<'a> {
+    /// The operator or a hook stops and starts the members.
+    Manual,
+    InPlace(&'a InPlace),
+    /// k3s or RKE2 restores a snapshot that the recovery prepares.
+    Embedded(&'a InPlace),
+}
+
 impl RecoverRequest {
+    pub fn mode(&self) -> Mode<'_> {
+        match self.in_place.as_deref() {
+            None => Mode::Manual,
+            Some(in_place) if in_place.first().is_embedded() => Mode::Embedded(in_place),
+            Some(in_place) => Mode::InPlace(in_place),
+        }
+    }
+
     /// The member that is restored.
     pub fn first(&self) -> &MemberTarget {
         &self.members[0]
-    }
-
-    /// The members that join it.
-    pub fn others(&self) -> &[MemberTarget] {
-        &self.members[1..]
     }
 
     /// The initial cluster of the restore, which has only the first member.

@@ -25,13 +25,6 @@ const TAIL_SHOWN_MAX: usize = 20;
 /// How long to wait for a stopping server to release its directory.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Has no effect: damaged values no longer rule out a survivor, and the export lists them.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Values {
-    Verify,
-    Ignore,
-}
-
 /// What an export holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exported {
@@ -44,26 +37,13 @@ pub struct Exported {
     pub n_v2_keys: u64,
 }
 
-/// Reads a survivor's directory on a blocking thread, without modifying it.
-///
-/// # Errors
-/// A server has it open, or nothing can be recovered.
-pub async fn read_survivor(
-    path: &Path,
-    wal_dir: Option<&Path>,
-    values: Values,
-) -> Result<SurvivorFacts> {
-    let data_dir = DataDir::new(path, wal_dir);
-    let read = tokio::task::spawn_blocking(move || read_stopped(&data_dir, values));
-    read.await.map_err(|_| AgentError::Cancelled)?
-}
-
 fn stopped(data_dir: &DataDir) -> StoppedMember {
     StoppedMember::new(data_dir.root(), Some(&data_dir.wal()), Some(STOP_TIMEOUT))
 }
 
-/// [`read_survivor`] on the current thread.
-pub fn read_stopped(data_dir: &DataDir, _values: Values) -> Result<SurvivorFacts> {
+/// # Errors
+/// A server has the directory open, or nothing can be recovered.
+pub fn read_stopped(data_dir: &DataDir) -> Result<SurvivorFacts> {
     let read = stopped(data_dir).salvage_outline().and_then(|member| Ok(facts(&member)?));
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
@@ -100,7 +80,7 @@ pub fn is_in_use(data_dir: &DataDir) -> bool {
 /// Reads the files of a member that may be running, for the plan. A member without a quorum applies no entries, so its
 /// files do not change. The API is not an alternative, because etcd serves no clients after a restart without a quorum.
 /// Once the member is stopped, the data is read again under its lock.
-pub fn read_live(data_dir: &DataDir, _values: Values) -> Result<(SurvivorFacts, Administrators)> {
+pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> {
     let read = || -> Result<_, StoppedError> {
         let member = stopped(data_dir).ignoring_lock().salvage_outline()?;
         Ok((facts(&member)?, Administrators::read(member.salvage.survivor().database())?))

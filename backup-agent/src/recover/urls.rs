@@ -1,6 +1,6 @@
 //! Derives a member's listen URLs and client URL from the URLs that it advertises, and probes them.
 
-use std::net::IpAddr;
+use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 use std::time::Duration;
 
 use tokio::net::TcpStream;
@@ -22,6 +22,12 @@ pub fn host(url: &str) -> Option<&str> {
 
 pub fn is_loopback(url: &str) -> bool {
     host(url).is_some_and(|host| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback()))
+}
+
+/// Whether the URL names an address of this host. Only those can be bound.
+pub fn is_local(url: &str) -> bool {
+    let addresses = host(url).and_then(|host| format!("{host}:0").to_socket_addrs().ok());
+    addresses.into_iter().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 
 /// True if the URL's port accepts connections.

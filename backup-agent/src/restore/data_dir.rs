@@ -6,7 +6,7 @@
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::Error as FileError;
-use quorate_etcd_files::datadir::{self, DataDir, InitialUrls, RestoreOptions};
+use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, InitialUrls, RestoreOptions};
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
@@ -53,6 +53,16 @@ pub struct RestoredMember {
     pub total_keys: u64,
     /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
     pub hash_kv: u32,
+}
+
+/// Reads `name=url,name=url`.
+pub fn parse_initial_cluster(text: &str) -> Result<InitialUrls> {
+    InitialCluster::parse(text).map_err(|error| {
+        AgentError::configuration(
+            format!("--initial-cluster: {error}"),
+            "Specify name=http://host:2380 for every member, separated by commas.",
+        )
+    })
 }
 
 /// The default cluster token. It differs from the old cluster's, and is the same on every member that restores this snapshot.

@@ -11,7 +11,9 @@ use crate::error::{AgentError, Result};
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
 /// A shorter wait prints nothing.
-const QUIET_PERIOD: Duration = Duration::from_secs(2);
+const QUIET_PERIOD: Duration = Duration::from_secs(5);
+/// How often a status is printed while it keeps changing.
+const CHANGE_EVERY: Duration = Duration::from_secs(10);
 /// How often an unchanged status is repeated.
 const REPEAT_EVERY: Duration = Duration::from_secs(30);
 
@@ -54,13 +56,14 @@ impl Waiting {
         }
         let should_report = match &self.reported {
             None => waited >= QUIET_PERIOD,
-            Some((at, reported)) => reported != condition || at.elapsed() >= REPEAT_EVERY,
+            Some((at, reported)) if reported != condition => at.elapsed() >= CHANGE_EVERY,
+            Some((at, _)) => at.elapsed() >= REPEAT_EVERY,
         };
         if should_report {
             let until = self.until.strftime("%H:%M:%SZ");
             let seconds = waited.as_secs();
             (self.print_line)(&format!(
-                "      waiting for {}: {condition} ({seconds} s so far, until {until})",
+                "  waiting for {}: {condition} ({seconds} s so far, until {until})",
                 self.what
             ));
             self.reported = Some((Instant::now(), condition.to_owned()));

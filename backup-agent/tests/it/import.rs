@@ -202,7 +202,7 @@ async fn a_file_is_verified_drilled_restored_and_recovered_without_a_store() {
     cluster.kill(0);
     // This release of etcd keeps no client URLs in its database.
     let offline = recover.run(&["recover", "--yes"]).await.ok().stdout;
-    assert!(offline.contains("again with --client-urls m1=URL"), "{offline}");
+    assert!(offline.contains("again with:\n       --client-urls m1=URL"), "{offline}");
     std::fs::remove_file(path("my snapshot.gz")).expect("removed");
     let hook = Hook::new(VERSION);
     let resume = in_work_dir.with("--start-hook", &hook.command()).with("--wait", "60");

@@ -33,7 +33,7 @@ async fn a_finished_recovery_is_not_reused_for_a_second_disaster() {
     let hook = Hook::new(QUORATE);
     let right = agent.with("--start-hook", &hook.command());
     right.run(&["recover", "--yes"]).await.ok();
-    let again = right.run(&["recover", "--yes"]).await.ok();
+    let again = right.run(&["recover", "--yes", "-v"]).await.ok();
     assert!(again.stderr.contains("already done"), "{}", again.stderr);
     drop(hook);
     let second = right.run(&["recover", "--yes"]).await.fails(7);

@@ -99,7 +99,7 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
         _ => agent,
     };
 
-    let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
+    let plan = agent.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     assert!(plan.contains("etcdutl snapshot restore"), "{plan}");
     assert_eq!(plan.matches("member promote").count(), n_back - 1, "{plan}");
     assert!(!work.path().join("work").exists(), "a dry run does nothing");
@@ -129,7 +129,7 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
     assert_eq!(listed["backups"].as_array().expect("backups").len(), 2, "{listed}");
     // The two backups belong to different clusters, and `check` selects the live one.
     store.run(&["check"]).await.ok();
-    let again = agent.run(&["recover", "--yes"]).await.ok();
+    let again = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert_eq!(again.stderr.matches("already done").count(), done, "{}", again.stderr);
 }
 
@@ -181,7 +181,7 @@ async fn recovery_from_a_backup_can_be_resumed_and_undone() {
     let output = agent.run(&["recover", "--yes"]).await.fails(8);
     assert!(output.stderr.contains("start hook of m1 failed with"), "{}", output.stderr);
     hook.write(&works);
-    let output = agent.run(&["recover", "--yes"]).await.ok();
+    let output = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert!(output.stderr.contains("already done"), "{}", output.stderr);
 
     let (pairs, now) = get_all(&client(&cluster.endpoints()).await).await;

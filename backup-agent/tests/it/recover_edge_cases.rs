@@ -93,7 +93,7 @@ async fn recovers_with_password_auth(version: &str) {
 
     std::fs::write(&password, format!("{PASSWORD}\r\n")).expect("written");
     let agent = if version == QUORATE { agent } else { inheriting };
-    let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
+    let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     assert!(!report.contains("pass --user"), "{report}");
     let drill = login(Agent::default()).with("--server-binary", text(&server_binary(version)));
     let snapshot = work.path().join("work/snapshot.db");
@@ -176,7 +176,7 @@ async fn an_insufficient_quota_is_reported() {
     let hook = Hook::new(QUORATE);
     let small =
         recovery(QUORATE, &cluster, work.path(), &hook).with("--quota-backend-bytes", "8000000");
-    let plan = small.run(&["recover", "--dry-run"]).await.ok().stdout;
+    let plan = small.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8000000"), "{plan}");
     let output = small.run(&["recover", "--yes"]).await.fails(7);
     assert!(output.stderr.contains("m1 rejects writes"), "{}", output.stderr);
@@ -203,9 +203,9 @@ async fn a_large_database_gets_its_quota() {
     let work = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);
     let agent = recovery(QUORATE, &cluster, work.path(), &hook);
-    let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
+    let plan = agent.run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     assert!(plan.contains("--quota-backend-bytes 8589934592"), "{plan}");
-    let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
+    let report = agent.run(&["recover", "--yes", "-v"]).await.ok().stdout;
     println!("{report}");
     put_many(&client(&cluster.endpoints()).await, "after", 3, 1_000_000).await;
 }

@@ -30,7 +30,7 @@ async fn a_nospace_alarm_is_shown_and_cleared() {
         let agent = recovery(Agent::default(), work.path())
             .with("--from-data-dir", text(&cluster.members[0].data_dir))
             .with("--start-hook", &hook.command());
-        let output = agent.run(&["recover", "--yes"]).await.ok();
+        let output = agent.run(&["recover", "--yes", "-v"]).await.ok();
         assert!(output.stdout.contains("alarm NOSPACE"), "{}", output.stdout);
         put_many(&client(&cluster.endpoints()).await, "after", 1, 10).await;
     }
@@ -61,7 +61,11 @@ async fn the_source_can_change_until_the_data_directory_is_written() {
     };
     from(&ids[3], "false").await.fails(3);
     let failed = from("latest", "false").await.fails(3);
-    assert!(failed.stdout.contains(&format!("download backup {}", ids[2])), "{}", failed.stdout);
+    assert!(
+        failed.stdout.contains(&format!("Recover from   backup {}", ids[2])),
+        "{}",
+        failed.stdout
+    );
     assert!(failed.stderr.contains("again with --from-backup latest"), "{}", failed.stderr);
     from("latest", "false").await.fails(8);
     from(&ids[0], "false").await.fails(7);
@@ -83,7 +87,8 @@ async fn members_that_have_not_joined_can_be_changed_or_left_out() {
         agent.with("--initial-cluster", &format!("m1={},{members}", m1.peer_url))
     };
 
-    let plan = with("m2=http://m2.invalid:2380").run(&["recover", "--dry-run"]).await.ok().stdout;
+    let plan =
+        with("m2=http://m2.invalid:2380").run(&["recover", "--dry-run", "-v"]).await.ok().stdout;
     let urls = "--listen-peer-urls http://0.0.0.0:2380 --initial-advertise-peer-urls http://m2.inv";
     assert!(plan.contains(urls) && plan.contains("-client-urls http://m2.invalid:"), "{plan}");
 

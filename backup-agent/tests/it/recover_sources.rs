@@ -56,7 +56,7 @@ async fn the_more_up_to_date_survivor_is_chosen() {
         shown.contains("Recommended: source 1, because it has the most up-to-date log"),
         "{shown}"
     );
-    assert!(shown.contains("download backup"), "the second is the backup: {shown}");
+    assert!(shown.contains("Recover from   backup"), "the second is the backup: {shown}");
     assert!(shown.contains("confirmed by members"), "{shown}");
 
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
@@ -107,11 +107,11 @@ async fn a_survivor_with_a_damaged_value_is_not_chosen() {
         .with("--from-data-dir", text(&cluster.members[0].data_dir))
         .with("--from-data-dir", text(&cluster.members[1].data_dir));
     let done = agent.run(&["recover", "--yes", "--output", "json"]).await.ok().json();
-    assert!(done["sources"]["unreadable"].to_string().contains("wrong checksum"), "{done}");
+    assert!(done["plan"]["found"].to_string().contains("checksum"), "{done}");
     assert_eq!(n_keys(&client(&cluster.members[1].client_url).await, "rotting").await, 20);
 
     damage_a_value(&cluster.members[1].data_dir);
-    let resumed = agent.run(&["recover", "--yes"]).await.ok().stderr;
+    let resumed = agent.run(&["recover", "--yes", "-v"]).await.ok().stderr;
     assert!(resumed.contains("already done"), "{resumed}");
     hook.kill_all();
     agent.run(&["recover", "--undo", "--yes"]).await.ok();
@@ -147,12 +147,12 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let agent = recovery(store, work.path(), &hook);
     let named = agent.clone().with("--from-data-dir", text(&old));
     let plan = named.run(&["recover", "--dry-run", "--yes"]).await.ok().stdout;
-    assert!(plan.contains(&format!("the store reaches revision {revision}")), "{plan}");
-    assert!(plan.contains("Selected: 1."), "{plan}");
+    assert!(plan.contains(&format!("(revision {revision}; the")), "{plan}");
+    assert!(plan.contains("Recover from   backup"), "{plan}");
 
     let agent = agent.with("--from-backup", &first);
     let plan = agent.run(&["recover", "--dry-run"]).await.ok().stdout;
-    assert!(plan.contains("Selected by your flags"), "{plan}");
+    assert!(plan.contains(&format!("Recover from   backup {first}")), "{plan}");
     let lacks = format!("writes up to revision {revision} that another source may have");
     assert!(plan.contains(&lacks), "{plan}");
     let report = agent.run(&["recover", "--yes"]).await.ok().stdout;
@@ -189,7 +189,7 @@ async fn recovery_from_the_store_includes_deltas() {
     );
     let back = client(&cluster.endpoints()).await;
     assert_eq!((n_keys(&back, "early/").await, n_keys(&back, "late/").await), (5, 10));
-    let again = agent.run(&["recover", "--yes"]).await.ok();
+    let again = agent.run(&["recover", "--yes", "-v"]).await.ok();
     assert!(again.stderr.contains("already done"), "{}", again.stderr);
 }
 
@@ -259,8 +259,9 @@ async fn a_survivor_of_an_unknown_history_is_not_assigned_a_timeline() {
     let hook = Hook::new(QUORATE);
     let agent = recovery(store, work.path(), &hook)
         .with("--from-data-dir", text(&cluster.members[0].data_dir));
-    let printed = agent.run(&["recover", "--yes"]).await.ok().stderr;
-    assert!(printed.contains("contradicts all of them"), "{printed}");
-    assert!(printed.contains("not stored") && !printed.contains("belongs to"), "{printed}");
+    let printed = agent.run(&["recover", "--yes"]).await.ok();
+    let (plan, progress) = (&printed.stdout, &printed.stderr);
+    assert!(plan.contains("contradicts all of") && !plan.contains("belongs to"), "{plan}");
+    assert!(progress.contains("not stored"), "{progress}");
     assert_eq!(get_all(&client(&cluster.endpoints()).await).await.0.len(), 4);
 }

@@ -303,9 +303,9 @@ async fn an_empty_cluster_does_not_become_latest(version: &str, n_new: usize) {
         .with("--start-hook", &hook.command());
     let recovered = recover.run(&["recover", "--yes"]).await.ok();
     assert!(
-        recovered.stderr.contains(&format!("belongs to timeline {old}")),
+        recovered.stdout.contains(&format!("belongs to timeline {old}")),
         "{}",
-        recovered.stderr
+        recovered.stdout
     );
     let (keys, _) = crate::support::get_all(&client(&fixture.cluster.endpoints()).await).await;
     assert_eq!(keys.len(), 20);

@@ -1,19 +1,10 @@
-//! The `recover` and `rejoin` commands: they parse their flags, survey the hosts, choose a source and build the request.
+//! The `recover` and `rejoin` commands: their flags, their prompts and what they print.
 
-mod backups;
-mod choose;
 mod command;
-mod dialog;
 mod host_operation;
-mod in_place;
-mod in_place_plan;
-mod members;
-mod predecessor;
-mod previous_run;
 mod rejoin;
-mod request;
-mod service_store;
-mod survey;
+mod screen;
+mod terminal;
 
 pub use command::RecoverCommand;
 pub use host_operation::HostOperationCommand;

@@ -2,7 +2,8 @@
 
 use std::ops::Range;
 
-use super::reconfiguration::Change;
+use super::change::Change;
+use crate::recover::host::ContainerSpec;
 
 /// A Boolean flag never takes the next word as its value.
 const SWITCH: &str = "force-new-cluster";
@@ -21,12 +22,12 @@ pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usiz
 }
 
 pub fn word(change: &Change) -> Option<String> {
-    change.value.as_ref().map(|value| format!("--{}={value}", change.name))
+    change.value.as_ref().map(|value| format!("--{}={value}", &change.name))
 }
 
 /// Returns false if the flag is not among the words.
 pub fn edit_words(words: &mut Vec<String>, change: &Change) -> bool {
-    let Some((range, value)) = find(words, change.name) else { return false };
+    let Some((range, value)) = find(words, &change.name) else { return false };
     if Some(value) != change.value.as_deref() {
         words.splice(range, word(change));
     }
@@ -40,11 +41,28 @@ pub fn reject_script(words: &[String]) -> Result<(), String> {
     }
 }
 
-/// Changes a flag in a unit or an environment file. Returns `None` if it is not there.
+/// Changes a container's command. A setting that is not a flag becomes a variable.
+pub fn edit_container(spec: &mut ContainerSpec, changes: &[Change]) -> Result<(), String> {
+    spec.obstacle.clone().map_or(Ok(()), Err)?;
+    reject_script(&spec.arguments)?;
+    for change in changes {
+        if edit_words(&mut spec.arguments, change) {
+            continue;
+        }
+        let prefix = format!("{}=", change.variable());
+        let new = change.value.as_ref().map(|value| format!("{prefix}{value}"));
+        let end = spec.environment.len();
+        let found = spec.environment.iter().position(|variable| variable.starts_with(&prefix));
+        spec.environment.splice(found.map_or(end..end, |at| at..at + 1), new);
+    }
+    Ok(())
+}
+
+/// Changes a flag in a unit, an environment file or a script. Returns `None` if it is not there.
 pub fn edit_text(text: &str, change: &Change) -> Option<String> {
     let spans = word_spans(text);
     let words: Vec<_> = spans.iter().map(|span| &text[span.clone()]).collect();
-    let (range, value) = find(&words, change.name)?;
+    let (range, value) = find(&words, &change.name)?;
     let (start, mut end) = (spans[range.start].start, spans[range.end - 1].end);
     // `--name="value"` was split at the quote.
     let is_split = value.is_empty() && text[end..].starts_with(['"', '\'']);

@@ -4,7 +4,8 @@ use std::path::Path;
 
 use serde_yaml_ng::Value;
 
-use super::reconfiguration::{Change, newline};
+use super::change::Change;
+use super::reconfiguration::newline;
 use super::{flags, yaml};
 use crate::error::{AgentError, Result};
 
@@ -50,7 +51,7 @@ fn command(container: &Value) -> Vec<String> {
     LISTS.iter().flat_map(|list| words(&container[list])).collect()
 }
 
-pub fn edit(text: &str, changes: &[Change]) -> Result<String, String> {
+pub fn edit_manifest(text: &str, changes: &[Change]) -> Result<String, String> {
     let mut pod = Pod(yaml::parse(text)?);
     flags::reject_script(&pod.command())?;
     let main = pod.main();
@@ -73,7 +74,7 @@ fn edit_container(container: &mut Value, change: &Change) -> Result<bool, String
     if let Some(variables) = container.get_mut("env").and_then(Value::as_sequence_mut) {
         variables.retain(|variable| variable["name"] != *change.variable());
     }
-    let has_flag = |list: &&str| flags::find(&words(&container[list]), change.name).is_some();
+    let has_flag = |list: &&str| flags::find(&words(&container[list]), &change.name).is_some();
     let last = LISTS.into_iter().rfind(|list| !words(&container[list]).is_empty());
     let list = LISTS.into_iter().rfind(has_flag).or(last).ok_or("its container has no command")?;
     let mut words = words(&container[list]);
@@ -96,7 +97,7 @@ fn edit_lines(text: &str, change: &Change) -> String {
     let items: Vec<_> = lines.iter().map(item).collect();
     let anchor = flags::find(&items, "initial-cluster").map(|(found, _)| found.end - 1);
     let anchor = anchor.or_else(|| items.iter().rposition(|item| item.starts_with("--")));
-    let (model, range) = match (flags::find(&items, change.name), anchor) {
+    let (model, range) = match (flags::find(&items, &change.name), anchor) {
         (Some((found, _)), _) => (found.start, found),
         (None, Some(anchor)) => (anchor, anchor + 1..anchor + 1),
         (None, None) => return text.to_owned(),

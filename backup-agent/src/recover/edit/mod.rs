@@ -1,12 +1,18 @@
-//! Computes the edits that change a member's settings, as pure functions of the files' text. Everything else in a file is preserved.
+//! Computes the edits that change a member's settings, as pure functions of the files' text.
+//! Everything else in a file is preserved.
 
+mod change;
 mod flags;
 mod manifest;
 mod reconfiguration;
+mod script;
 #[cfg(test)]
 mod tests;
 mod unit;
 mod yaml;
 
-pub use manifest::Pod;
-pub use reconfiguration::{Change, FileEdit, Reconfiguration};
+pub use change::Change;
+pub use flags::edit_container;
+pub use manifest::{Pod, edit_manifest};
+pub use reconfiguration::{Draft, FileEdit, Reconfiguration};
+pub use unit::edit_unit;

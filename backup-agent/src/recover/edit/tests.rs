@@ -6,6 +6,7 @@ use super::*;
 use crate::recover::host::MemberSetup;
 
 const CLUSTER: &str = "m1=https://a:2380,m2=https://[fd00::2]:2380";
+const PEER_URL: &str = "https://10.0.0.1:2380";
 
 /// Plans the edits of a member whose settings are all in one file.
 fn plan(
@@ -15,7 +16,8 @@ fn plan(
     path: &str,
     text: &str,
 ) -> Reconfiguration {
-    let settings: Vec<_> = names.iter().map(|name| (*name, "old", source.clone())).collect();
+    let mut settings: Vec<_> = names.iter().map(|name| (*name, "old", source.clone())).collect();
+    settings.push(("initial-advertise-peer-urls", PEER_URL, source));
     let mut member = MemberSetup::example(control, &settings);
     member.files.insert(path.into(), text.to_owned());
     let changes = Change::for_member(&member, CLUSTER.to_owned(), None);
@@ -118,4 +120,25 @@ fn a_name_cannot_inject_a_line() {
     let member = MemberSetup::example(Control::Systemd { unit: "etcd".into() }, &[]);
     let changes = Change::for_member(&member, "m1\nUser=root=http://a:1".to_owned(), None);
     assert_eq!(Reconfiguration::plan(&member, &changes).expect_err("refused").exit_code(), 7);
+}
+
+#[test]
+fn a_script_is_left_to_the_operator() {
+    let path = "/srv/start.sh";
+    let source = SettingSource::Flag { file: Some(path.into()) };
+    let settings = [("initial-advertise-peer-urls", PEER_URL, source)];
+    let mut member = MemberSetup::example(Control::Systemd { unit: "etcd".into() }, &settings);
+    member.installation.start_script = Some(path.into());
+    let script = "export ETCD_INITIAL_CLUSTER_STATE=new\netcd --data-dir etcd \\\n  --initial-cluster \"$ALL\"\n";
+    member.files.insert(path.into(), script.to_owned());
+    let changes = Change::for_member(&member, CLUSTER.to_owned(), None);
+    let plan = Reconfiguration::plan(&member, &changes).expect("a plan");
+    assert_eq!(plan.summary(), None);
+    assert_eq!(
+        plan.instructions(&member).join("\n"),
+        format!(
+            "--- {path}\n-export ETCD_INITIAL_CLUSTER_STATE=new\n+export ETCD_INITIAL_CLUSTER_STATE=existing\n\
+             -  --initial-cluster \"$ALL\"\n+  --initial-cluster={CLUSTER}"
+        )
+    );
 }

@@ -1,47 +1,45 @@
 //! Changes each setting of a systemd service in the file that defines it. A unit file that belongs to a package is
 //! overridden with a drop-in instead, because an upgrade would replace the file.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_installation::SettingSource;
 use quorate_installation::syntax::set_environment_variable;
 
+use super::change::Change;
 use super::flags;
-use super::reconfiguration::{self, Change, append_line};
-use crate::recover::host::{MemberSetup, settings_drop_in};
+use super::reconfiguration::{Draft, Texts, append_line};
+use crate::recover::host::MemberSetup;
 
 const DROP_IN_HEADER: &str = "# Written by quorate-backup-agent.\n[Service]\n";
 
-type Texts = BTreeMap<PathBuf, String>;
-
-pub fn edit(
+pub fn edit_unit(
     member: &MemberSetup,
-    unit: &str,
+    drop_in: &Path,
     changes: &[Change],
-    texts: &mut Texts,
+    draft: &mut Draft,
 ) -> Result<(), String> {
-    let (settings, drop_in) = (&member.installation.settings, settings_drop_in(unit));
+    let settings = &member.installation.settings;
     let mut sources = settings.values().map(|setting| &setting.source);
     let usual = sources.find(|source| matches!(source, SettingSource::EnvironmentFile { .. }));
     for change in changes {
-        match settings.get(change.name).map(|setting| &setting.source).or(usual) {
+        match settings.get(&change.name).map(|setting| &setting.source).or(usual) {
             Some(SettingSource::Flag { file }) => {
-                edit_flag(file.as_deref(), &drop_in, change, texts)?
+                edit_flag(file.as_deref(), drop_in, change, &mut draft.texts)?
             }
             Some(SettingSource::EnvironmentFile { file }) => {
-                reconfiguration::edit(texts, file, |text| {
+                draft.edit(file, |text| {
                     Ok(set_environment_variable(text, &change.variable(), change.value.as_deref()))
                 })?;
             }
             _ if change.value.is_some()
-                && member.setting(change.name) == change.value.as_deref() => {}
+                && member.setting(&change.name) == change.value.as_deref() => {}
             _ => {
                 let line = match &change.value {
                     Some(value) => format!("Environment={}={value}", change.variable()),
                     None => format!("UnsetEnvironment={}", change.variable()),
                 };
-                append_line(own_file(texts, &drop_in), &line);
+                append_line(own_file(&mut draft.texts, drop_in), &line);
             }
         }
     }

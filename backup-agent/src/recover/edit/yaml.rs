@@ -2,7 +2,8 @@
 
 use serde_yaml_ng::Value;
 
-use super::reconfiguration::{Change, append_line, newline};
+use super::change::Change;
+use super::reconfiguration::{append_line, newline};
 
 pub fn parse(text: &str) -> Result<Value, String> {
     serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())
@@ -31,7 +32,7 @@ pub fn edit_config(text: &str, changes: &[Change]) -> Result<String, String> {
             continue;
         }
         match value {
-            Some(value) => settings.insert((*name).into(), value),
+            Some(value) => settings.insert(name.as_str().into(), value),
             None => settings.remove(name),
         };
         let mut lines: Vec<_> = edited.split_inclusive('\n').map(str::to_owned).collect();

@@ -10,9 +10,9 @@ use std::path::{Path, PathBuf};
 use quorate_etcd_files::datadir::DataDir;
 
 use super::files::{Attributes, create_parent, remove, rename, with_suffix};
-use super::survey::MemberSetup;
+use super::setup::MemberSetup;
 use crate::error::{AgentError, Result};
-use crate::recover::survivor::{Values, read_stopped};
+use crate::recover::survivor::read_stopped;
 use crate::system::durable::{create_private_dir, write_atomic};
 
 /// The file that is written after the old data has been moved. If it exists, the move is complete and `member` holds new data.
@@ -91,8 +91,8 @@ pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) ->
 }
 
 fn check_unchanged(member: &MemberSetup, log_end: (u64, u64)) -> Result<()> {
-    let facts = read_stopped(&member.data_dir(), Values::Ignore)?;
-    if (facts.last_term, facts.last_index) == log_end {
+    let facts = read_stopped(&member.data_dir())?;
+    if facts.log_end() == log_end {
         return Ok(());
     }
     Err(AgentError::refused(

@@ -7,6 +7,7 @@ use quorate_client::{Config, Tls, http_get};
 use quorate_installation::{Control, Installation};
 use serde::{Deserialize, Serialize};
 
+use super::supervisor::Commands;
 use super::{static_pod, systemd};
 use crate::error::Result;
 
@@ -43,8 +44,12 @@ impl ControlPlane {
     }
 
     /// In the order in which they are started.
-    pub fn manifests(&self) -> Vec<PathBuf> {
+    fn manifests(&self) -> Vec<PathBuf> {
         [&self.api_server].into_iter().chain(&self.controllers).cloned().collect()
+    }
+
+    pub fn commands(&self) -> Vec<Commands> {
+        self.manifests().iter().map(|manifest| static_pod::commands_for(manifest)).collect()
     }
 
     pub(super) fn stop(&self) -> Result<String> {

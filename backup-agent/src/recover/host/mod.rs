@@ -1,33 +1,42 @@
-//! What an in-place recovery does on a host, whether that is this host or one behind `ssh` ([ADR 12](../../../../docs/adr/0012-in-place-recovery.md)).
+//! What an in-place recovery does on a host, whether that is this host or one behind `ssh`
+//! ([ADR 12](../../../../docs/adr/0012-in-place-recovery.md)).
 //!
-//! - `operation` lists the operations. Each is idempotent, so it can be repeated after a crash or a lost connection.
-//! - `connection` runs one locally, or through `ssh` and `serve`.
-//! - `survey` reads a host. `driver` stops, configures and starts its member as a `static_pod`, a `systemd` unit or a `container`.
-//! - `data` moves data directories, and `kubernetes` stops and starts the control plane.
+//! - `operation` lists the operations. Each is idempotent, so it can be repeated after a crash or a
+//!   lost connection. `connection` runs one locally, or through `ssh` and `serve`.
+//! - `survey` reads a host, and `setup` describes its member.
+//! - A `supervisor` stops and starts that member: `static_pod`, `systemd`, `container`, `embedded`
+//!   or `by_hand`.
+//! - `settings` edits files, `data` moves data directories, and `kubernetes` stops and starts the
+//!   control plane.
 
+mod by_hand;
 mod connection;
 mod container;
+mod container_spec;
 mod data;
-mod driver;
+mod embedded;
 mod files;
 mod kubernetes;
 mod operation;
 mod program;
 mod serve;
+mod settings;
+mod setup;
 mod ssh;
 mod state;
 mod static_pod;
+mod supervisor;
 mod survey;
 mod systemd;
 
 pub use connection::{Host, Hosts};
-pub use container::{ContainerSpec, old_name};
+pub use container_spec::ContainerSpec;
 pub use data::{StagedRestore, kept_path, undone_path};
-pub use driver::{describe_start, describe_stop, log_command};
 pub use kubernetes::ControlPlane;
 pub use operation::Operation;
 pub use serve::{protocol, serve};
+pub use setup::MemberSetup;
 pub use ssh::Destination;
 pub use state::{HELD_BY, STATE_DIR, held_by};
-pub use survey::{Data, MemberSetup, MemberSurvey, Survey, detect_members};
-pub use systemd::settings_drop_in;
+pub use supervisor::{Commands, word};
+pub use survey::{Data, MemberSurvey, Survey, detect_members};

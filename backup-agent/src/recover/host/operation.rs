@@ -1,17 +1,20 @@
 //! The operations on a host. They cross `ssh` as JSON, so no value passes through a shell.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
+use quorate_etcd_files::datadir::DataDir;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::kubernetes::ControlPlane;
-use super::survey::{MemberSetup, survey};
-use super::{data, driver, state};
+use super::setup::MemberSetup;
+use super::survey::survey;
+use super::{data, settings, state, supervisor};
 use crate::error::{AgentError, Result};
-use crate::recover::edit::Reconfiguration;
+use crate::recover::edit::{Change, Reconfiguration};
+use crate::recover::preflight::check_scratch_space;
 use crate::recover::request::Tail;
-use crate::recover::survivor::{Values, export_survivor, read_stopped};
+use crate::recover::survivor::{export_survivor, read_stopped};
 
 /// `id` identifies a recovery, and is part of the names of the files that it keeps. Operations return a sentence for the report, unless
 /// stated otherwise.
@@ -24,12 +27,17 @@ pub enum Operation {
     },
     /// Returns the `SurvivorFacts` of a stopped member.
     Read {
-        member: MemberSetup,
+        path: PathBuf,
+        wal_dir: Option<PathBuf>,
     },
-    /// Writes a stopped member's data to a snapshot file.
+    /// Writes a member's data to a snapshot file, and returns `Exported`. `backup` is a snapshot on
+    /// the same host, which fills in what a damaged database lacks.
     Export {
-        member: MemberSetup,
+        path: PathBuf,
+        wal_dir: Option<PathBuf>,
         tail: Tail,
+        size_bytes: u64,
+        backup: Option<PathBuf>,
     },
     /// Stops the member, so that neither its supervisor nor a reboot starts it again.
     Stop {
@@ -46,6 +54,11 @@ pub enum Operation {
         id: String,
         member: MemberSetup,
         changes: Reconfiguration,
+    },
+    /// Returns whether the operator has made these changes.
+    IsEdited {
+        member: MemberSetup,
+        changes: Vec<Change>,
     },
     /// Reverses `Stop`. Does not wait for the member.
     Start {
@@ -90,6 +103,7 @@ impl Operation {
             Self::Survey { .. }
                 | Self::Read { .. }
                 | Self::Export { .. }
+                | Self::IsEdited { .. }
                 | Self::CheckKept { .. }
                 | Self::ProbeApiServer { .. }
         )
@@ -109,32 +123,37 @@ impl Operation {
     fn dispatch(self, output: Option<&Path>) -> Result<Value> {
         Ok(match self {
             Self::Survey { name } => json!(survey(name.as_deref())?),
-            Self::Read { member } => json!(read_stopped(&member.data_dir(), Values::Ignore)?),
-            Self::Export { member, tail } => {
-                let missing = || AgentError::host("the export has no target file", "Report this.");
-                let output = output.ok_or_else(missing)?;
-                json!(export_survivor(&member.data_dir(), tail, None, output)?.revision)
+            Self::Read { path, wal_dir } => {
+                json!(read_stopped(&DataDir::new(&path, wal_dir.as_deref()))?)
             }
-            Self::Stop { id, member } => json!(driver::stop(&id, &member)?),
+            Self::Export { path, wal_dir, tail, size_bytes, backup } => {
+                let missing = || AgentError::host("the export has no target file", "Report this.");
+                let target = output.ok_or_else(missing)?;
+                check_scratch_space(target.parent().unwrap_or(target), size_bytes)?;
+                let data_dir = DataDir::new(&path, wal_dir.as_deref());
+                json!(export_survivor(&data_dir, tail, backup.as_deref(), target)?)
+            }
+            Self::IsEdited { member, changes } => json!(settings::is_edited(&member, &changes)?),
+            Self::Stop { id, member } => json!(supervisor::stop(&id, &member)?),
             Self::SetAside { id, member, log_end } => {
                 if !data::is_set_aside(&id, &member) {
-                    driver::stop(&id, &member)?;
+                    supervisor::stop(&id, &member)?;
                 }
                 json!(data::set_aside(&id, &member, log_end)?)
             }
             Self::Configure { id, member, changes } => {
-                json!(driver::configure(&id, &member, &changes)?)
+                json!(settings::configure(&id, &member, &changes)?)
             }
-            Self::Start { member } => json!(driver::release(&member, true)?),
+            Self::Start { member } => json!(supervisor::release(&member, true)?),
             Self::CheckKept { id, member, had_data } => {
                 json!(data::check_kept(&id, &member, had_data)?)
             }
             Self::Revert { id, member, changes } => {
-                driver::stop(&id, &member)?;
-                driver::revert(&id, &member, &changes)?;
+                supervisor::stop(&id, &member)?;
+                settings::revert(&id, &member, &changes)?;
                 json!(data::put_back(&id, &member)?)
             }
-            Self::Release { member } => json!(driver::release(&member, member.was_started)?),
+            Self::Release { member } => json!(supervisor::release(&member, member.was_started)?),
             Self::StopControlPlane { control_plane } => json!(control_plane.stop()?),
             Self::StartApiServer { control_plane } => json!(control_plane.start_api_server()?),
             Self::ProbeApiServer { control_plane } => json!(control_plane.probe()?),

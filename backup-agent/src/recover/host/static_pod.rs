@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::{files, systemd};
+use super::supervisor::{Commands, Observed, Supervisor, word};
+use super::{MemberSetup, files, systemd};
 use crate::error::{AgentError, Result};
-use crate::recover::edit::Pod;
+use crate::recover::edit::{Change, Draft, Pod, edit_manifest};
 
 pub const KUBELET: &str = "kubelet.service";
 /// The directory for the manifests of stopped pods. It is outside the manifests directory, where the kubelet runs every file.
@@ -20,6 +21,78 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long to keep checking for processes, because the kubelet may have been starting the container just as its manifest was moved.
 const SETTLE: Duration = Duration::from_millis(500);
 const POLL: Duration = Duration::from_millis(50);
+
+pub struct StaticPod<'a> {
+    pub member: &'a MemberSetup,
+    pub manifest: &'a Path,
+}
+
+impl Supervisor for StaticPod<'_> {
+    fn label(&self) -> String {
+        let moved = self.member.installation.parked_manifest.as_ref();
+        let moved = moved.map(|path| format!(" (now at {})", path.display()));
+        format!("the static pod {}{}", self.manifest.display(), moved.unwrap_or_default())
+    }
+
+    fn commands(&self) -> Commands {
+        let Commands { stop, start, log } = commands_for(self.manifest);
+        Commands { stop, start: format!("{start} && systemctl restart kubelet"), log }
+    }
+
+    fn observe(&self) -> Result<Observed> {
+        let was_started = self.manifest.exists() && systemd::is_started(KUBELET).unwrap_or(true);
+        Ok(Observed { was_started, file: Some(self.manifest.to_owned()), container: None })
+    }
+
+    /// Also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API
+    /// server, can restart the container seconds after its manifest is gone. If the member's data
+    /// has been moved by then, it founds a new cluster.
+    fn stop(&self, _id: &str) -> Result<()> {
+        let current = self.location(self.manifest);
+        if current != location(self.manifest) {
+            files::move_file(&current, &parked(self.manifest))?;
+        }
+        let manifests = [self.manifest.to_owned()];
+        stop(&manifests)?;
+        if let Err(error) = systemd::systemctl(&["try-restart"], KUBELET) {
+            tracing::warn!(%error, "cannot restart the kubelet: check that it does not start the old pod again");
+        }
+        end_processes(&manifests)
+    }
+
+    fn release(&self, should_start: bool) -> Result<()> {
+        // If the operator had stopped the member by moving its manifest, it returns to that place.
+        let moved = self.member.installation.parked_manifest.as_deref().filter(|_| !should_start);
+        unpark(self.manifest, moved.unwrap_or(self.manifest))?;
+        // A kubelet that has not reached an API server since it started never finishes deleting the
+        // old pod, which blocks the edited one. On a replacement host, it may not be running at all.
+        if should_start && let Err(error) = systemd::systemctl(&["restart"], KUBELET) {
+            tracing::warn!(%error, "if the member does not start, restart the kubelet");
+        }
+        Ok(())
+    }
+
+    fn edit(&self, changes: &[Change], draft: &mut Draft) -> Result<(), String> {
+        draft.edit(self.manifest, |text| edit_manifest(text, changes))
+    }
+
+    fn location(&self, file: &Path) -> PathBuf {
+        if file != self.manifest {
+            return file.to_owned();
+        }
+        let (usual, moved) = (location(file), &self.member.installation.parked_manifest);
+        moved.clone().filter(|_| !usual.exists()).unwrap_or(usual)
+    }
+}
+
+pub fn commands_for(manifest: &Path) -> Commands {
+    let (active, parked) = (word(manifest), word(parked(manifest)));
+    Commands {
+        stop: format!("mv {active} {parked}"),
+        start: format!("mv {parked} {active}"),
+        log: "tail /var/log/pods/*etcd*/*/*.log".to_owned(),
+    }
+}
 
 pub fn parked(manifest: &Path) -> PathBuf {
     let parent = manifest.ancestors().nth(2).unwrap_or(Path::new("/"));
@@ -48,22 +121,11 @@ pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     end_processes(manifests)
 }
 
-/// Like [`stop`], and also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API server, can
-/// restart the container seconds after its manifest is gone. If the member's data has been moved by then, it founds a new cluster.
-pub fn stop_member(manifest: &Path) -> Result<()> {
-    let manifests = [manifest.to_owned()];
-    stop(&manifests)?;
-    if let Err(error) = systemd::systemctl(&["try-restart"], KUBELET) {
-        tracing::warn!(%error, "cannot restart the kubelet: check that it does not start the old pod again");
-    }
-    end_processes(&manifests)
-}
-
 pub fn start(manifest: &Path) -> Result<()> {
     unpark(manifest, manifest)
 }
 
-pub fn unpark(manifest: &Path, target: &Path) -> Result<()> {
+fn unpark(manifest: &Path, target: &Path) -> Result<()> {
     let parked = parked(manifest);
     if parked.exists() {
         files::move_file(&parked, target)?;

@@ -1,21 +1,21 @@
 //! Reads everything that a plan needs to know of a host. It changes nothing, and works while the member runs.
 
-use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
-use quorate_etcd_files::datadir::{DataDir, resolve};
 use quorate_installation::{
-    Control, Detection, Installation, Problem, ProblemKind, SettingSource, untrusted_listener,
+    Control, Detection, Installation, LocalClient, Problem, ProblemKind, local_clients,
+    untrusted_listener,
 };
 use serde::{Deserialize, Serialize};
 
-use super::container::{ContainerSpec, OLD_INFIX};
+use super::container::OLD_INFIX;
 use super::kubernetes::ControlPlane;
-use super::{data, driver, files, state, static_pod, systemd};
+use super::setup::MemberSetup;
+use super::{data, state, systemd};
 use crate::error::{AgentError, Result};
 use crate::recover::inventory::SurvivorFacts;
 use crate::recover::preflight::{Administrators, Certificates};
-use crate::recover::survivor::{Values, is_in_use, read_live};
+use crate::recover::survivor::{is_in_use, read_live};
 use crate::system::durable::free_bytes;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,6 +27,8 @@ pub struct Survey {
     /// The ID of an unfinished recovery that keeps the member stopped.
     pub held_by: Option<String>,
     pub problems: Vec<Problem>,
+    pub clients: Vec<LocalClient>,
+    pub has_backup_service: bool,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,8 +39,6 @@ pub struct MemberSurvey {
     pub certificates: Certificates,
     /// On the file system of the data directory.
     pub free_bytes: u64,
-    /// On the file system that would hold an export.
-    pub scratch_free_bytes: u64,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,20 +47,6 @@ pub enum Data {
     None,
     Unreadable(String),
     Readable(Box<SurvivorFacts>, Administrators),
-}
-
-/// A member as it was found. It is journaled, because detection may no longer find it once it is stopped.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberSetup {
-    pub installation: Box<Installation>,
-    /// The data directory, with symbolic links resolved.
-    pub real_data_dir: PathBuf,
-    pub is_mount_point: bool,
-    /// The text of the files that hold its settings.
-    pub files: BTreeMap<PathBuf, String>,
-    pub container: Option<Box<ContainerSpec>>,
-    /// Its supervisor was running it, or trying to.
-    pub was_started: bool,
 }
 
 impl MemberSurvey {
@@ -114,13 +100,14 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
         ));
     }
     let Detection { installations: mut found, problems } = detection;
-    found.retain(|installation| installation.control != Control::Unmanaged);
     Ok(Survey {
         identity: identity(),
         control_plane: ControlPlane::find(found.first())?,
         member: found.pop().map(survey_member).transpose()?,
         held_by: state::held_by(),
         problems,
+        clients: local_clients(),
+        has_backup_service: systemd::is_started("quorate-backup-agent.service").unwrap_or(false),
     })
 }
 
@@ -134,7 +121,8 @@ fn identity() -> String {
 }
 
 /// Conditions under which the member could not be edited or started.
-fn reject_obstacles(installation: &Installation) -> Result<()> {
+fn reject_obstacles(member: &MemberSetup) -> Result<()> {
+    let installation = &*member.installation;
     let (name, own) = (&installation.name, std::slice::from_ref(installation));
     let mut urls = installation
         .endpoints
@@ -148,12 +136,11 @@ fn reject_obstacles(installation: &Installation) -> Result<()> {
         ));
     }
     // Renaming a mount point fails. Renaming a link would leave the new data on another disk.
-    let data_dir = DataDir::new(&resolve(&installation.data_dir), installation.wal_dir.as_deref());
+    let data_dir = member.data_dir();
     let is_fixed = |path: &PathBuf| path.is_symlink() || data::is_mount_point(path);
-    let is_moved = !matches!(installation.control, Control::Embedded { .. });
     match [data_dir.member(), data_dir.snap(), data_dir.wal()]
         .into_iter()
-        .find(|it| is_moved && is_fixed(it))
+        .find(|path| !member.is_embedded() && is_fixed(path))
     {
         None => Ok(()),
         Some(path) => Err(AgentError::refused(
@@ -168,128 +155,22 @@ fn reject_obstacles(installation: &Installation) -> Result<()> {
 }
 
 fn survey_member(installation: Installation) -> Result<MemberSurvey> {
-    reject_obstacles(&installation)?;
-    let setup = MemberSetup::read(installation)?;
+    let mut setup = MemberSetup::read(installation)?;
     let data_dir = setup.data_dir();
-    let data = match data_dir.member().exists().then(|| read_live(&data_dir, Values::Verify)) {
+    let data = match data_dir.member().exists().then(|| read_live(&data_dir)) {
         None => Data::None,
-        Some(Ok((facts, administrators))) => Data::Readable(Box::new(facts), administrators),
+        Some(Ok((mut facts, administrators))) => {
+            setup.identify(&mut facts);
+            Data::Readable(Box::new(facts), administrators)
+        }
         Some(Err(error)) => Data::Unreadable(error.to_string()),
     };
+    reject_obstacles(&setup)?;
     Ok(MemberSurvey {
         data,
         is_running: is_in_use(&data_dir),
         certificates: Certificates::read(&setup)?,
         free_bytes: free_bytes(data_dir.root())?,
-        scratch_free_bytes: free_bytes(Path::new(state::STATE_DIR))?,
         setup,
     })
-}
-
-impl MemberSetup {
-    fn read(installation: Installation) -> Result<Self> {
-        let real_data_dir = resolve(&installation.data_dir);
-        let mut setup = Self {
-            is_mount_point: data::is_mount_point(&real_data_dir),
-            real_data_dir,
-            installation: Box::new(installation),
-            files: BTreeMap::new(),
-            container: None,
-            was_started: true,
-        };
-        let sources = setup.installation.settings.values().map(|setting| &setting.source);
-        let mut paths: Vec<_> = sources.filter_map(source_file).collect();
-        match &setup.installation.control {
-            Control::StaticPod { manifest } => {
-                paths.push(manifest.clone());
-                setup.was_started =
-                    manifest.exists() && systemd::is_started(static_pod::KUBELET).unwrap_or(true);
-            }
-            Control::Systemd { unit } | Control::Embedded { unit, .. } => {
-                paths.push(systemd::settings_drop_in(unit));
-                setup.was_started = systemd::is_started(unit)?;
-            }
-            Control::Container { runtime, name } => {
-                let spec = ContainerSpec::read(runtime, name)?;
-                setup.was_started = spec.is_running;
-                setup.container = Some(Box::new(spec));
-            }
-            Control::Unmanaged => {}
-        }
-        for path in paths {
-            let text = files::read(&driver::location(&setup, &path))?;
-            setup.files.extend(text.map(|text| (path, text)));
-        }
-        Ok(setup)
-    }
-
-    /// The same member, which `Operation::Release` leaves stopped. A static pod's manifest stays parked.
-    pub fn kept_stopped(&self) -> Self {
-        let mut member = Self { was_started: false, ..self.clone() };
-        if let Control::StaticPod { manifest } = &self.installation.control {
-            member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
-        }
-        member
-    }
-
-    pub fn data_dir(&self) -> DataDir {
-        DataDir::new(&self.real_data_dir, self.installation.wal_dir.as_deref())
-    }
-
-    pub fn name(&self) -> &str {
-        &self.installation.name
-    }
-
-    pub fn setting(&self, name: &str) -> Option<&str> {
-        let setting = self.installation.settings.get(name)?;
-        Some(setting.value.as_str()).filter(|value| !value.is_empty())
-    }
-
-    /// The host's path of a file that a setting names.
-    pub fn setting_path(&self, name: &str) -> Option<PathBuf> {
-        let path = Path::new(self.setting(name)?);
-        let mounts = self.installation.mounts.iter();
-        let inside = mounts.filter_map(|it| Some((it, path.strip_prefix(&it.container).ok()?)));
-        Some(match inside.max_by_key(|(mount, _)| mount.container.as_os_str().len()) {
-            Some((mount, below)) => mount.host.join(below).components().collect(),
-            None => path.to_owned(),
-        })
-    }
-
-    /// The URL at which other hosts reach the member.
-    pub fn client_url(&self) -> Option<&String> {
-        self.installation.advertised_client_urls.first().or(self.installation.endpoints.first())
-    }
-}
-
-fn source_file(source: &SettingSource) -> Option<PathBuf> {
-    match source {
-        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
-        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
-            Some(file.clone())
-        }
-    }
-}
-
-#[cfg(test)]
-impl MemberSetup {
-    /// A member with these settings: name, value and source.
-    pub fn example(control: Control, settings: &[(&str, &str, SettingSource)]) -> Self {
-        let settings = settings.iter().map(|(name, value, source)| {
-            ((*name).to_owned(), serde_json::json!({"value": value, "source": source}))
-        });
-        let installation = serde_json::json!({
-            "kind": "systemd", "server": "etcd", "evidence": [], "name": "m1", "endpoints": [], "advertised_client_urls": [],
-            "peer_urls": ["https://10.0.0.1:2380"], "metrics_urls": [], "data_dir": "/var/lib/etcd", "control": control,
-            "settings": settings.collect::<serde_json::Map<_, _>>(), "mounts": [],
-        });
-        Self {
-            installation: serde_json::from_value(installation).expect("an installation"),
-            real_data_dir: "/var/lib/etcd".into(),
-            is_mount_point: false,
-            files: BTreeMap::new(),
-            container: None,
-            was_started: true,
-        }
-    }
 }

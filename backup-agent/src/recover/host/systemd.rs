@@ -2,8 +2,10 @@
 
 use std::path::{Path, PathBuf};
 
-use super::{files, program};
+use super::supervisor::{Commands, Observed, Supervisor, word};
+use super::{MemberSetup, files, program};
 use crate::error::Result;
+use crate::recover::edit::{Change, Draft, edit_unit};
 
 /// The drop-in that keeps the unit stopped. Drop-ins are applied in name order, so the `zz-` prefix puts it last.
 const HOLD: &str = "zz-quorate-stopped.conf";
@@ -14,12 +16,8 @@ fn drop_in(unit: &str, name: &str) -> PathBuf {
     Path::new("/etc/systemd/system").join(format!("{unit}{suffix}.d")).join(name)
 }
 
-pub fn hold_drop_in(unit: &str) -> PathBuf {
-    drop_in(unit, HOLD)
-}
-
 /// The drop-in for settings that are not defined in a file that may be edited.
-pub fn settings_drop_in(unit: &str) -> PathBuf {
+fn settings_drop_in(unit: &str) -> PathBuf {
     drop_in(unit, SETTINGS)
 }
 
@@ -36,29 +34,58 @@ pub fn is_started(unit: &str) -> Result<bool> {
     Ok(systemctl(&["show", "--property=ActiveState"], unit)?.trim() != "ActiveState=inactive")
 }
 
-pub fn stop(unit: &str) -> Result<()> {
-    let path = hold_drop_in(unit);
-    let text = format!(
-        "# quorate-backup-agent keeps this unit stopped during a recovery, and then removes this file.\n\
-         [Unit]\nConditionPathExists=!{}\n",
-        path.display()
-    );
-    files::write(&path, &text)?;
-    reload()?;
-    systemctl(&["stop"], unit).map(drop)
+pub struct Unit<'a> {
+    pub member: &'a MemberSetup,
+    pub unit: &'a str,
 }
 
-pub fn release(unit: &str, should_start: bool) -> Result<()> {
-    let path = hold_drop_in(unit);
-    files::remove(&path)?;
-    // Fails if there are other drop-ins.
-    let _ = path.parent().map(std::fs::remove_dir);
-    reload()?;
-    if should_start {
-        // Clears the start rate limit. It fails for a unit that is not loaded.
-        let _ = systemctl(&["reset-failed"], unit);
-        // A `Type=notify` member may not become ready before the recovery's next step.
-        systemctl(&["start", "--no-block"], unit)?;
+impl Supervisor for Unit<'_> {
+    fn label(&self) -> String {
+        format!("the unit {}", self.unit)
     }
-    Ok(())
+
+    fn commands(&self) -> Commands {
+        let (unit, hold) = (word(self.unit), drop_in(self.unit, HOLD));
+        Commands {
+            stop: format!("systemctl stop {unit}   # {} keeps it stopped", hold.display()),
+            start: format!("systemctl start {unit}"),
+            log: format!("journalctl -u {unit}"),
+        }
+    }
+
+    fn observe(&self) -> Result<Observed> {
+        let file = Some(settings_drop_in(self.unit));
+        Ok(Observed { was_started: is_started(self.unit)?, file, container: None })
+    }
+
+    fn stop(&self, _id: &str) -> Result<()> {
+        let path = drop_in(self.unit, HOLD);
+        let text = format!(
+            "# quorate-backup-agent keeps this unit stopped during a recovery, and then removes this file.\n\
+             [Unit]\nConditionPathExists=!{}\n",
+            path.display()
+        );
+        files::write(&path, &text)?;
+        reload()?;
+        systemctl(&["stop"], self.unit).map(drop)
+    }
+
+    fn release(&self, should_start: bool) -> Result<()> {
+        let path = drop_in(self.unit, HOLD);
+        files::remove(&path)?;
+        // Fails if there are other drop-ins.
+        let _ = path.parent().map(std::fs::remove_dir);
+        reload()?;
+        if should_start {
+            // Clears the start rate limit. It fails for a unit that is not loaded.
+            let _ = systemctl(&["reset-failed"], self.unit);
+            // A `Type=notify` member may not become ready before the recovery's next step.
+            systemctl(&["start", "--no-block"], self.unit)?;
+        }
+        Ok(())
+    }
+
+    fn edit(&self, changes: &[Change], draft: &mut Draft) -> Result<(), String> {
+        edit_unit(self.member, &settings_drop_in(self.unit), changes, draft)
+    }
 }

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 
 use super::certificates::client_chain;
 use crate::error::{AgentError, Result};
-use crate::recover::workspace::Access;
+use crate::recover::access::Access;
 
 const ROOT_ROLE: &str = "root";
 

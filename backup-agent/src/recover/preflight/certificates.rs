@@ -7,6 +7,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_client::{Config, HttpEndpoint, Tls, http_get};
 use quorate_host::{CertificateInfo, TrustedCas};
+use quorate_installation::Kind;
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
@@ -14,9 +15,9 @@ use rustls::{CertificateError, Error};
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AgentError, Result};
+use crate::recover::access::Access;
 use crate::recover::host::{MemberSetup, MemberSurvey};
 use crate::recover::urls::host;
-use crate::recover::workspace::Access;
 
 const SERVER: &str = "cert-file";
 const CLIENT_CA: &str = "trusted-ca-file";
@@ -25,10 +26,10 @@ const PEER_CA: &str = "peer-trusted-ca-file";
 const PEER_CLIENT: &str = "peer-client-cert-file";
 const KEYS: [(&str, &str); 2] = [(SERVER, "key-file"), (PEER, "peer-key-file")];
 const PEER_TIMEOUT: Duration = Duration::from_secs(5);
-const HINT: &str = "Replace the certificate with one that the cluster's CA has issued for that host. With kubeadm, check that the host's \
-    /etc/kubernetes/pki/etcd has the cluster's ca.crt and ca.key. Move the rejected certificate and its key away, and run `kubeadm init \
-    phase certs NAME`, where NAME is etcd-server, etcd-peer or etcd-healthcheck-client. If this command has picked the wrong client \
-    certificate or CA, pass the right ones with --cacert, --cert and --key.";
+const HINT: &str = "Replace the certificate with one that the cluster's CA has issued for that host. \
+    If this command has picked the wrong client certificate or CA, pass --cacert, --cert and --key.";
+const KUBEADM_HINT: &str = "With the cluster's ca.crt and ca.key in /etc/kubernetes/pki/etcd, `kubeadm \
+    init phase certs all` issues a certificate again once you have moved it and its key away.";
 
 type Chain = Vec<CertificateDer<'static>>;
 
@@ -64,7 +65,8 @@ impl Certificates {
                 key: Some(key),
                 skip_verify: true,
                 ..Tls::default()
-            })?;
+            })
+            .map_err(advice_for(member))?;
         }
         Ok(Self(found))
     }
@@ -77,6 +79,17 @@ impl Certificates {
 
 fn rejected(what: String) -> AgentError {
     AgentError::refused(what, HINT)
+}
+
+/// Adds the installation's own way to issue a certificate.
+fn advice_for(member: &MemberSetup) -> impl Fn(AgentError) -> AgentError {
+    let is_kubeadm = member.installation.kind == Kind::Kubeadm;
+    move |error| match error {
+        AgentError::Refused { what, hint } if is_kubeadm => {
+            AgentError::refused(what, format!("{hint} {KUBEADM_HINT}"))
+        }
+        other => other,
+    }
 }
 
 fn read_chain(path: &Path) -> Result<Chain> {
@@ -105,11 +118,11 @@ pub(super) fn client_chain(access: &Access) -> Result<Chain> {
 pub fn check_certificates(members: &[&MemberSurvey], access: &Access) -> Result<()> {
     access.tls.iter().try_for_each(check_key)?;
     for member in members {
-        check_client_port(member, access)?;
+        check_client_port(member, access).map_err(advice_for(&member.setup))?;
         let others = members.iter().filter(|other| other.setup.name() != member.setup.name());
         // A single member's peer certificate is not used until another member joins.
         for verifier in others {
-            check_peer_port(member, verifier)?;
+            check_peer_port(member, verifier).map_err(advice_for(&member.setup))?;
         }
     }
     Ok(())
@@ -159,7 +172,7 @@ fn check_peer_port(member: &MemberSurvey, verifier: &MemberSurvey) -> Result<()>
 
 /// Connects to a live member's peer port as `member` would, which also tests that member's CA and allowed names.
 pub async fn check_peer_connection(member: &MemberSurvey, peer_url: &str) -> Result<()> {
-    check_peer_port(member, member)?;
+    check_peer_port(member, member).map_err(advice_for(&member.setup))?;
     let setup = &member.setup;
     let mut tls = None;
     if peer_url.starts_with("https:") {

@@ -8,9 +8,9 @@ use quorate_client::{Client, ClientError, EtcdError};
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
+use crate::recover::access::Access;
 use crate::recover::in_place::InPlace;
 use crate::recover::urls::{accepts_connections, is_loopback};
-use crate::recover::workspace::Access;
 use crate::restore::loopback_server::is_auth_error;
 
 /// Kept short, because every check waits this long for each lost host, which extends the outage.
@@ -111,7 +111,7 @@ pub async fn check_lost(access: &Access, in_place: &InPlace, is_fenced: bool) ->
     })
 }
 
-fn not_lost(name: &str) -> AgentError {
+pub fn not_lost(name: &str) -> AgentError {
     AgentError::refused(
         format!("the cluster is not lost: {name} has a quorum"),
         "To replace a failed member, or to add a host to a recovered cluster, run `quorate-backup-agent rejoin` on that host. To \

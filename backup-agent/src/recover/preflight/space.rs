@@ -1,11 +1,13 @@
 //! Checks that the new data fits beside the old data, which is kept.
 
 use std::fmt::Display;
+use std::path::Path;
 
 use indicatif::BinaryBytes;
 
 use crate::error::{AgentError, Result};
 use crate::recover::host::MemberSurvey;
+use crate::system::durable::free_bytes;
 
 /// Two preallocated WAL segments.
 const LOG_BYTES: u64 = 128_000_000;
@@ -17,8 +19,8 @@ pub fn check_data_space(member: &MemberSurvey, size_bytes: u64, extra_bytes: u64
 }
 
 /// An export or a download needs room for two copies.
-pub fn check_scratch_space(place: impl Display, free_bytes: u64, size_bytes: u64) -> Result<()> {
-    check(place, free_bytes, 2 * size_bytes + (16 << 20))
+pub fn check_scratch_space(directory: &Path, size_bytes: u64) -> Result<()> {
+    check(directory.display(), free_bytes(directory)?, 2 * size_bytes + (16 << 20))
 }
 
 fn check(place: impl Display, free: u64, needed: u64) -> Result<()> {

@@ -1,6 +1,9 @@
-//! Adds this host's member to a cluster that has a quorum, in place of a failed member or in addition to the others.
+//! Adds this host's member to a cluster that has a quorum, in place of a failed member or in addition
+//! to the others. `cluster` finds the cluster, `plan` checks that joining is safe, and `steps` joins.
 
+mod cluster;
 mod plan;
-mod run;
+mod steps;
 
-pub use plan::{LiveCluster, Rejoin, facts, find_cluster};
+pub use plan::{Findings, Options, Prepared, prepare};
+pub use steps::Rejoin;

@@ -1,211 +1,229 @@
-//! Finds the cluster to join, checks that joining is safe, and decides which members are removed.
+//! Checks that this host's member can join, and finds out what it would lose.
 
-use futures::future::join_all;
-use quorate_client::proto::etcdserverpb::Member;
-use serde::{Deserialize, Serialize};
+use std::fs::File;
+use std::path::Path;
+use std::time::Duration;
 
+use quorate_cluster::audit::compare_voters;
+use quorate_cluster::findings::Agreement;
+use quorate_cluster::model::{Collector, MemberId};
+
+use super::cluster::{LiveCluster, find_cluster, known_members, split_members};
+use super::steps::Rejoin;
 use crate::error::{AgentError, Result};
-use crate::format::manifest::MemberFacts;
-use crate::recover::edit::{Change, Reconfiguration};
-use crate::recover::host::{
-    ControlPlane, MemberSetup, MemberSurvey, describe_start, describe_stop, kept_path,
-};
+use crate::recover::access::{Access, cannot};
+use crate::recover::host::{Host, MemberSetup, MemberSurvey, Operation, STATE_DIR, Survey};
 use crate::recover::in_place::new_id;
+use crate::recover::inventory::SurvivorFacts;
+use crate::recover::options::Operator;
+use crate::recover::planner::{
+    control_plane_of, describe_member, local_member, require_root, warnings,
+};
 use crate::recover::preflight::{
-    check_certificates, check_data_space, check_peer_connection, probe, responds,
+    check_certificates, check_data_space, check_peer_connection, probe,
 };
 use crate::recover::request::MemberTarget;
 use crate::recover::urls::is_loopback;
-use crate::recover::workspace::Access;
 use crate::restore::data_dir::quota_for;
+use crate::system::durable::create_private_dir;
+use crate::system::progress::print_line;
 
-/// A cluster that has just confirmed its member list with a quorum.
-pub struct LiveCluster {
-    pub id: u64,
-    pub endpoint: String,
-    pub members: Vec<MemberFacts>,
+/// How long a member may take to respond while the voters are compared.
+const COMPARE_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The flags of `rejoin`, whose help describes them.
+pub struct Options {
+    pub endpoints: Vec<String>,
+    /// `None` lets the plan propose the removal of a single failed member.
+    pub replace: Option<Vec<String>>,
+    pub member: Option<String>,
+    pub without_later_writes: bool,
+    pub dry_run: bool,
+    pub undo: bool,
 }
 
-/// A confirmed rejoin plan, saved before the first change. Progress is not saved: a resumed run derives it from the
-/// state of the host and the cluster.
-#[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct Rejoin {
-    pub id: String,
-    pub member: MemberSetup,
-    pub control_plane: Option<ControlPlane>,
-    pub cluster_id: u64,
-    /// The voters that stay.
-    pub remaining: Vec<MemberFacts>,
-    pub removed: Vec<MemberFacts>,
-    /// The client URL through which the cluster was found.
-    pub endpoint: String,
-    pub quota_bytes: Option<u64>,
+/// Empty for a resumed rejoin.
+#[derive(Default)]
+pub struct Findings {
+    pub found: Vec<String>,
+    pub warnings: Vec<String>,
+    pub lost: Vec<String>,
+    pub n_voters: usize,
 }
 
-pub fn facts(member: Member) -> MemberFacts {
-    MemberFacts {
-        id: format!("{:x}", member.id),
-        name: member.name,
-        peer_urls: member.peer_ur_ls,
-        client_urls: member.client_ur_ls,
-        is_learner: member.is_learner,
-    }
+pub struct Prepared {
+    /// `None` if the member is a healthy voter already.
+    pub rejoin: Option<(Rejoin, Access)>,
+    pub findings: Findings,
+    _lock: Option<File>,
 }
 
-/// The one cluster with a quorum behind these client URLs.
-pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluster> {
-    let lists = urls.iter().map(|url| async move {
-        let list = access.connect([url]).await?.cluster().member_list().await;
-        let list = list.map_err(|error| AgentError::Cluster { what: format!("{url}: {error}") })?;
-        // etcd 3.4 returns its list without asking the other members.
-        if !probe(access, url).await.has_quorum {
-            return Err(AgentError::Cluster { what: format!("{url} has no quorum") });
-        }
-        let members = list.members.into_iter().map(facts).collect();
-        Ok(LiveCluster {
-            id: list.header.unwrap_or_default().cluster_id,
-            endpoint: url.clone(),
-            members,
-        })
-    });
-    let (mut found, mut errors) = (Vec::<LiveCluster>::new(), Vec::new());
-    for result in join_all(lists).await {
-        match result {
-            Ok(cluster) if found.iter().any(|known| known.id == cluster.id) => {}
-            Ok(cluster) => found.push(cluster),
-            Err(error) => errors.push(error.to_string()),
+/// Takes the saved plan of an unfinished rejoin, or makes a new one. Changes nothing.
+pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepared> {
+    require_root("rejoin")?;
+    let (_lock, mut findings) = ((!options.dry_run).then(lock).transpose()?, Findings::default());
+    let access_to = |member: &MemberSetup| -> Result<Access> {
+        let given = operator.access(Vec::from_iter(member.client_url().cloned()))?;
+        Ok(given.with_detected(&member.installation))
+    };
+    let is_same = |saved: &Rejoin| {
+        options.endpoints.is_empty() || options.endpoints.contains(&saved.endpoint)
+    };
+    if let Some(saved) = Rejoin::saved().filter(is_same) {
+        let access = access_to(&saved.member)?;
+        if options.undo || !saved.is_stale(&access).await {
+            print_line(&format!("Found the unfinished rejoin of {}.", saved.id));
+            return Ok(Prepared { rejoin: Some((saved, access)), findings, _lock });
         }
     }
-    if let [one, other, ..] = &found[..] {
+    if options.undo {
         return Err(AgentError::refused(
-            format!(
-                "two clusters have a quorum: {:x} at {} and {:x} at {}",
-                one.id, one.endpoint, other.id, other.endpoint
-            ),
-            "Pass --endpoints with a client URL of the one to join. The recovery's report names it.",
+            "there is no unfinished rejoin on this host",
+            "To take a member out of its cluster, use `quoratectl member remove`.",
         ));
     }
-    found.pop().ok_or_else(|| {
-        let reason = if urls.is_empty() { "no other member is known".into() } else { errors.join("; ") };
-        AgentError::refused(
-            format!("found no cluster with a quorum: {reason}"),
-            "Pass --endpoints with the client URL of a healthy member. If the quorum is lost, run `quorate-backup-agent recover` first.",
-        )
-    })
-}
-
-impl Rejoin {
-    /// Returns `None` if the member is a healthy voter already. `replace` has the names or IDs of failed members that
-    /// may be removed. If `replace` is `None`, a single failed member may be removed.
-    pub async fn plan(
-        access: &Access,
-        (survey, control_plane): (&MemberSurvey, Option<ControlPlane>),
-        cluster: LiveCluster,
-        replace: Option<&[String]>,
-        may_lose_writes: bool,
-    ) -> Result<Option<Self>> {
-        let own = MemberTarget::of(&survey.setup);
-        let state = probe(access, own.client_url.as_deref().unwrap_or_default()).await;
-        if state.has_quorum && state.cluster_id == Some(cluster.id) {
-            return Ok(None);
-        }
-        if state.has_quorum {
-            reject_other_cluster(survey, &cluster)?;
-        }
-        let (remaining, removed) = split_members(survey, &cluster.members, replace).await?;
-        reject_loss_of_quorum(&remaining, &cluster.members)?;
-        if own.is_local_only()
-            && !remaining.iter().flat_map(|it| &it.peer_urls).all(|url| is_loopback(url))
-        {
-            return Err(own.unreachable());
-        }
-        check_certificates(&[survey], access)?;
-        for url in remaining.iter().filter_map(|member| member.peer_urls.first()) {
-            check_peer_connection(survey, url).await?;
-        }
-        let status = access.connect([&cluster.endpoint]).await?.maintenance().status().await;
-        let status = status.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
-        if !may_lose_writes {
-            reject_newer_data(survey, &cluster, status.header.unwrap_or_default().revision)?;
-        }
-        let size = status.db_size.unsigned_abs();
-        check_data_space(survey, size, 0)?;
-        let rejoin = Self {
-            id: new_id(),
-            member: survey.setup.clone(),
-            control_plane,
-            cluster_id: cluster.id,
-            remaining,
-            removed,
-            endpoint: cluster.endpoint,
-            quota_bytes: u64::try_from(status.db_size_quota)
-                .ok()
-                .filter(|it| *it > 0)
-                .or(quota_for(size)),
-        };
-        rejoin.reconfiguration(&rejoin.remaining)?;
-        Ok(Some(rejoin))
-    }
-
-    /// A joining member must list exactly the cluster's members.
-    pub(super) fn reconfiguration(&self, others: &[MemberFacts]) -> Result<Reconfiguration> {
-        let others = others
-            .iter()
-            .map(|it| (if it.name.is_empty() { &it.id } else { &it.name }, &it.peer_urls));
-        let own = (&self.member.installation.name, &self.member.installation.peer_urls);
-        let pairs = others
-            .chain([own])
-            .flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-        let cluster = pairs.collect::<Vec<_>>().join(",");
-        Reconfiguration::plan(
-            &self.member,
-            &Change::for_member(&self.member, cluster, self.quota_bytes),
-        )
-    }
-
-    pub fn edits(&self) -> Result<Vec<String>> {
-        Ok(self.reconfiguration(&self.remaining)?.diff(&self.member))
-    }
-
-    pub fn steps(&self) -> Vec<String> {
-        let (member, control) = (&self.member, &self.member.installation.control);
-        let kubernetes = |text: &str| self.control_plane.as_ref().map(|_| text.to_owned());
-        let mut steps =
-            Vec::from_iter(kubernetes("stop the Kubernetes control plane on this host"));
-        steps.push(format!("stop {}: {}", member.name(), describe_stop(control)));
-        steps.extend(self.removed.iter().map(|old| {
-            format!("remove member {} from the cluster; this cannot be undone", describe(old))
-        }));
-        steps.push(format!("move the old data to {}", kept_path(&self.id, member).display()));
-        let peers = member.installation.peer_urls.join(",");
-        steps.push(format!("add {} at {peers} as a learner", member.name()));
-        steps.push(format!("make the edits, and start it: {}", describe_start(control)));
-        steps.push("promote it once it has caught up".to_owned());
-        steps.extend(kubernetes(
-            "start the API server, then the controllers, and restart the kubelet",
+    let survey: Survey =
+        Host::Local.run(Operation::Survey { name: options.member.clone() }).await?;
+    let member = local_member(&survey, false)?;
+    if member.setup.is_embedded() {
+        return Err(AgentError::refused(
+            "k3s and RKE2 manage the members of their etcd themselves",
+            "Stop the service, move server/db in its data directory away, and start it with `server:` \
+             set to a healthy server.",
         ));
-        steps
+    }
+    let access = access_to(&member.setup)?;
+    let cluster = ask_for_cluster(options, operator, &access, member).await?;
+    let names: Vec<_> = cluster.members.iter().map(|member| member.name.as_str()).collect();
+    let (id, endpoint, names) = (cluster.id, &cluster.endpoint, names.join(", "));
+    findings.found = vec![
+        format!(
+            "cluster {id:x} at {endpoint} has a quorum; its members, running or not, are {names}"
+        ),
+        describe_member(None, member),
+    ];
+    findings.warnings = warnings(None, &survey);
+    findings.n_voters = cluster.members.iter().filter(|member| !member.is_learner).count();
+    let rejoin = Box::pin(plan(options, &access, &survey, cluster, &mut findings)).await?;
+    Ok(Prepared { rejoin: rejoin.map(|rejoin| (rejoin, access)), findings, _lock })
+}
+
+async fn ask_for_cluster(
+    options: &Options,
+    operator: &dyn Operator,
+    access: &Access,
+    member: &MemberSurvey,
+) -> Result<LiveCluster> {
+    let mut urls = if options.endpoints.is_empty() {
+        known_members(member)
+    } else {
+        options.endpoints.clone()
+    };
+    loop {
+        match find_cluster(access, &urls).await {
+            Err(error) if operator.is_present() => print_line(&error.to_string()),
+            found => return found,
+        }
+        let answer = operator.ask("Client URL of a healthy member of the cluster to join", None)?;
+        urls = quorate_input::split_list(&answer).map(str::to_owned).collect();
     }
 }
 
-pub(super) fn describe(member: &MemberFacts) -> String {
-    let name = if member.name.is_empty() { "never started" } else { &member.name };
-    format!("{} ({name}, {})", member.id, member.peer_urls.join(","))
+async fn plan(
+    options: &Options,
+    access: &Access,
+    survey: &Survey,
+    cluster: LiveCluster,
+    findings: &mut Findings,
+) -> Result<Option<Rejoin>> {
+    let member = local_member(survey, false)?;
+    let own = MemberTarget::of(&member.setup);
+    let state = probe(access, own.client_url.as_deref().unwrap_or_default()).await;
+    if state.has_quorum && state.cluster_id == Some(cluster.id) {
+        return Ok(None);
+    }
+    if state.has_quorum {
+        reject_other_cluster(member, &cluster)?;
+    }
+    findings.lost = losses(member, &cluster, state.has_quorum);
+    let (remaining, removed) =
+        split_members(access, member, &cluster, options.replace.as_deref()).await?;
+    if own.is_local_only()
+        && !remaining.iter().flat_map(|other| &other.peer_urls).all(|url| is_loopback(url))
+    {
+        return Err(own.unreachable());
+    }
+    check_certificates(&[member], access)?;
+    for url in remaining.iter().filter_map(|other| other.peer_urls.first()) {
+        check_peer_connection(member, url).await?;
+    }
+    let status = access.connect([&cluster.endpoint]).await?.maintenance().status().await;
+    let status = status.map_err(cannot("read the cluster's status"))?;
+    if !options.without_later_writes {
+        reject_newer_data(member, &cluster, status.header.unwrap_or_default().revision)?;
+    }
+    let (size, quota) = (status.db_size.unsigned_abs(), u64::try_from(status.db_size_quota).ok());
+    check_data_space(member, size, 0)?;
+    let rejoin = Rejoin {
+        id: new_id(),
+        member: member.setup.clone(),
+        control_plane: control_plane_of(survey, &[]),
+        cluster_id: cluster.id,
+        remaining,
+        removed,
+        endpoint: cluster.endpoint,
+        quota_bytes: quota.filter(|bytes| *bytes > 0).or(quota_for(size)),
+    };
+    compare_remaining(access, &rejoin, findings).await?;
+    Ok(Some(rejoin))
 }
 
-/// This host's member is stopped before it is removed, so the others must be a quorum without it.
-fn reject_loss_of_quorum(remaining: &[MemberFacts], all: &[MemberFacts]) -> Result<()> {
-    let n_voters = all.iter().filter(|member| !member.is_learner).count();
-    if remaining.len() * 2 > n_voters {
+/// Fails if the voters that stay hold different data.
+async fn compare_remaining(
+    access: &Access,
+    rejoin: &Rejoin,
+    findings: &mut Findings,
+) -> Result<()> {
+    if rejoin.remaining.len() < 2 {
         return Ok(());
     }
-    Err(AgentError::refused(
-        format!(
-            "the cluster would lose its quorum: without this host, only {} of its {n_voters} voters respond",
-            remaining.len()
-        ),
-        "Repair or replace the other failed members first. If this host's member is healthy, check that its client URL is reachable from here.",
-    ))
+    let client = access.connect([&rejoin.endpoint]).await?;
+    let collector = Collector::start_once(client.config().clone(), &[], COMPARE_TIMEOUT);
+    let cluster = Box::pin(compare_voters(&client, &collector)).await;
+    let removed: Vec<_> = rejoin.removed.iter().map(|old| MemberId(old.numeric_id())).collect();
+    let is_known = !cluster.members.is_empty();
+    match if is_known { Agreement::of(&cluster, &removed) } else { Agreement::Unknown } {
+        Agreement::Different => {
+            return Err(AgentError::refused(
+                "the other voters hold different data, and this member would copy the leader's, which may be the wrong data",
+                "Keep this host's data directory. Run `quoratectl doctor`, and follow its consistency finding first.",
+            ));
+        }
+        Agreement::Same(statement) => findings.found.push(statement),
+        other => findings.warnings.extend(other.caution().map(|caution| caution.to_string())),
+    }
+    Ok(())
+}
+
+/// The writes in the member's old data that the cluster may lack. Their revisions cannot be compared,
+/// because a recovery bumps the cluster's.
+fn losses(member: &MemberSurvey, cluster: &LiveCluster, has_quorum: bool) -> Vec<String> {
+    let is_foreign = |facts: &&SurvivorFacts| {
+        // A member that was started without its data may bootstrap a cluster with the old ID.
+        let is_listed = cluster.members.iter().any(|listed| listed.id == facts.member_id);
+        (facts.cluster_id != format!("{:x}", cluster.id) || !is_listed) && facts.revision_max() > 1
+    };
+    let Some(facts) = member.facts().filter(is_foreign) else { return Vec::new() };
+    let (old, revision) = (&facts.cluster_id, facts.revision_max());
+    let mut lines = vec![format!(
+        "this host's data of cluster {old}, up to revision {revision}. If the recovery's report lists \
+         that revision as lost, `restore-keys --from-data-dir` can copy keys from the old data."
+    )];
+    let active = format!(
+        "cluster {old} has a quorum and accepts writes. Its clients lose what they have written."
+    );
+    lines.extend(has_quorum.then_some(active));
+    lines
 }
 
 /// Rejects a cluster whose revision is lower than that of this host's data. The member's own cluster, or one recovered
@@ -239,62 +257,16 @@ fn reject_other_cluster(survey: &MemberSurvey, cluster: &LiveCluster) -> Result<
         format!("{} is a member of another cluster, which has a quorum", survey.setup.name()),
         format!(
             "If that cluster is obsolete, stop the member first: {}",
-            describe_stop(&survey.setup.installation.control)
+            survey.setup.supervisor().commands().stop
         ),
     ))
 }
 
-/// Returns the members that stay, and those to remove. Only members that do not respond are removed, so the quorum never gets worse.
-async fn split_members(
-    survey: &MemberSurvey,
-    members: &[MemberFacts],
-    replace: Option<&[String]>,
-) -> Result<(Vec<MemberFacts>, Vec<MemberFacts>)> {
-    let own = MemberTarget::of(&survey.setup);
-    let named = replace.unwrap_or_default();
-    let is_named =
-        |it: &MemberFacts, name: &String| it.name == *name || it.id.eq_ignore_ascii_case(name);
-    if let Some(name) = named.iter().find(|name| !members.iter().any(|it| is_named(it, name))) {
-        let all: Vec<_> = members.iter().map(describe).collect();
-        let hint = format!("Its members are {}.", all.join(", "));
-        return Err(AgentError::configuration(format!("the cluster has no member {name:?}"), hint));
-    }
-    let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
-    for (member, is_alive) in members.iter().zip(join_all(members.iter().map(responds)).await) {
-        let is_here = own.shares_peer_url(&member.peer_urls);
-        let is_replaced =
-            is_here || member.name == own.name || named.iter().any(|it| is_named(member, it));
-        match (is_replaced, is_alive && !(is_here && survey.is_running)) {
-            (true, true) => {
-                return Err(AgentError::refused(
-                    format!("cannot replace member {}: it is running", describe(member)),
-                    "Stop it first. To add this host as a further member, give it a unique name and address.",
-                ));
-            }
-            (true, false) => removed.push(member.clone()),
-            (false, true) => remaining.push(member.clone()),
-            (false, false) => failed.push(member.clone()),
-        }
-    }
-    if replace.is_none() && removed.is_empty() && failed.len() == 1 && !failed[0].is_learner {
-        removed.append(&mut failed);
-    }
-    if let Some(learner) = remaining.iter().chain(&failed).find(|member| member.is_learner) {
-        return Err(AgentError::refused(
-            format!("the learner {} has not been promoted yet", describe(learner)),
-            format!(
-                "Members join one at a time, so wait for it. If its `rejoin` was interrupted, run that again on its host. If it is abandoned, pass --replace {}.",
-                learner.id
-            ),
-        ));
-    }
-    if !failed.is_empty() {
-        let ids: Vec<_> = named.iter().chain(failed.iter().map(|it| &it.id)).cloned().collect();
-        let failed: Vec<_> = failed.iter().map(describe).collect();
-        return Err(AgentError::refused(
-            format!("cannot add a member while others do not respond: {}", failed.join(", ")),
-            format!("Repair them. If they are gone for good, pass --replace {}.", ids.join(",")),
-        ));
-    }
-    Ok((remaining, removed))
+fn lock() -> Result<File> {
+    let path = Path::new(STATE_DIR).join("rejoin.lock");
+    create_private_dir(Path::new(STATE_DIR))?;
+    let file = File::create(&path).map_err(AgentError::io("create", &path))?;
+    file.try_lock().map(|()| file).map_err(|_| {
+        AgentError::refused("a rejoin is already running on this host", "Wait for it, or stop it.")
+    })
 }

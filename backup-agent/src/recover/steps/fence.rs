@@ -1,101 +1,175 @@
-//! Step `fence`: checks that no member of the old cluster is running, to prevent split brain.
+//! The checks against split brain. One old member is harmless, because the cluster ID changes. A
+//! majority of them forms the old cluster again, and a lost host may boot at any time.
 
 use std::time::Duration;
 
-use async_trait::async_trait;
-use futures::future::join_all;
+use futures::future::{join, join_all};
+use quorate_cluster::membership::is_majority;
 use quorate_etcd_files::snapfile::SnapshotFile;
 
-use super::{Step, stop};
+use super::{Step, StepId};
+use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::recover::journal::{Journal, Progress};
-use crate::recover::plan::PlannedStep;
-use crate::recover::preflight::{Administrators, check_lost};
-use crate::recover::request::RecoverRequest;
+use crate::format::import_facts::is_imported;
+use crate::format::manifest::MemberFacts;
+use crate::recover::in_place::InPlace;
+use crate::recover::inventory::Inventory;
+use crate::recover::preflight::{Administrators, check_lost, returned_members};
+use crate::recover::sources::stored_revision;
 use crate::recover::urls::accepts_connections;
 use crate::recover::workspace::Workspace;
 use crate::snapshot::file_error;
+use crate::system::progress::print_line;
 
-/// Timeout of one connection attempt.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
+const HEALTH: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
 
-pub struct Fence;
-
-#[async_trait]
-impl Step for Fence {
-    fn describe(&self, request: &RecoverRequest) -> PlannedStep {
-        if request.in_place.is_some() {
-            return PlannedStep {
-                id: "fence".into(),
-                title: "check again that the cluster has no quorum".into(),
-                check: "no member serves a linearizable read, and none runs on a host that was not reached".into(),
-                equivalent: vec!["etcdctl endpoint health --cluster   # must fail everywhere".into()],
-                undo: "nothing is changed".into(),
-            };
+pub fn all_stopped(workspace: &Workspace) -> Step<'_> {
+    let is_fenced = workspace.request.is_fenced;
+    let title = match is_fenced {
+        true => "assume that every old member is stopped (--others-are-off)",
+        false => "check that every member of the old cluster is stopped",
+    };
+    let check = "no peer or client port of an old member responds";
+    let step = Step::new(StepId::Fence, title, check, async move {
+        match is_fenced {
+            true => Ok("not probed: confirmed by the operator".into()),
+            false => reject_responding(workspace.inventory.members()).await,
         }
-        let title = if request.is_fenced {
-            "assume that every old member is stopped (--others-are-off)"
-        } else {
-            "check that every member of the old cluster is stopped"
-        };
-        PlannedStep {
-            id: "fence".into(),
-            title: title.into(),
-            check: "no peer or client port of an old member responds".into(),
-            equivalent: vec!["etcdctl endpoint health --cluster   # must fail everywhere".into()],
-            undo: "nothing is changed".into(),
-        }
-    }
+    });
+    step.equivalent(HEALTH)
+}
 
-    async fn apply(&self, _workspace: &Workspace) -> Result<()> {
-        Ok(())
+async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
+    let probes = members.iter().map(|member| async move {
+        let urls = member.peer_urls.iter().chain(&member.client_urls);
+        let answers = join_all(urls.map(|url| accepts_connections(url, PROBE_TIMEOUT))).await;
+        answers.contains(&true).then_some(member)
+    });
+    let alive: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
+    if alive.is_empty() {
+        return Ok(format!("none of {} members responds", members.len()));
     }
+    let n_voters = members.iter().filter(|member| !member.is_learner).count();
+    let n_alive = alive.iter().filter(|member| !member.is_learner).count();
+    let names: Vec<_> = alive.iter().map(|member| member.name.as_str()).collect();
+    let hint = if is_majority(n_alive, n_voters) {
+        "A majority responds: the cluster is not lost. Repair the failed members instead: remove \
+         each, then add it again as a learner."
+    } else {
+        "Stop them, or wait: if enough members come back there is nothing to recover. If the ports \
+         belong to another service, pass --others-are-off."
+    };
+    Err(AgentError::refused(format!("old members are still running: {}", names.join(", ")), hint))
+}
 
-    fn is_repeated(&self, journal: &Journal) -> bool {
-        journal.request().in_place.is_some()
-            && journal.progress(stop::ID) != Some(Progress::Checked)
-    }
-
-    async fn check(&self, workspace: &Workspace) -> Result<String> {
-        if let Some(in_place) = &workspace.request.in_place {
-            if in_place.source_member.is_none() {
-                check_credentials(workspace)?;
+pub fn no_quorum<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+    let step = Step::new(
+        StepId::Fence,
+        "check again that the cluster has no quorum",
+        "no member serves a linearizable read, and none runs on a host that was not reached",
+        async {
+            // A survivor's users were checked during planning. A backup has only now been read.
+            if in_place.source_member.is_none() && !in_place.first().is_embedded() {
+                let file = SnapshotFile::open(&workspace.snapshot());
+                let users = file.and_then(|file| Administrators::read(&file.database()?));
+                users.map_err(file_error)?.check(&workspace.access)?;
             }
-            return check_lost(&workspace.access, in_place, workspace.request.is_fenced).await;
-        }
-        if workspace.request.is_fenced {
-            return Ok("not probed: confirmed by the operator".into());
-        }
-        let members = workspace.inventory.members();
-        let probes = members.iter().map(|member| async move {
-            let urls = member.peer_urls.iter().chain(&member.client_urls);
-            let answers = join_all(urls.map(|url| accepts_connections(url, PROBE_TIMEOUT))).await;
-            answers.into_iter().any(|answers| answers).then_some(member)
-        });
-        let alive: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
-        if alive.is_empty() {
-            return Ok(format!("none of {} members responds", members.len()));
-        }
-        let n_voters = members.iter().filter(|member| !member.is_learner).count();
-        let n_alive = alive.iter().filter(|member| !member.is_learner).count();
-        let names: Vec<_> = alive.iter().map(|member| member.name.as_str()).collect();
-        let hint = if n_alive * 2 > n_voters {
-            "A majority responds: the cluster is not lost. Repair the failed members instead: remove each, \
-             then add it again as a learner."
-        } else {
-            "Stop them, or wait: if enough members come back there is nothing to recover. If the ports belong to \
-             another service, pass --others-are-off."
-        };
-        Err(AgentError::refused(
-            format!("old members are still running: {}", names.join(", ")),
-            hint,
-        ))
+            check_lost(&workspace.access, in_place, workspace.request.is_fenced).await
+        },
+    );
+    step.equivalent(HEALTH).repeats_until(StepId::Stop)
+}
+
+pub fn old_members<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+    Step::new(
+        StepId::OldMembers,
+        "check that the old cluster has not come back",
+        "the old members that were not reached have no quorum",
+        check_old_members(workspace, in_place),
+    )
+}
+
+pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
+    let (names, has_quorum) = returned(workspace, in_place).await?;
+    let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
+    let remedy = format!("run `sudo quorate-backup-agent rejoin --endpoints {endpoint}`");
+    if has_quorum {
+        return Err(AgentError::host(
+            format!("two clusters accept writes: the recovered one, and the old one on {names}"),
+            format!(
+                "Act now: writes to the old cluster will be lost. On each of those hosts, one after \
+                 the other, {remedy}. Then run this command again."
+            ),
+        ));
+    }
+    if !names.is_empty() {
+        print_line(&format!("Warning: {names} came back with old data: {remedy} there."));
+        return Ok(format!("no quorum on {names}"));
+    }
+    let is_fenced = workspace.request.is_fenced;
+    Ok(if is_fenced { "not probed (--others-are-off)" } else { "no old member responds" }.into())
+}
+
+/// Fails if the old cluster is active again. For the steps before the new one accepts writes.
+pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
+    let (returned, recorded) =
+        join(returned(workspace, in_place), reject_new_writes(workspace)).await;
+    match returned? {
+        (names, true) => Err(AgentError::refused(
+            format!("the old cluster is back: a majority of it runs on {names}"),
+            "It may have newer data than this recovery. To return to it, run `quorate-backup-agent \
+             recover --undo`. To discard it, stop those members and run this command again.",
+        )),
+        (names, false) if names.is_empty() || workspace.request.is_later_lost => recorded,
+        (names, false) => Err(AgentError::refused(
+            format!(
+                "old members have come back, and may have newer data than this recovery: {names}"
+            ),
+            "Run `quorate-backup-agent recover --undo`. That may bring the quorum back. If it does \
+             not, start over with their hosts in --ssh. To continue without their data, add \
+             --without-later-writes.",
+        )),
     }
 }
 
-/// A survivor's users were checked during planning. The users in a backup are known only once it has been read.
-fn check_credentials(workspace: &Workspace) -> Result<()> {
-    let database = SnapshotFile::open(&workspace.snapshot()).and_then(|file| file.database());
-    let administrators = database.and_then(|database| Administrators::read(&database));
-    administrators.map_err(file_error)?.check(&workspace.access)
+/// A majority behind a network partition does not respond, but its agent may still reach the store.
+async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
+    let (request, inventory) = (&workspace.request, &workspace.inventory);
+    let is_checked = !request.is_later_lost && !is_imported(inventory.cluster_id());
+    let Some(store) = workspace.store.as_deref().filter(|_| is_checked) else { return Ok(()) };
+    // The steps that need the store report its errors.
+    let Ok(catalogue) = Catalogue::read(store).await else { return Ok(()) };
+    let timeline = match inventory {
+        Inventory::Backup(backup) => Some(backup.manifest.cluster_id.as_str()),
+        Inventory::Survivor(survivor) => catalogue.current_timeline(&survivor.cluster_id),
+    };
+    let stored = timeline.map_or(0, |timeline| stored_revision(&catalogue, timeline));
+    if stored <= request.known_revision.max(inventory.revision_max()) {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        format!(
+            "the old cluster may still be running: since the plan was made, its backups have \
+             advanced to revision {stored}"
+        ),
+        "Check whether its other members are cut off from this host, and roll back with --undo. If \
+         they are down, you can then start over with the newer data. To continue without that data \
+         instead, add --without-later-writes.",
+    ))
+}
+
+/// The names of the old members that respond, and whether they have a quorum.
+async fn returned(workspace: &Workspace, in_place: &InPlace) -> Result<(String, bool)> {
+    if workspace.request.is_fenced {
+        return Ok((String::new(), false));
+    }
+    let new = workspace.request.cluster_id()?;
+    let mut found = returned_members(&workspace.access, in_place).await;
+    // The operator may have rejoined the host already.
+    found.retain(|(_, probe)| probe.cluster_id != Some(new));
+    // A majority that is still electing its leader counts too.
+    let is_majority = in_place.is_majority(found.iter().map(|(member, _)| *member));
+    let names: Vec<_> = found.iter().map(|(member, _)| member.name.as_str()).collect();
+    Ok((names.join(", "), is_majority || found.iter().any(|(_, probe)| probe.has_quorum)))
 }

@@ -1,121 +1,231 @@
-//! Step `join-NAME`: adds a member as a learner, then promotes it. Members join one at a time, so quorum never depends on an empty
-//! member.
+//! Grows the new cluster through [`Membership`]. Members join one at a time and as learners, so the
+//! quorum never depends on an empty member.
 
-use async_trait::async_trait;
+use quorate_client::proto::etcdserverpb::StatusResponse;
+use quorate_client::{Client, EtcdError};
+use quorate_cluster::membership::{Attempt, Membership, MembershipError};
+use quorate_cluster::model::MemberId;
 
-use super::dropped::remove_dropped;
-use super::start::{reject_old_data, start, start_commands, wait_for};
-use super::{Step, set_aside};
+use super::serving::{is_running, wait_for, with_log};
+use super::{Step, StepId};
 use crate::error::{AgentError, Result};
-use crate::recover::host::Operation;
-use crate::recover::learner::{add, find, try_promote};
-use crate::recover::plan::PlannedStep;
-use crate::recover::request::RecoverRequest;
+use crate::format::manifest::MemberFacts;
+use crate::recover::access::cannot;
+use crate::recover::preflight::responds;
+use crate::recover::request::{MemberTarget, Mode};
 use crate::recover::workspace::Workspace;
+use crate::restore::loopback_server::is_auth_error;
+use crate::system::progress::print_line;
+use crate::system::waiting::Waiting;
 
-pub struct Join {
-    /// Index into the request's members. Never 0.
-    pub index: usize,
+impl From<MembershipError> for AgentError {
+    fn from(error: MembershipError) -> Self {
+        match error {
+            MembershipError::Running { .. } => {
+                Self::refused(error.to_string(), "Stop it, and run this command again.")
+            }
+            _ => Self::Cluster { what: error.to_string() },
+        }
+    }
 }
 
-#[async_trait]
-impl Step for Join {
-    fn describe(&self, request: &RecoverRequest) -> PlannedStep {
-        let member = &request.members[self.index];
-        let endpoint = request.first().client_url.clone().unwrap_or_default();
-        let peers = member.peer_urls.join(",");
-        let add = format!(
-            "etcdctl --endpoints {endpoint} member add {} --learner --peer-urls {peers}",
-            member.name
-        );
-        let promote = format!("etcdctl --endpoints {endpoint} member promote ID");
-        PlannedStep {
-            id: format!("join-{}", member.name),
-            title: format!("add {} as a learner, start it empty, promote it", member.name),
-            check: "it is a voter and has caught up with the leader".into(),
-            equivalent: [add]
-                .into_iter()
-                .chain(start_commands(request, self.index))
-                .chain([promote])
-                .collect(),
-            undo: match request.in_place {
-                Some(_) => set_aside::revert_text(),
-                None => "stop it and move its data directory away".into(),
-            },
+/// Repeats a membership change until the cluster accepts it.
+pub async fn retry<T>(
+    mut waiting: Waiting,
+    attempt: impl AsyncFn() -> Result<Attempt<T>>,
+) -> Result<T> {
+    loop {
+        match attempt().await? {
+            Attempt::Done(value) => return Ok(value),
+            Attempt::NotYet(reason) => waiting.pause(&reason).await?,
         }
     }
+}
 
-    async fn apply(&self, workspace: &Workspace) -> Result<()> {
-        let member = &workspace.request.members[self.index];
-        let client = workspace.client(workspace.request.first()).await?;
-        remove_dropped(workspace).await?;
-        let found = find(&client, member).await?;
-        // A member publishes its name once it runs. `rejoin` may have started it, so its data must not be moved aside.
-        let has_started = found.as_ref().is_some_and(|there| !there.name.is_empty());
-        let id = match found {
-            // In place, a voter has been set up already, perhaps by `rejoin`. Its data must not be moved aside.
-            Some(there) if !there.is_learner && workspace.request.in_place.is_some() => {
-                return Ok(());
-            }
-            Some(there) if !there.is_learner => return start(workspace, self.index).await,
-            Some(there) => there.id,
-            None => {
-                add(
-                    &client,
-                    member,
-                    workspace.waiting(format!("the cluster to accept {}", member.name)),
-                )
-                .await?
-            }
-        };
-        match workspace.request.in_place.as_deref().filter(|_| has_started) {
-            Some(in_place) => {
-                let (host, setup) = in_place.member(self.index);
-                workspace.change(host, Operation::Start { member: setup.clone() }).await?;
-            }
-            None => start(workspace, self.index).await?,
+/// The cluster's ID and members. Since etcd 3.5, a quorum confirms them.
+pub async fn member_list(client: &Client) -> Result<(u64, Vec<MemberFacts>)> {
+    let list = client.cluster().member_list().await.map_err(cannot("list the members"))?;
+    let members = list.members.into_iter().map(|member| MemberFacts {
+        id: format!("{:x}", member.id),
+        name: member.name,
+        peer_urls: member.peer_ur_ls,
+        client_urls: member.client_ur_ls,
+        is_learner: member.is_learner,
+    });
+    Ok((list.header.unwrap_or_default().cluster_id, members.collect()))
+}
+
+/// `start` learns whether the member has run in the new cluster, and returns its log command.
+pub fn join<'a>(
+    workspace: &'a Workspace,
+    index: usize,
+    start_commands: Vec<String>,
+    start: impl AsyncFnOnce(bool) -> Result<Option<String>> + 'a,
+) -> Step<'a> {
+    let member = &workspace.request.members[index];
+    let (name, peers) = (&member.name, member.peer_urls.join(","));
+    let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
+    let etcdctl = format!("etcdctl --endpoints {endpoint} member");
+    let step = Step::new(
+        StepId::Join(name.clone()),
+        format!("add {name} as a learner, start it empty, promote it"),
+        "it is a voter and has caught up with the leader",
+        add(workspace, member, start),
+    );
+    step.equivalent([format!("{etcdctl} add {name} --learner --peer-urls {peers}")])
+        .equivalent(start_commands)
+        .equivalent([format!("{etcdctl} promote ID")])
+        .brief(format!("added {name}"))
+}
+
+async fn add(
+    workspace: &Workspace,
+    member: &MemberTarget,
+    start: impl AsyncFnOnce(bool) -> Result<Option<String>>,
+) -> Result<String> {
+    remove_dropped(workspace).await?;
+    let client = workspace.client(workspace.request.first()).await?;
+    let (membership, name) = (Membership::new(client.clone()), &member.name);
+    // A member publishes its name once it runs.
+    let has_started = async || {
+        let is_own = |listed: &MemberFacts| member.shares_peer_url(&listed.peer_urls);
+        let (_, listed) = member_list(&client).await?;
+        Ok::<_, AgentError>(listed.iter().any(|listed| is_own(listed) && !listed.name.is_empty()))
+    };
+    let waiting = workspace.waiting(format!("the cluster to accept {name}"));
+    let id =
+        retry(waiting, async || Ok(membership.ensure_learner(&member.peer_urls).await?)).await?;
+    let goal = with_log("catch up", start(has_started().await?).await?);
+    retry(workspace.waiting(format!("{name} to {goal}")), async || {
+        workspace.left_running.borrow_mut().check(name)?;
+        if !has_started().await? {
+            is_running(workspace, member).await?;
         }
-        let mut waiting = workspace.waiting(format!("{} to catch up", member.name));
-        while let Some(pending) = try_promote(&client, member, id).await? {
-            workspace.left_running().check(&member.name)?;
-            if !pending.has_started {
-                reject_old_data(workspace, member).await?;
-            }
-            waiting.pause(&pending.condition).await?;
+        Ok(membership.promote(id).await?)
+    })
+    .await?;
+    let first = client.maintenance().status().await.map_err(cannot("read the cluster's status"))?;
+    let (applied, revision) = (first.raft_applied_index, first.header.unwrap_or_default().revision);
+    // A member that has the log but not the restored state reports the same applied index.
+    wait_for(workspace, member, &goal, |status| {
+        let header = status.header.unwrap_or_default();
+        status.raft_applied_index >= applied
+            && header.member_id == id.0
+            && header.revision >= revision
+    })
+    .await?;
+    Ok(format!("member {:x} is a voter and has applied {applied} entries", id.0))
+}
+
+/// Fails if a member that is not planned any more must stay in the cluster. It may have been promoted
+/// just before the last run stopped. Call this before the journal records the new member list.
+pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
+    // If the cluster does not respond, the step that needs it reports that later.
+    let dropped = dropped_members(workspace).await.unwrap_or_default();
+    for voter in dropped.iter().filter(|member| !member.is_learner) {
+        if matches!(workspace.request.mode(), Mode::Manual) {
+            return Err(MemberTarget::has_joined(&voter.name, &voter.peer_urls));
         }
-        Ok(())
+        if responds(voter).await {
+            return Err(AgentError::refused(
+                format!(
+                    "cannot leave out {}: it is a running voter of the new cluster",
+                    voter.name
+                ),
+                "Run this command without --leave-out, or stop that member first.",
+            ));
+        }
     }
+    Ok(())
+}
 
-    async fn check(&self, workspace: &Workspace) -> Result<String> {
-        let member = &workspace.request.members[self.index];
-        let client = workspace.client(workspace.request.first()).await?;
-        let there = find(&client, member).await?;
-        let Some(voter) = there.filter(|there| !there.is_learner) else {
-            return Err(AgentError::Cluster { what: format!("{} is not a voter", member.name) });
-        };
-        let leader = client.maintenance().status().await;
-        let leader = leader.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
-        let (applied, revision) =
-            (leader.raft_applied_index, leader.header.unwrap_or_default().revision);
-        // Compare the revision too: a member that has the log but not the restored state reports the same applied index.
-        wait_for(workspace, member, "catch up", |status| {
-            status.raft_applied_index >= applied
-                && status.header.is_some_and(|header| {
-                    header.member_id == voter.id && header.revision >= revision
-                })
-        })
-        .await?;
-        Ok(format!("member {:x} is a voter and has applied {applied} entries", voter.id))
+/// etcd allows only one learner, so an abandoned one would block every other join.
+async fn remove_dropped(workspace: &Workspace) -> Result<()> {
+    for member in dropped_members(workspace).await? {
+        let membership = Membership::new(workspace.client(workspace.request.first()).await?);
+        let (id, urls) = (MemberId(member.numeric_id()), member.peer_urls.join(","));
+        let waiting = workspace.waiting(format!("the removal of the member at {urls}"));
+        retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
+        print_line(&format!("  ✓ removed the member at {urls}, which was left out"));
     }
+    Ok(())
+}
 
-    /// Undo abandons the whole new cluster, so the member does not need to be removed from it.
-    async fn undo(&self, workspace: &Workspace) -> Result<String> {
-        if let Some(in_place) = &workspace.request.in_place {
-            return set_aside::revert(workspace, in_place, self.index).await;
+/// What an earlier run has added for a member that has since been changed or left out.
+async fn dropped_members(workspace: &Workspace) -> Result<Vec<MemberFacts>> {
+    let request = &workspace.request;
+    if request.dropped.is_empty() {
+        return Ok(Vec::new());
+    }
+    let (_, mut members) = member_list(&workspace.client(request.first()).await?).await?;
+    let is_among = |targets: &[MemberTarget], member: &MemberFacts| {
+        targets.iter().any(|target| target.has_peer_urls(&member.peer_urls))
+    };
+    members
+        .retain(|member| is_among(&request.dropped, member) && !is_among(&request.members, member));
+    Ok(members)
+}
+
+pub fn confirm(workspace: &Workspace) -> Step<'_> {
+    let step = Step::new(
+        StepId::Confirm,
+        "confirm that all members are healthy and consistent",
+        "every member has the same HashKV at one revision, the list is complete",
+        async {
+            remove_dropped(workspace).await?;
+            let (_, members) =
+                member_list(&workspace.client(workspace.request.first()).await?).await?;
+            let n_voters = members.iter().filter(|member| !member.is_learner).count();
+            let n_planned = workspace.request.members.len();
+            if n_voters != n_planned {
+                let what =
+                    format!("the cluster has {n_voters} voters, but {n_planned} were planned");
+                return Err(AgentError::Cluster { what });
+            }
+            Ok(format!("{n_voters} serving; {}", compare_hashes(workspace).await?))
+        },
+    );
+    let commands = ["endpoint health --cluster", "endpoint hashkv --cluster", "member list"];
+    step.equivalent(commands.map(|command| format!("etcdctl {command}")))
+}
+
+async fn compare_hashes(workspace: &Workspace) -> Result<String> {
+    let request = &workspace.request;
+    let first = wait_for(workspace, request.first(), "serve", |status| status.leader != 0).await?;
+    let revision = first.header.unwrap_or_default().revision;
+    let has_it = |status: &StatusResponse| status.header.unwrap_or_default().revision >= revision;
+    let mut hashes = Vec::new();
+    for member in &request.members {
+        let name = &member.name;
+        wait_for(workspace, member, "catch up", has_it).await?;
+        match workspace.client(member).await?.maintenance().hash_kv(revision).await {
+            Ok(answer) => hashes.push((name, answer.hash, answer.compact_revision)),
+            // A bumped revision is marked as compacted, and etcd up to 3.5 cannot hash it.
+            Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
+                return Ok(format!(
+                    "HashKV can be compared after the write that follows {revision}"
+                ));
+            }
+            Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => {
+                print_line(&format!(
+                    "Warning: restart {name} now. Until 3.4.18 and 3.5.4, an etcd that has just joined \
+                 accepts no passwords, and as leader it expires no leases."
+                ))
+            }
+            Err(error) if is_auth_error(&error) => {
+                return Ok("pass --user to compare HashKV".into());
+            }
+            Err(error) => return Err(cannot(&format!("read the HashKV of {name}"))(error)),
         }
-        let name = &workspace.request.members[self.index].name;
-        Ok(format!(
-            "{name} is stopped; move its data directory away before it joins another cluster"
-        ))
+    }
+    // The first member started with the restored data, so it should accept its own tokens.
+    let Some(&(first, hash, compacted)) = hashes.first() else {
+        return Err(AgentError::Cluster { what: "no member accepts its own auth token".into() });
+    };
+    match hashes.iter().find(|(_, other, at)| *at == compacted && *other != hash) {
+        None => Ok(format!("HashKV {hash} at revision {revision} on {}", hashes.len())),
+        Some((name, other, _)) => Err(AgentError::damaged(format!(
+            "{name} has HashKV {other} at revision {revision}, {first} has {hash}"
+        ))),
     }
 }

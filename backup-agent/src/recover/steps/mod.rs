@@ -1,26 +1,25 @@
-//! The recovery steps, one per file. `step` selects those that a request needs.
+//! The steps of a recovery. `lists` puts them in order for each mode, and `execute` runs a list.
 
-mod backup;
-mod confirm;
-mod dropped;
-mod embedded;
+mod execute;
 mod fence;
-mod fetch;
+mod hook;
+mod hosts;
 mod join;
 mod kubernetes;
-mod old_members;
-mod quota;
-mod read_file;
-mod rescue;
+mod lists;
 mod restore;
-mod set_aside;
-mod start;
+mod serving;
+mod source;
 mod step;
-mod stop;
+mod store;
 
-pub use dropped::check_dropped;
-pub use embedded::reset_procedure;
-pub use kubernetes::finish_control_plane;
-pub use old_members::check_old_members;
-pub use start::is_running;
-pub use step::{STOPPING, Step, build};
+pub use execute::{execute, undo};
+pub use fence::check_old_members;
+pub use hook::reject_running;
+pub use hosts::wait_for_edits;
+pub use join::{check_dropped, member_list, retry};
+pub use kubernetes::{finish_control_plane, resume_control_plane};
+pub use lists::steps_of;
+pub use restore::prepared_snapshot;
+pub use step::{PlannedStep, Step, StepId};
+pub use store::note_undone;

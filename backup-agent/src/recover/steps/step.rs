@@ -1,91 +1,143 @@
-//! The interface of a step, and the sequence of steps for a request.
+//! One step: its description, its action and its rollback.
 
-use async_trait::async_trait;
+use std::fmt;
 
-use super::{
-    backup, confirm, embedded, fence, fetch, join, kubernetes, old_members, read_file, rescue,
-    restore, set_aside, start, stop,
-};
+use futures::future::{FutureExt, LocalBoxFuture};
+use serde::{Serialize, Serializer};
+
 use crate::error::Result;
-use crate::recover::journal::Journal;
-use crate::recover::plan::PlannedStep;
-use crate::recover::request::{RecoverRequest, SourceRequest};
-use crate::recover::workspace::Workspace;
 
-/// The steps with which an in-place recovery begins to change hosts.
-pub const STOPPING: [&str; 2] = [kubernetes::STOP_ID, stop::ID];
+/// The names are stored in journals, so they never change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum StepId {
+    Fetch,
+    ReadFile,
+    Fence,
+    StopKubernetes,
+    Stop,
+    Rescue,
+    Compare,
+    PrepareSnapshot,
+    Edit,
+    Remove(String),
+    SetAside,
+    Restore,
+    AddLearner,
+    StartFirst,
+    Join(String),
+    Confirm,
+    StartKubernetes,
+    OldMembers,
+    Keep,
+    Backup,
+    /// Not a step: marks the end of an in-place recovery.
+    Finish,
+    /// Not a step: marks the rollback of an in-place recovery.
+    Rollback,
+}
 
-/// One step: an action, its check and its rollback. The action must be safe to repeat after a crash.
-#[async_trait]
-pub trait Step: Send + Sync {
-    /// The step's ID and its description in the plan.
-    fn describe(&self, request: &RecoverRequest) -> PlannedStep;
-    async fn apply(&self, workspace: &Workspace) -> Result<()>;
-    /// Verifies the action and returns what it found.
-    async fn check(&self, workspace: &Workspace) -> Result<String>;
-    /// Checks that the result of an earlier run is still valid.
-    async fn still_holds(&self, _workspace: &Workspace) -> Result<()> {
-        Ok(())
-    }
-    /// Whether a resumed run repeats this step although it was verified.
-    fn is_repeated(&self, _journal: &Journal) -> bool {
-        false
-    }
-    /// Rolls the step back and returns what it did.
-    async fn undo(&self, _workspace: &Workspace) -> Result<String> {
-        Ok("nothing to undo".to_owned())
+impl fmt::Display for StepId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Fetch => "fetch",
+            Self::ReadFile => "read-file",
+            Self::Fence => "fence",
+            Self::StopKubernetes => "stop-kubernetes",
+            Self::Stop => "stop",
+            Self::Rescue => "rescue",
+            Self::Compare => "compare",
+            Self::PrepareSnapshot => "prepare-snapshot",
+            Self::Edit => "edit",
+            Self::Remove(id) => return write!(f, "remove-{id}"),
+            Self::SetAside => "set-aside",
+            Self::Restore => "restore",
+            Self::AddLearner => "add-learner",
+            Self::StartFirst => "start-first",
+            Self::Join(name) => return write!(f, "join-{name}"),
+            Self::Confirm => "confirm",
+            Self::StartKubernetes => "start-kubernetes",
+            Self::OldMembers => "old-members",
+            Self::Keep => "keep",
+            Self::Backup => "backup",
+            Self::Finish => "finish",
+            Self::Rollback => "rollback",
+        })
     }
 }
 
-/// The steps a request needs, in order.
-pub fn build(request: &RecoverRequest, has_store: bool) -> Vec<Box<dyn Step + '_>> {
-    let in_place = request.in_place.as_deref();
-    let with_kubernetes = in_place.filter(|it| it.control_planes().next().is_some());
-    let is_survivor = matches!(request.source, SourceRequest::DataDir { .. });
-    let mut steps = vec![boxed(fence::Fence)];
-    steps.extend(with_kubernetes.map(kubernetes::StopKubernetes).map(boxed));
-    steps.extend(in_place.map(stop::StopMembers).map(boxed));
-    // An in-place recovery reads and verifies the backup before it stops anything.
-    let position = if in_place.is_some() && !is_survivor { 0 } else { steps.len() };
-    steps.insert(position, read_source(&request.source));
-    let mut keep = (is_survivor && has_store).then_some(backup::KeepRescued).map(boxed);
-    if keep.is_some() {
-        steps.extend(if in_place.is_some() {
-            Some(boxed(backup::CompareRescued))
-        } else {
-            keep.take()
-        });
-    }
-    if let Some(in_place) = in_place.filter(|it| it.product().is_some()) {
-        steps.push(boxed(embedded::PrepareSnapshot(in_place)));
-        steps.extend(keep);
-        return steps;
-    }
-    steps.extend(in_place.map(set_aside::SetAside).map(boxed));
-    steps.push(boxed(restore::RestoreFirst));
-    if request.is_online() {
-        steps.push(boxed(start::StartFirst));
-        steps.extend((1..request.members.len()).map(|index| boxed(join::Join { index })));
-        steps.push(boxed(confirm::Confirm));
-        steps.extend(with_kubernetes.map(kubernetes::StartKubernetes).map(boxed));
-        steps.extend(in_place.map(old_members::OldMembers).map(boxed));
-        steps.extend(keep);
-        steps.extend(has_store.then_some(backup::FreshBackup).map(boxed));
-    }
-    steps
-}
-
-fn read_source(source: &SourceRequest) -> Box<dyn Step> {
-    match source {
-        SourceRequest::DataDir { .. } => boxed(rescue::Rescue),
-        SourceRequest::Backup { .. } => boxed(fetch::FetchBackup),
-        SourceRequest::File { path, manifest } => {
-            let sha256 = manifest.snapshot.database_sha256.clone();
-            boxed(read_file::ReadFile { path: path.clone(), sha256 })
-        }
+impl Serialize for StepId {
+    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.collect_str(self)
     }
 }
 
-fn boxed<'a>(step: impl Step + 'a) -> Box<dyn Step + 'a> {
-    Box::new(step)
+/// A step as the plan shows it.
+#[derive(Clone, Debug, Serialize)]
+pub struct PlannedStep {
+    pub id: StepId,
+    pub title: String,
+    /// What the step verifies.
+    pub check: String,
+    /// The equivalent manual commands.
+    pub equivalent: Vec<String>,
+    /// How the step is rolled back.
+    pub undo: String,
+}
+
+type Action<'a, T> = LocalBoxFuture<'a, Result<T>>;
+
+/// The actions are futures, so nothing happens until `execute` or `undo` awaits one.
+pub struct Step<'a> {
+    pub planned: PlannedStep,
+    /// Acts, verifies the result and returns what it found. It must be safe to repeat after a crash.
+    pub(super) run: Action<'a, String>,
+    pub(super) recheck: Option<Action<'a, ()>>,
+    pub(super) undo: Option<Action<'a, String>>,
+    pub(super) brief: Option<String>,
+    pub(super) repeats_until: Option<StepId>,
+}
+
+impl<'a> Step<'a> {
+    pub fn new(
+        id: StepId,
+        title: impl Into<String>,
+        check: &str,
+        run: impl Future<Output = Result<String>> + 'a,
+    ) -> Self {
+        let (title, check, undo) = (title.into(), check.into(), "nothing is changed".into());
+        let planned = PlannedStep { id, title, check, equivalent: Vec::new(), undo };
+        let run = run.boxed_local();
+        Self { planned, run, recheck: None, undo: None, brief: None, repeats_until: None }
+    }
+
+    pub fn equivalent<S: Into<String>>(mut self, commands: impl IntoIterator<Item = S>) -> Self {
+        self.planned.equivalent.extend(commands.into_iter().map(Into::into));
+        self
+    }
+
+    /// The line that reports the step without `-v`. `{}` stands for what the step found.
+    pub fn brief(self, text: impl Into<String>) -> Self {
+        Self { brief: Some(text.into()), ..self }
+    }
+
+    pub fn undo(mut self, text: &str, undo: impl Future<Output = Result<String>> + 'a) -> Self {
+        self.planned.undo = text.into();
+        Self { undo: Some(undo.boxed_local()), ..self }
+    }
+
+    /// Describes a lasting effect that a rollback leaves alone.
+    pub fn leaves(mut self, text: &str) -> Self {
+        self.planned.undo = text.into();
+        self
+    }
+
+    /// Checks, on a resumed run, that the result of the earlier run is still valid.
+    pub fn recheck(self, recheck: impl Future<Output = Result<()>> + 'a) -> Self {
+        Self { recheck: Some(recheck.boxed_local()), ..self }
+    }
+
+    /// Makes a resumed run repeat the step until a later one is done.
+    pub fn repeats_until(self, later: StepId) -> Self {
+        Self { repeats_until: Some(later), ..self }
+    }
 }

@@ -3,14 +3,17 @@
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use quorate_client::proto::etcdserverpb::PutRequest;
+use quorate_client::proto::etcdserverpb::{PutRequest, RequestOp, TxnRequest, request_op};
 use quorate_client::{Client, Config, Tls};
 use testbed::Version;
 use testbed::hosts::{Lab, Layout, Plan};
 
 use super::operator::{STORE, etcd, power_off, run};
 
-const VALUE_BYTES: usize = 256 << 10;
+/// Typical of a Kubernetes object.
+const VALUE_BYTES: usize = 6 << 10;
+/// etcd's limit on the operations of one transaction.
+const BATCH: usize = 128;
 
 /// `QUORATE_TEST_BENCH_MIB` sets the size, and `QUORATE_TEST_BENCH_AGENT` names an optimised binary. With
 /// `QUORATE_TEST_BENCH_STORE`, there is a store with a backup, which the rescued data is compared with.
@@ -33,12 +36,16 @@ fn first_write() -> Result<()> {
     };
     let (client, mut value) = (connect(Duration::from_secs(30))?, vec![0; VALUE_BYTES]);
     rand::fill(&mut value[..]);
-    for number in 0..(mib << 20) / VALUE_BYTES {
-        // Rotating is much cheaper than generating new random bytes.
-        value.rotate_left(1);
-        testbed::wait_for("a write", || {
-            Ok(put(&client, format!("/bulk/{number}"), value.clone())?)
-        })?;
+    for batch in 0..(mib << 20) / (VALUE_BYTES * BATCH) {
+        let puts = (0..BATCH).map(|number| {
+            // Rotating is much cheaper than generating new random bytes.
+            value.rotate_left(1);
+            let (key, value) = (format!("/bulk/{batch}/{number}").into(), value.clone().into());
+            let put = PutRequest { key, value, ..PutRequest::default() };
+            RequestOp { request: Some(request_op::Request::RequestPut(put)) }
+        });
+        let txn = TxnRequest { success: puts.collect(), ..TxnRequest::default() };
+        testbed::wait_for("a write", || Ok(runtime.block_on(client.kv().txn(txn.clone()))?))?;
     }
     if let Some(agent) = std::env::var_os("QUORATE_TEST_BENCH_AGENT") {
         lab.hosts[0].remove_agent()?;
@@ -61,9 +68,7 @@ fn first_write() -> Result<()> {
             std::thread::sleep(Duration::from_millis(100));
         }
         let took = began.elapsed();
-        ensure!(
-            recovery.join().expect("the recovery has not panicked")?.contains("Recovered from")
-        );
+        ensure!(recovery.join().expect("the recovery has not panicked")?.contains("Recovered in"));
         println!("first write after {:.1} s at {mib} MiB", took.as_secs_f64());
         Ok(())
     })

@@ -83,7 +83,7 @@ fn the_newest_survivor_is_recovered_with_the_old_owner_and_label() -> Result<()>
     ensure!(lab.missing_keys(1, &keys)?.is_empty());
     lab.hosts[2].power_off()?;
 
-    let printed = run(&lab.hosts[0], &format!("recover --yes {WAIT} --ssh node2"))?;
+    let printed = run(&lab.hosts[0], &format!("recover -v --yes {WAIT} --ssh node2"))?;
     ensure!(printed.contains(&format!("Recovered from {DATA} of node2")));
     ensure!(printed.contains("-ETCD_INITIAL_CLUSTER_STATE=\"new\"\n"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
@@ -134,7 +134,7 @@ fn undo(mut lab: Lab) -> Result<Lab> {
 
     ensure!(kill_at(&lab.hosts[0], "recover --undo --yes", "undone join-", Duration::ZERO)?);
     fails(&lab.hosts[0], "recover --yes", 7, "partly rolled back")?;
-    ensure!(run(&lab.hosts[0], "recover --undo --yes")?.contains("are only in /var/lib/etcd"));
+    ensure!(run(&lab.hosts[0], "recover --undo --yes")?.contains("are only in"));
     assert_eq!(lab.hosts[0].run(settings)?, before);
     [1, 2].into_iter().try_for_each(|host| lab.hosts[host].power_on())?;
     lab.wait_for_voters(&[0, 1, 2])?;
@@ -198,7 +198,7 @@ fn after_setup_a_recovery_needs_no_flags() -> Result<()> {
     power_off(&mut lab, &[1, 2])?;
 
     let host = &lab.hosts[0];
-    let shown = confirm_once(host, "recover", &[])?;
+    let shown = confirm_once(host, "recover -v", &[])?;
     ensure!(shown.contains("equal to backup") && shown.contains("stored as backup"));
     ensure!(
         shown.find("checked: serving") < shown.find("stored as backup"),
@@ -245,13 +245,18 @@ fn rejoin_replaces_only_a_failed_member() -> Result<()> {
     fails(host, &format!("{rejoin} --yes"), 7, "while others do not respond")?;
 
     host.run("mv /usr/bin/etcd /root/")?;
-    ensure!(kill_at(host, &format!("{rejoin} --yes --replace node3"), "its log", Duration::ZERO)?);
+    ensure!(kill_at(
+        host,
+        &format!("{rejoin} --yes --replace node3"),
+        "] promote ",
+        Duration::ZERO
+    )?);
     run(host, "rejoin --undo --yes")?;
     lab.wait_for_voters(&[0, 1])?;
     host.run(
         "mv /root/etcd /usr/bin/; grep -q '^ETCD_INITIAL_CLUSTER_STATE=\"new\"' /etc/default/etcd",
     )?;
-    for text in ["is stopped", "no old data", "is configured", "is started", "is a voter and"] {
+    for text in ["] stop ", "no old data", "as a learner", "] make the edits", "] promote "] {
         ensure!(kill_at(host, &format!("{rejoin} --yes"), text, Duration::ZERO)?, "{text}");
     }
     run(host, "rejoin --yes")?;

@@ -89,11 +89,11 @@ fn a_partitioned_leader_does_not_replace_acknowledged_writes() -> Result<()> {
     let recover = format!("recover --yes {WAIT} {STORE}");
     ensure!(
         run(&lab.hosts[0], &format!("{recover} --dry-run"))?
-            .contains("not just cut off from this host: node2, node3")
+            .contains("Make sure that node2 and node3 cannot run")
     );
     fails(&lab.hosts[0], &recover, 7, "contradicts writes that the cluster acknowledged")?;
+    lab.hosts[0].run("systemctl is-active etcd")?;
     // The majority keeps writing, and only the store shows it.
-    run(&lab.hosts[0], "recover --undo --yes")?;
     let restore = format!("{recover} --in-place --from-backup latest");
     ensure!(kill_at(&lab.hosts[0], &restore, "] stop ", Duration::ZERO)?);
     keys.extend(lab.write_keys(1, 10)?);
@@ -177,9 +177,7 @@ fn a_manifest_that_the_operator_has_moved_is_used() -> Result<()> {
     host.run("cd /etc/kubernetes/manifests; cp etcd.yaml etcd.yaml.bak")?;
     fails(host, "recover --yes", 7, "etcd.yaml.bak")?;
     host.run("cd /etc/kubernetes/manifests; mv etcd.yaml.bak /root/original; mv etcd.yaml /root/")?;
-    ensure!(
-        confirm_once(host, &format!("recover {WAIT}"), &[])?.contains("now at /root/etcd.yaml")
-    );
+    ensure!(confirm_once(host, &format!("recover {WAIT}"), &[])?.contains("/root/etcd.yaml)"));
     assert_eq!(lab.missing_keys(0, &keys)?, NONE);
     host.run(&format!("{AGENT} recover --undo --yes; cmp etcd.yaml original; test ! -e /etc/kubernetes/manifests/etcd.yaml")).map(drop)
 }

@@ -86,7 +86,7 @@ pub fn confirm_script(host: &Host, script: &str, typos: &[&str]) -> Result<Strin
 ///
 /// `delay` applies only to steps that stop or start something. The others take milliseconds, and would be over by then.
 pub fn kill_at(host: &Host, arguments: &str, text: &str, delay: Duration) -> Result<bool> {
-    let mut command = host.command(&format!("exec {AGENT} {arguments} 2>&1 >/dev/null"));
+    let mut command = host.command(&format!("exec {AGENT} {arguments} -v 2>&1 >/dev/null"));
     let mut child = command.stdin(Stdio::null()).stdout(Stdio::piped()).spawn()?;
     let mut lines = BufReader::new(child.stdout.take().context("no output")?).lines();
     let mut shown = String::new();

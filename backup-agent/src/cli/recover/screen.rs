@@ -1,0 +1,62 @@
+//! Lays out a plan and its outcome for a terminal of 24 lines.
+
+use jiff::Timestamp;
+
+use crate::cli::print::{table_text, wrap};
+use crate::recover::{Comparison, Source, age};
+
+/// The maximum number of sources shown. A store may have thousands of backups.
+const SHOWN_MAX: usize = 12;
+
+/// A verdict, labelled rows, and notes. A row without lines is left out.
+pub fn plan_text(verdict: &str, rows: &[(&str, &[String])], notes: &[String]) -> String {
+    let mut text = wrap("", verdict) + "\n";
+    for (label, lines) in rows {
+        let labels = [*label].into_iter().chain(std::iter::repeat(""));
+        text.extend(labels.zip(*lines).map(|(label, line)| wrap(&format!("{label:15}"), line)));
+    }
+    text + "\n" + &notes.iter().map(|note| wrap("", note)).collect::<String>()
+}
+
+pub fn warnings(warnings: &[String]) -> Vec<String> {
+    warnings.iter().map(|warning| format!("Warning: {warning}")).collect()
+}
+
+/// Only an entry's first line is wrapped, because the others are copied.
+pub fn next_text(next: &[String]) -> String {
+    let entry = |(number, entry): (usize, &String)| {
+        let mut lines = entry.lines();
+        let first = wrap(&format!("  {number}. "), lines.next().unwrap_or_default());
+        lines.fold(first, |text, line| format!("{text}       {}\n", line.trim_start()))
+    };
+    let entries: String = (1..).zip(next).map(entry).collect();
+    if entries.is_empty() { entries } else { format!("Next:\n{entries}") }
+}
+
+/// The sources as a table, and the recommendation.
+pub fn comparison_text(compared: &Comparison) -> String {
+    let now = Timestamp::now();
+    let row = |(index, source): (usize, &Source)| {
+        let revision = match source.revision_max - source.revision {
+            0 => source.revision.to_string(),
+            _ => format!("{} to {}", source.revision, source.revision_max),
+        };
+        [
+            (index + 1).to_string(),
+            source.to_string(),
+            revision,
+            source.as_of.map_or_else(|| "unknown".to_owned(), |at| age(at, now)),
+            source.trust.to_string(),
+            compared.loss(source, now),
+        ]
+    };
+    let shown: Vec<_> = compared.sources.iter().enumerate().take(SHOWN_MAX).map(row).collect();
+    let header = ["", "SOURCE", "REVISION", "AGE", "CONTENT", "WOULD BE LOST"];
+    let mut text = table_text(header, &shown);
+    if compared.sources.len() > SHOWN_MAX {
+        let n_more = compared.sources.len() - SHOWN_MAX;
+        text.push_str(&format!("and {n_more} more backups: `list` shows them\n"));
+    }
+    text.push_str(&format!("Recommended: source 1, because {}.\n", compared.reason));
+    text
+}

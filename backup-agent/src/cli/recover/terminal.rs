@@ -1,0 +1,102 @@
+//! The operator, as a terminal and the flags for the store and the members.
+
+use std::cell::RefCell;
+
+use async_trait::async_trait;
+use quorate_client::{Config, Credentials};
+
+use super::screen::comparison_text;
+use crate::cli::flags::{AccessFlags, OptionalStoreFlags};
+use crate::cli::prompt::{ask, ask_secret, is_interactive};
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::recover::{Access, Comparison, Operator, Origin, Source, Store};
+
+/// An ID is shown and confirmed by this many of its digits.
+const ID_DIGITS: usize = 8;
+
+pub struct Terminal<'a> {
+    access: &'a AccessFlags,
+    store: Option<&'a OptionalStoreFlags>,
+    is_confirmed: bool,
+    typed_login: RefCell<Option<Credentials>>,
+}
+
+impl<'a> Terminal<'a> {
+    pub fn new(access: &'a AccessFlags, store: Option<&'a OptionalStoreFlags>, yes: bool) -> Self {
+        Self { access, store, is_confirmed: yes, typed_login: RefCell::default() }
+    }
+
+    /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
+    pub fn confirm(&self, cluster_id: &str) -> Result<()> {
+        if self.is_confirmed {
+            return Ok(());
+        }
+        if !is_interactive() {
+            let hint = "Review the plan with --dry-run, then add --yes.";
+            return Err(AgentError::refused("cannot ask for confirmation: no terminal", hint));
+        }
+        let word = format!("{cluster_id:.ID_DIGITS$}");
+        loop {
+            let answer = ask(&format!("Type {word} to continue, or no to cancel"), None)?;
+            match quorate_input::tidy(&answer).value.to_lowercase().as_str() {
+                typed if typed == word || typed == cluster_id => return Ok(()),
+                "n" | "no" | "q" | "quit" | "cancel" => return Err(AgentError::Cancelled),
+                _ => eprintln!("{answer:?} does not match."),
+            }
+        }
+    }
+}
+
+#[async_trait(?Send)]
+impl Operator for Terminal<'_> {
+    fn is_present(&self) -> bool {
+        is_interactive() && !self.is_confirmed
+    }
+
+    fn ask(&self, question: &str, default: Option<&str>) -> Result<String> {
+        ask(question, default)
+    }
+
+    fn ask_for_login(&self) -> Result<()> {
+        let user = ask("User with the root role", Some("root"))?;
+        self.typed_login
+            .replace(Some(Credentials::Password { user, password: ask_secret("Password")? }));
+        Ok(())
+    }
+
+    fn pick_source(&self, compared: &Comparison) -> Result<usize> {
+        eprint!("{}", comparison_text(compared));
+        loop {
+            let answer = ask("Source (a number or a backup ID)", Some("1"))?;
+            let is_named =
+                |source: &Source| matches!(&source.origin, Origin::Backup { id } if *id == answer);
+            let number = answer.parse::<usize>().ok().and_then(|number| number.checked_sub(1));
+            match number.or(compared.sources.iter().position(is_named)) {
+                Some(index) if index < compared.sources.len() => return Ok(index),
+                _ => eprintln!("{answer:?} is not in the list."),
+            }
+        }
+    }
+
+    fn access(&self, urls: Vec<String>) -> Result<Access> {
+        let Config { tls, credentials, .. } = self.access.config(urls)?;
+        Ok(Access { tls, credentials: self.typed_login.borrow().clone().or(credentials) })
+    }
+
+    fn keys(&self) -> Result<Keys> {
+        self.store.map_or(Ok(Keys::default()), OptionalStoreFlags::keys)
+    }
+
+    async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store> {
+        let Some(mut flags) = self.store.cloned() else { return Ok(None) };
+        url.iter().try_for_each(|url| flags.set(url))?;
+        if let Some(missing) = flags.directories().find(|path| must_exist && !path.exists()) {
+            return Err(AgentError::refused(
+                format!("the directory {} does not exist", missing.display()),
+                "Mount its volume, or correct --store. To continue without the store, add --no-store.",
+            ));
+        }
+        flags.open().await
+    }
+}

@@ -1,0 +1,39 @@
+//! TLS settings and credentials for connecting to members.
+
+use quorate_client::{Client, ClientError, Config, Credentials, Tls};
+use quorate_connection::with_detected_tls;
+use quorate_installation::Installation;
+
+use crate::error::{AgentError, Result};
+
+#[derive(Clone, Debug, Default)]
+pub struct Access {
+    pub tls: Option<Tls>,
+    /// Needed if auth is enabled.
+    pub credentials: Option<Credentials>,
+}
+
+impl Access {
+    /// Falls back to the installation's TLS files for any that are not set.
+    pub fn with_detected(self, installation: &Installation) -> Self {
+        Self { tls: with_detected_tls(self.tls, installation), ..self }
+    }
+
+    pub fn config<S: Into<String>>(&self, urls: impl IntoIterator<Item = S>) -> Config {
+        Config { tls: self.tls.clone(), credentials: self.credentials.clone(), ..Config::new(urls) }
+    }
+
+    /// Creates a client, which connects on first use.
+    pub async fn connect<S: Into<String>>(
+        &self,
+        urls: impl IntoIterator<Item = S>,
+    ) -> Result<Client> {
+        let connected = Client::connect(self.config(urls)).await;
+        connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
+    }
+}
+
+/// Completes "cannot ...".
+pub fn cannot(action: &str) -> impl FnOnce(ClientError) -> AgentError {
+    move |error| AgentError::Cluster { what: format!("cannot {action}: {error}") }
+}

@@ -1,0 +1,136 @@
+//! What is left for the operator to do. Further lines of an entry are commands or settings to copy.
+
+use super::host::{MemberSetup, kept_path, word};
+use super::in_place::InPlace;
+use super::k3s::reset_procedure;
+use super::request::Mode;
+use super::steps::prepared_snapshot;
+use super::summary::list;
+use super::workspace::Workspace;
+use crate::advice;
+use crate::error::Result;
+
+pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
+    Ok(match workspace.request.mode() {
+        Mode::Manual => after_manual(workspace),
+        Mode::InPlace(hosts) => after_in_place(workspace, hosts)?,
+        Mode::Embedded(hosts) => {
+            reset_procedure(&hosts.first().installation, &prepared_snapshot(hosts), &hosts.id)
+        }
+    })
+}
+
+fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>> {
+    let (first, lost) = (hosts.first(), hosts.unreached());
+    let lost_urls: Vec<_> = lost.iter().flat_map(|old| &old.client_urls).collect();
+    let mut lines = Vec::new();
+    for (host, client) in
+        hosts.hosts.iter().flat_map(|host| host.clients.iter().map(move |it| (host, it)))
+    {
+        let stale = client.endpoints.iter().filter(|url| lost_urls.contains(url));
+        let stale = list(&stale.map(String::as_str).collect::<Vec<_>>());
+        let (name, file) = (&client.name, client.file.display());
+        let edit = if stale.is_empty() {
+            "R".into()
+        } else {
+            format!("Remove {stale} from {file}, and r")
+        };
+        let unit = word(client.unit.trim_end_matches(".service"));
+        let restart =
+            host.command(&format!("sudo systemctl daemon-reload && sudo systemctl restart {unit}"));
+        lines.push(format!("{edit}estart {name}:\n{restart}"));
+    }
+    if hosts.control_planes().next().is_some() {
+        lines.push(
+            "Restart the kubelet on every worker, and the control plane on every host that was not \
+             reached. Remove the nodes that are gone with `kubectl delete node`."
+                .to_owned(),
+        );
+    }
+    if !hosts.hosts.iter().any(|host| host.has_backup_service) {
+        lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
+    }
+    let edits = hosts.reconfiguration(&workspace.request, 0)?;
+    if !edits.by_hand.is_empty() && first.is_managed() {
+        lines.push(format!(
+            "So that {} cannot found a new cluster if it loses its data, change these settings. It \
+             needs no restart.\n{}",
+            first.name(),
+            edits.instructions(first).join("\n")
+        ));
+    }
+    if hosts.is_majority(lost.iter().copied()) {
+        lines.push(
+            "If the lost hosts return, boot one at a time and run `rejoin` on each.".to_owned(),
+        );
+    }
+    if hosts.members().count() < hosts.inventory.members().len() {
+        let endpoint = first.client_url().map_or("URL", String::as_str);
+        lines.push(format!(
+            "On each replacement host:\nsudo quorate-backup-agent rejoin --endpoints {endpoint}"
+        ));
+    }
+    Ok(lines)
+}
+
+fn after_manual(workspace: &Workspace) -> Vec<String> {
+    let (request, inventory) = (&workspace.request, &workspace.inventory);
+    let mut lines = Vec::new();
+    for old in inventory.members() {
+        let (name, urls) = (&old.name, old.peer_urls.join(","));
+        let is_back = request
+            .members
+            .iter()
+            .any(|new| new.name == *name || new.has_peer_urls(&old.peer_urls));
+        lines.extend(match (old.is_learner, is_back) {
+            (true, true) => Some(format!("{name} was a learner and is now a voter.")),
+            (true, false) => {
+                Some(format!("Add the learner {name} again, with an empty data directory."))
+            }
+            (false, false) if name.is_empty() => Some(format!(
+                "The member at {urls} is left out, because the source does not record its name. To \
+                 include it, name all members in --initial-cluster."
+            )),
+            (false, _) => None,
+        });
+    }
+    if !request.is_online() {
+        let unknown = request.members.iter().filter(|member| member.client_url.is_none());
+        let unknown: Vec<_> = unknown.map(|member| format!("{}=URL", member.name)).collect();
+        lines.push(format!(
+            "No member is started, because client URLs are missing. Run this command again with:\n\
+             --client-urls {}",
+            unknown.join(",")
+        ));
+    }
+    lines.push(
+        "Set --initial-cluster-state=existing and remove --force-new-cluster in every unit file. \
+         Otherwise a member that loses its data could form a new, empty cluster."
+            .to_owned(),
+    );
+    lines
+}
+
+/// What can wait until a fresh backup has passed a drill.
+pub fn leftovers(workspace: &Workspace) -> Vec<String> {
+    match workspace.request.mode() {
+        Mode::Manual => {
+            vec!["Keep the old data directories until a fresh backup has passed a drill.".into()]
+        }
+        Mode::InPlace(hosts) => {
+            hosts.members().map(|(_, member)| leftovers_of(&hosts.id, member)).collect()
+        }
+        Mode::Embedded(_) => Vec::new(),
+    }
+}
+
+pub fn leftovers_of(id: &str, member: &MemberSetup) -> String {
+    let other = member.supervisor().leftover(id).map(|other| format!(", and {other}"));
+    format!(
+        "Once a fresh backup has passed a drill, remove the old data of {} in {}{}. If a tool generates \
+         its settings, make the same edits there.",
+        member.name(),
+        kept_path(id, member).display(),
+        other.unwrap_or_default()
+    )
+}

@@ -1,0 +1,84 @@
+//! The settings that a member of the recovered cluster needs.
+
+use std::collections::BTreeSet;
+use std::fmt;
+
+use quorate_input::split_list;
+use quorate_installation::syntax::variable_name;
+use serde::{Deserialize, Serialize};
+
+use crate::recover::host::MemberSetup;
+use crate::restore::data_dir::QUOTA_DEFAULT;
+
+/// Makes a member leave its cluster at every start.
+const FORCE: &str = "force-new-cluster";
+/// These conflict with `--initial-cluster`.
+const DISCOVERY: [&str; 4] =
+    ["discovery", "discovery-srv", "discovery-token", "discovery-endpoints"];
+
+/// A setting by its flag name. `None` removes it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Change {
+    pub name: String,
+    pub value: Option<String>,
+}
+
+impl Change {
+    /// The changes that make a member join an existing cluster, so that it cannot found a new one
+    /// if it is ever started without data.
+    pub fn for_member(member: &MemberSetup, cluster: String, quota: Option<u64>) -> Vec<Self> {
+        let change = |name: &str, value| Self { name: name.to_owned(), value };
+        let peer_urls = member.installation.peer_urls.join(",");
+        let mut changes = vec![
+            change("initial-cluster", Some(cluster)),
+            change("initial-cluster-state", Some("existing".to_owned())),
+        ];
+        let advertised = change("initial-advertise-peer-urls", Some(peer_urls));
+        changes.extend((!advertised.holds_for(member)).then_some(advertised));
+        let configured = member.installation.quota_bytes.filter(|bytes| *bytes != 0);
+        // A negative quota disables the limit.
+        let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
+        let raised = quota.filter(|quota| *quota > configured);
+        changes.extend(raised.map(|bytes| change("quota-backend-bytes", Some(bytes.to_string()))));
+        let removed = DISCOVERY.into_iter().chain([FORCE]).map(|name| change(name, None));
+        changes.extend(removed.filter(|change| !change.holds_for(member)));
+        changes
+    }
+
+    pub fn holds_for(&self, member: &MemberSetup) -> bool {
+        let items = |list| split_list(list).collect::<BTreeSet<_>>();
+        match (&self.value, member.setting(&self.name).filter(|value| *value != "false")) {
+            (Some(wanted), found) => found.is_some_and(|found| items(found) == items(wanted)),
+            // A running member reports its startup settings, and the operator may have added the
+            // flag since.
+            (None, found) => found.is_none() && (self.name != FORCE || self.is_written(member)),
+        }
+    }
+
+    /// Judges by the text of the member's files and container, without interpreting it.
+    pub fn is_written(&self, member: &MemberSetup) -> bool {
+        let specs = member.container.iter();
+        let words = specs.flat_map(|spec| spec.arguments.iter().chain(&spec.environment));
+        let lines = member.files.values().chain(words).flat_map(|text| text.lines());
+        let mut lines = lines.filter(|line| !line.trim_start().starts_with(['#', ';']));
+        match &self.value {
+            Some(value) => lines.any(|line| line.contains(value)),
+            None => !lines
+                .map(|line| line.to_lowercase().replace('_', "-"))
+                .any(|line| line.contains(&self.name) && !line.contains("false")),
+        }
+    }
+
+    pub(super) fn variable(&self) -> String {
+        variable_name(&self.name)
+    }
+}
+
+impl fmt::Display for Change {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match &self.value {
+            Some(value) => write!(f, "--{}={value}", self.name),
+            None => write!(f, "remove --{}", self.name),
+        }
+    }
+}

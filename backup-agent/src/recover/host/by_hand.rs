@@ -1,0 +1,63 @@
+//! Asks the operator to stop and start a member that has no known supervisor. Killing it would be
+//! unsafe, because an unknown one could restart it after its data has been moved.
+
+use std::path::Path;
+use std::time::Duration;
+
+use quorate_installation::Server;
+
+use super::MemberSetup;
+use super::supervisor::{Commands, Observed, Supervisor, word};
+use crate::error::Result;
+use crate::recover::survivor::is_in_use;
+use crate::system::progress::print_line;
+
+pub struct ByHand<'a>(pub &'a MemberSetup);
+
+impl Supervisor for ByHand<'_> {
+    fn label(&self) -> String {
+        format!("the process of {} (by hand, when asked)", self.0.name())
+    }
+
+    fn commands(&self) -> Commands {
+        let own = &self.0.installation;
+        let program = if own.server == Server::Quorate { "quorate-server" } else { "etcd" };
+        let has_file = own.settings.contains_key("config-file");
+        let names = own.settings.keys().filter(|name| !has_file || *name == "config-file");
+        let flags = names.map(|name| word(format!("--{name}={}", own.settings[name].value)));
+        let is_alive = |pid: &u32| Path::new("/proc").join(pid.to_string()).exists();
+        let pid = own.pid.filter(is_alive).map_or("PID".to_owned(), |pid| pid.to_string());
+        Commands {
+            stop: format!("kill {pid}"),
+            start: format!("nohup {program} {} &", flags.collect::<Vec<_>>().join(" ")),
+            log: "tail nohup.out".to_owned(),
+        }
+    }
+
+    fn observe(&self) -> Result<Observed> {
+        Ok(Observed { was_started: true, ..Observed::default() })
+    }
+
+    fn stop(&self, _id: &str) -> Result<()> {
+        if is_in_use(&self.0.data_dir()) {
+            let (name, stop) = (self.0.name(), self.commands().stop);
+            print_line(&format!("  Stop {name} now, and whatever would restart it: {stop}"));
+        }
+        Ok(())
+    }
+
+    fn release(&self, should_start: bool) -> Result<()> {
+        if should_start {
+            let (name, start) = (self.0.name(), self.commands().start);
+            print_line(&format!(
+                "  Start {name} now, as the same user and in the same directory as before:"
+            ));
+            print_line(&format!("    {start}"));
+        }
+        Ok(())
+    }
+
+    fn stop_timeout(&self) -> Duration {
+        Duration::from_secs(1800)
+    }
+}

@@ -1,0 +1,200 @@
+//! A member as it was found: who it is, where its data is, and what starts it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+
+use quorate_etcd_files::datadir::{DataDir, resolve};
+use quorate_installation::{Control, Installation, SettingSource};
+use serde::{Deserialize, Serialize};
+
+use super::container_spec::ContainerSpec;
+use super::{data, files, static_pod};
+use crate::error::Result;
+use crate::format::manifest::MemberFacts;
+use crate::recover::inventory::SurvivorFacts;
+use crate::recover::urls::{is_local, is_loopback};
+
+/// Journaled, because detection may not find the member once it is stopped.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemberSetup {
+    pub installation: Box<Installation>,
+    /// The data directory, with symbolic links resolved.
+    pub real_data_dir: PathBuf,
+    pub is_mount_point: bool,
+    /// The text of the files that hold its settings.
+    pub files: BTreeMap<PathBuf, String>,
+    pub container: Option<Box<ContainerSpec>>,
+    /// Its supervisor was running it, or trying to.
+    pub was_started: bool,
+}
+
+impl MemberSetup {
+    pub(super) fn read(installation: Installation) -> Result<Self> {
+        let real_data_dir = resolve(&installation.data_dir);
+        let mut setup = Self {
+            is_mount_point: data::is_mount_point(&real_data_dir),
+            real_data_dir,
+            installation: Box::new(installation),
+            files: BTreeMap::new(),
+            container: None,
+            was_started: true,
+        };
+        let observed = setup.supervisor().observe()?;
+        (setup.was_started, setup.container) = (observed.was_started, observed.container);
+        let sources = setup.installation.settings.values().map(|setting| &setting.source);
+        let others = observed.file.into_iter().chain(setup.installation.start_script.clone());
+        for path in sources.filter_map(source_file).chain(others).collect::<Vec<_>>() {
+            let text = files::read(&setup.supervisor().location(&path))?;
+            setup.files.extend(text.map(|text| (path, text)));
+        }
+        Ok(setup)
+    }
+
+    /// Takes the member's identity from its data. Once a member has data, the server ignores the
+    /// settings that name its peer URLs, so they may be stale or missing.
+    pub(super) fn identify(&mut self, facts: &mut SurvivorFacts) {
+        let is_configured = self.setting("initial-advertise-peer-urls").is_some();
+        let own = &mut *self.installation;
+        // The member's ID is recorded only in its log, which may be lost.
+        let is_own = |member: &&MemberFacts| {
+            member.name == own.name
+                || member.peer_urls.iter().any(|url| own.peer_urls.contains(url))
+        };
+        let Some(record) = facts.own().or(facts.members.iter().find(is_own)).cloned() else {
+            return;
+        };
+        facts.member_id = record.id;
+        if own.name.is_empty() {
+            own.name.clone_from(&record.name);
+        }
+        if own.advertised_client_urls.is_empty() {
+            own.advertised_client_urls = record.client_urls;
+        }
+        let any = |urls: &[String], test: fn(&str) -> bool| urls.iter().any(|url| test(url));
+        let is_reachable = |urls| any(urls, |url| !is_loopback(url));
+        // A package starts its member on loopback before the operator has configured it.
+        let is_default = !is_reachable(&record.peer_urls) && is_reachable(&own.peer_urls);
+        let has_changed_hosts = record.peer_urls != own.peer_urls
+            && (is_configured || record.name != own.name)
+            && any(&own.peer_urls, is_local)
+            && !any(&record.peer_urls, is_local);
+        if !is_default && !has_changed_hosts {
+            own.peer_urls = record.peer_urls;
+        }
+    }
+
+    /// Whether k3s or RKE2 manages it.
+    pub fn is_embedded(&self) -> bool {
+        matches!(self.installation.control, Control::Embedded { .. })
+    }
+
+    /// Whether a recovery can stop and start it without the operator.
+    pub fn is_managed(&self) -> bool {
+        self.installation.control != Control::Unmanaged
+    }
+
+    /// The same member, which `Operation::Release` leaves stopped. A static pod's manifest stays parked.
+    pub fn kept_stopped(&self) -> Self {
+        let mut member = Self { was_started: false, ..self.clone() };
+        if let Control::StaticPod { manifest } = &self.installation.control {
+            member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
+        }
+        member
+    }
+
+    pub fn data_dir(&self) -> DataDir {
+        DataDir::new(&self.real_data_dir, self.installation.wal_dir.as_deref())
+    }
+
+    pub fn name(&self) -> &str {
+        &self.installation.name
+    }
+
+    pub fn setting(&self, name: &str) -> Option<&str> {
+        let setting = self.installation.settings.get(name)?;
+        Some(setting.value.as_str()).filter(|value| !value.is_empty())
+    }
+
+    /// The host's path of a file that a setting names.
+    pub fn setting_path(&self, name: &str) -> Option<PathBuf> {
+        let path = Path::new(self.setting(name)?);
+        let mounts = self.installation.mounts.iter();
+        let inside = mounts.filter_map(|it| Some((it, path.strip_prefix(&it.container).ok()?)));
+        Some(match inside.max_by_key(|(mount, _)| mount.container.as_os_str().len()) {
+            Some((mount, below)) => mount.host.join(below).components().collect(),
+            None => path.to_owned(),
+        })
+    }
+
+    /// The URL at which other hosts reach the member.
+    pub fn client_url(&self) -> Option<&String> {
+        let Installation { advertised_client_urls, endpoints, .. } = &*self.installation;
+        let advertised = advertised_client_urls.iter().min_by_key(|url| is_loopback(url));
+        advertised.or(endpoints.first())
+    }
+}
+
+fn source_file(source: &SettingSource) -> Option<PathBuf> {
+    match source {
+        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
+        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
+            Some(file.clone())
+        }
+    }
+}
+
+#[cfg(test)]
+impl MemberSetup {
+    /// A member with these settings: name, value and source.
+    pub fn example(control: Control, settings: &[(&str, &str, SettingSource)]) -> Self {
+        let settings = settings.iter().map(|(name, value, source)| {
+            ((*name).to_owned(), serde_json::json!({"value": value, "source": source}))
+        });
+        let installation = serde_json::json!({
+            "kind": "systemd", "server": "etcd", "evidence": [], "name": "m1", "endpoints": [], "advertised_client_urls": [],
+            "peer_urls": ["https://10.0.0.1:2380"], "metrics_urls": [], "data_dir": "/var/lib/etcd", "control": control,
+            "settings": settings.collect::<serde_json::Map<_, _>>(), "mounts": [],
+        });
+        Self {
+            installation: serde_json::from_value(installation).expect("an installation"),
+            real_data_dir: "/var/lib/etcd".into(),
+            is_mount_point: false,
+            files: BTreeMap::new(),
+            container: None,
+            was_started: true,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    /// 192.0.2.0/24 is reserved, and 0.0.0.0 can be bound on any host.
+    #[test]
+    fn the_data_names_the_peer_url_unless_it_cannot_be_this_hosts() {
+        let flag = [("initial-advertise-peer-urls", "set", SettingSource::Flag { file: None })];
+        let (here, elsewhere) = ("http://0.0.0.0:2380", "http://192.0.2.1:2380");
+        for (settings, recorded, expected) in [
+            (&[][..], elsewhere, elsewhere),
+            (&[][..], "http://localhost:2380", here),
+            (&flag[..], "http://0.0.0.0:12380", "http://0.0.0.0:12380"),
+            (&flag[..], elsewhere, here),
+        ] {
+            let mut member = MemberSetup::example(Control::Unmanaged, settings);
+            member.installation.peer_urls = vec![here.to_owned()];
+            let facts = json!({
+                "server": "etcd", "cluster_id": "", "member_id": "", "commit_index": 0, "last_index": 0,
+                "tail": [], "size_bytes": 0, "last_term": 0, "n_writes": 0, "corrupt_members": [],
+                "has_nospace_alarm": false, "members": [
+                    {"id": "a", "name": "m1", "peer_urls": [recorded], "client_urls": [], "is_learner": false},
+                ],
+            });
+            let mut facts = serde_json::from_value(facts).expect("facts");
+            member.identify(&mut facts);
+            assert_eq!((&*member.installation.peer_urls[0], &*facts.member_id), (expected, "a"));
+        }
+    }
+}

@@ -1,0 +1,80 @@
+//! What the operator asks for, and how a recovery asks for more.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use super::access::Access;
+use super::host::Destination;
+use super::request::Tail;
+use super::sources::Comparison;
+use crate::catalogue::BackupSelector;
+use crate::error::{AgentError, Result};
+use crate::format::encryption::Keys;
+use crate::store::SnapshotStore;
+
+/// The flags of `recover`, whose help describes them.
+#[derive(Debug)]
+pub struct Options {
+    pub ssh: Vec<Destination>,
+    pub ssh_config: Option<PathBuf>,
+    pub in_place: bool,
+    pub member: Option<String>,
+    pub leave_out: Vec<Destination>,
+    pub abandon: bool,
+    pub from_data_dir: Vec<PathBuf>,
+    pub from_wal_dir: Vec<PathBuf>,
+    pub tail: Tail,
+    pub from_backup: Option<BackupSelector>,
+    pub from_file: Option<PathBuf>,
+    pub cluster_id: Option<String>,
+    pub name: Option<String>,
+    pub initial_cluster: Option<String>,
+    pub client_urls: Option<String>,
+    pub data_dir: Option<PathBuf>,
+    pub token: Option<String>,
+    pub bump_revision: Option<u64>,
+    /// `None` for the default of the mode.
+    pub work_dir: Option<PathBuf>,
+    pub quota_bytes: Option<u64>,
+    pub server_binary: Option<PathBuf>,
+    pub start_hook: Option<String>,
+    pub wait_seconds: u64,
+    pub others_are_off: bool,
+    pub without_later_writes: bool,
+    pub dry_run: bool,
+    pub yes: bool,
+    pub undo: bool,
+    pub no_store: bool,
+}
+
+pub type Store = Option<Arc<dyn SnapshotStore>>;
+
+/// The person who runs the recovery, and the settings that they have given.
+#[async_trait(?Send)]
+pub trait Operator {
+    /// Whether questions may be asked.
+    fn is_present(&self) -> bool;
+    fn ask(&self, question: &str, default: Option<&str>) -> Result<String>;
+    /// Asks for the credentials that [`Self::access`] returns from then on.
+    fn ask_for_login(&self) -> Result<()>;
+    /// Returns an index into the sources.
+    fn pick_source(&self, compared: &Comparison) -> Result<usize>;
+    fn access(&self, urls: Vec<String>) -> Result<Access>;
+    fn keys(&self) -> Result<Keys>;
+    /// Opens the store at `url`, or else the configured one. A missing directory would count as an
+    /// empty store, although its volume may only be unmounted, so `must_exist` rejects it.
+    async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store>;
+}
+
+impl Options {
+    pub fn names_backup(&self) -> bool {
+        self.from_backup.is_some() || self.from_file.is_some()
+    }
+}
+
+/// Paths in the journal are absolute, because the recovery may be resumed from another directory.
+pub fn absolute(path: &Path) -> Result<PathBuf> {
+    std::path::absolute(path).map_err(AgentError::io("resolve", path))
+}

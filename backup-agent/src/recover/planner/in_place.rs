@@ -1,0 +1,252 @@
+//! Plans a new in-place recovery: picks the source among the hosts and the store, and runs every check
+//! that is possible before anything is stopped.
+
+use jiff::Timestamp;
+use quorate_cluster::membership::is_majority;
+
+use super::checks::{check_hosts, check_login, reject_accidental_cluster, reject_working};
+use super::hosts::{
+    SurveyedHost, WithData, candidates, control_plane_of, describe_member, local_member,
+    survey_hosts, survivors, warnings, with_data,
+};
+use super::mode::Planner;
+use super::target::new_request;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::manifest::MemberFacts;
+use crate::recover::host::Hosts;
+use crate::recover::in_place::{HostPlan, InPlace, new_id};
+use crate::recover::inventory::Inventory;
+use crate::recover::journal::{Journal, Phase};
+use crate::recover::options::{Store, absolute};
+use crate::recover::preflight::check_lost;
+use crate::recover::recovery::Recovery;
+use crate::recover::request::MemberTarget;
+use crate::recover::rollback::undone_writes;
+use crate::recover::sources::{Choice, History, Source, choose};
+use crate::restore::data_dir::{QUOTA_DEFAULT, quota_for};
+use crate::system::progress::print_line;
+
+/// The name of the object that is written to test write access to the store.
+const PROBE: &str = "recover-check";
+
+#[derive(Default)]
+struct OpenStore {
+    store: Store,
+    catalogue: Option<Catalogue>,
+    typed: Option<String>,
+}
+
+pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
+    let options = planner.options;
+    let ssh_config = options.ssh_config.as_deref().map(absolute).transpose()?;
+    let connections = Hosts::new(ssh_config.clone());
+    let earlier_hosts = earlier.as_ref().and_then(|journal| journal.request().in_place.as_ref());
+    let surveyed = survey_hosts(&connections, options, earlier_hosts.map(|old| &*old.id)).await?;
+    let local = &local_member(&surveyed[0].survey, true)?.setup;
+    let survivors = survivors(&surveyed, options.names_backup())?;
+    reject_working(&planner.access_to(local)?, &survivors).await?;
+
+    let found = candidates(&connections, &surveyed, &survivors);
+    let has_data = !found.survivors.is_empty() || !found.files.is_empty();
+    let is_needed = options.from_backup.is_some() || (!has_data && options.from_file.is_none());
+    let damage = found.unreadable.iter().map(|data| format!(" ({})", data.reason)).collect();
+    let OpenStore { store, catalogue, typed } =
+        usable_store(planner, is_needed.then_some(damage)).await?;
+    let is_abandoned = earlier.as_ref().is_some_and(|journal| journal.phase() == Phase::Serving);
+    if let Some(catalogue) = catalogue.as_ref().filter(|_| !is_abandoned && !options.names_backup())
+    {
+        reject_accidental_cluster(catalogue, &survivors)?;
+    }
+    let (keys, history) = (planner.operator.keys()?, store.as_deref().zip(catalogue.as_ref()));
+    let history = history.map(|(store, catalogue)| History { store, catalogue, keys: &keys });
+    let choice =
+        Box::pin(choose(options, found, (history, planner.scratch_dir()), |_| Ok(0))).await?;
+
+    let source_member = choice.source.log_end.map(|_| choice.source.member.clone());
+    let members = surveyed.iter().filter_map(|host| Some((host, host.survey.member.as_ref()?)));
+    let in_place = InPlace {
+        id: new_id(),
+        hosts: surveyed.iter().map(|host| host_plan(host, &survivors, &choice.inventory)).collect(),
+        named_hosts: options.ssh.clone(),
+        ssh_config,
+        old_members: old_members(&choice.inventory, &surveyed, catalogue.as_ref()),
+        findings: members
+            .map(|(host, member)| describe_member(host.ssh.as_ref(), member))
+            .collect(),
+        inventory: choice.inventory.clone(),
+        source_member,
+    };
+    check_lost(&planner.access_to(local)?, &in_place, options.others_are_off).await?;
+    let source = survivors
+        .iter()
+        .find(|own| Some(own.member.setup.name()) == in_place.source_member.as_deref());
+    let access = check_login(planner, local, source.map(|own| &own.member.data))?;
+    check_hosts(planner, &access, &surveyed, &in_place)?;
+
+    let members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
+    let on_hosts = with_data(&surveyed).map(|own| own.facts.revision_max()).max().unwrap_or(0);
+    let target = (members, local.real_data_dir.clone());
+    let mut request = new_request(options, &choice, target, (catalogue.as_ref(), on_hosts))?;
+    request.warnings.extend(host_warnings(&surveyed, &survivors, &choice));
+    request.warnings.extend(earlier.as_ref().and_then(undone_writes));
+    request.quota_bytes = options.quota_bytes.or(quota(&in_place));
+    (request.typed_store, request.in_place) = (typed, Some(Box::new(in_place)));
+    let workspace =
+        planner.workspace(request, choice.inventory.clone(), (store, access, connections))?;
+    Recovery::new(options, workspace, choice, earlier)
+}
+
+/// Opens and reads the store. `need` is present if there is no other source, and names the damage
+/// that is the cause. The operator is then asked for a store.
+async fn usable_store(planner: &Planner<'_>, need: Option<String>) -> Result<OpenStore> {
+    let (options, operator) = (planner.options, planner.operator);
+    let mut typed = None;
+    loop {
+        let error = match (read_store(planner, typed, need.is_some()).await, &need) {
+            (Ok(OpenStore { store: None, .. }), Some(_)) if options.from_backup.is_some() => {
+                AgentError::configuration("no store was specified", "Pass --store.")
+            }
+            (Ok(OpenStore { store: None, .. }), Some(damage)) => AgentError::refused(
+                format!("no host has usable data{damage}, and no backup store is configured"),
+                "Name the hosts of other survivors with --ssh, or pass --store, or --in-place --from-file FILE.",
+            ),
+            (Ok(open), _) => return Ok(open),
+            (Err(error), Some(_)) => error,
+            (Err(error), None) => {
+                return Err(AgentError::refused(
+                    format!("cannot use the backup store: {error}"),
+                    "It may have newer data than the survivors, so fix it if you can. To recover \
+                     without it, add --no-store.",
+                ));
+            }
+        };
+        if options.no_store || !operator.is_present() {
+            return Err(error);
+        }
+        print_line(&error.to_string());
+        typed = Some(operator.ask("Backup store (s3://bucket/prefix or a directory)", None)?);
+    }
+}
+
+async fn read_store(
+    planner: &Planner<'_>,
+    typed: Option<String>,
+    is_needed: bool,
+) -> Result<OpenStore> {
+    let store = match &typed {
+        Some(url) => planner.operator.open_store(Some(url), true).await?,
+        None => planner.store(None, true).await?,
+    };
+    let Some(store) = store else { return Ok(OpenStore::default()) };
+    let catalogue = Catalogue::read(store.as_ref()).await?;
+    if is_needed && catalogue.backups.is_empty() {
+        return Err(AgentError::NotFound { what: format!("{} has no backups", store.describe()) });
+    }
+    // A read-only store must not fail the recovery halfway.
+    if !is_needed && !planner.options.dry_run {
+        store.put_bytes(PROBE, "written by quorate-backup-agent recover\n".into()).await?;
+        // Credentials that cannot delete are enough for a recovery.
+        let _ = store.delete(PROBE).await;
+    }
+    Ok(OpenStore { store: Some(store), catalogue: Some(catalogue), typed })
+}
+
+fn host_plan(host: &SurveyedHost, survivors: &[WithData<'_>], source: &Inventory) -> HostPlan {
+    let (survey, member) = (&host.survey, host.survey.member.as_ref());
+    // A single-member cluster that has more data than the source may be the original, or the result
+    // of an earlier recovery. Revision 1 is an empty store.
+    let is_standalone = member.and_then(|member| member.facts()).is_some_and(|facts| {
+        facts.members.len() == 1 && facts.revision_max() < source.revision_max().max(2)
+    });
+    let own = member.iter().flat_map(|member| &member.setup.installation.endpoints);
+    let urls: Vec<_> =
+        own.chain(source.members().iter().flat_map(|old| &old.client_urls)).collect();
+    let mut clients = survey.clients.clone();
+    clients.retain(|client| client.endpoints.iter().any(|url| urls.contains(&url)));
+    HostPlan {
+        ssh: host.ssh.clone(),
+        member: member.map(|member| member.setup.clone()),
+        control_plane: control_plane_of(survey, source.members()),
+        log_end: survivors
+            .iter()
+            .find(|own| own.host.ssh == host.ssh)
+            .map(|own| own.facts.log_end()),
+        is_standalone,
+        clients,
+        has_backup_service: survey.has_backup_service,
+    }
+}
+
+/// Members may have been replaced since a backup was taken, so the hosts' own data counts too. The
+/// first backups after a recovery list one member, so the members from before it count as well.
+fn old_members(
+    source: &Inventory,
+    surveyed: &[SurveyedHost],
+    catalogue: Option<&Catalogue>,
+) -> Vec<MemberFacts> {
+    let mut all = source.members().to_vec();
+    let is_recovered = matches!(source, Inventory::Backup(_)) && all.len() == 1;
+    let before = catalogue.filter(|_| is_recovered).and_then(|catalogue| {
+        catalogue.newest_of(catalogue.origin(source.cluster_id())?.parent.as_deref()?)
+    });
+    let on_hosts = with_data(surveyed).map(|own| &own.facts.members).filter(|list| list.len() > 1);
+    for member in on_hosts.chain(before.map(|backup| &backup.members)).flatten() {
+        if !all.iter().flat_map(|known| &known.peer_urls).any(|url| member.peer_urls.contains(url))
+        {
+            all.push(member.clone());
+        }
+    }
+    all
+}
+
+fn host_warnings(
+    surveyed: &[SurveyedHost],
+    survivors: &[WithData<'_>],
+    choice: &Choice,
+) -> Vec<String> {
+    let mut lines: Vec<_> =
+        surveyed.iter().flat_map(|host| warnings(host.ssh.as_ref(), &host.survey)).collect();
+    let is_survivor =
+        |data: &WithData<'_>| survivors.iter().any(|own| own.host.ssh == data.host.ssh);
+    for other in
+        with_data(surveyed).filter(|data| !is_survivor(data) && data.facts.revision_max() > 1)
+    {
+        let name = other.member.setup.name();
+        lines.push(format!(
+            "{name} has the data of a separate one-member cluster, which is only moved aside"
+        ));
+    }
+    let voters =
+        survivors.iter().take(1).flat_map(|own| &own.facts.members).filter(|old| !old.is_learner);
+    let is_intact = choice.examined.iter().all(|examined| examined.exported.damage.is_empty());
+    let n_voters = voters.count();
+    if is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters) {
+        lines.push("a majority still has its data. If you can start and connect it, no recovery is needed.".into());
+    }
+    let is_recent = |source: &Source| {
+        survivors.iter().all(|own| own.facts.revision_max() < source.revision)
+            && source.as_of.is_some_and(|at| Timestamp::now().duration_since(at).as_secs() < 60)
+    };
+    if choice.compared.iter().flat_map(|compared| &compared.sources).any(is_recent) {
+        lines.push("the store has received newer data within the last minute, so the cluster may be running".into());
+    }
+    let mut members = surveyed.iter().filter_map(|host| host.survey.member.as_ref());
+    let has_v2 = members.any(|member| member.setup.setting("enable-v2") == Some("true"));
+    if has_v2 && choice.source.log_end.is_none() {
+        lines.push("the v2 API is enabled, and a backup of etcd does not contain its keys".into());
+    }
+    lines
+}
+
+/// The quota that all members get: this host's, unless the data leaves less than 25% headroom.
+fn quota(in_place: &InPlace) -> Option<u64> {
+    let (size, configured) =
+        (in_place.inventory.size_bytes(), in_place.first().installation.quota_bytes);
+    let configured =
+        configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
+    match size + size / 4 > configured.unwrap_or(QUOTA_DEFAULT) {
+        true => quota_for(size).or(Some(2 * size)),
+        false => configured,
+    }
+}

@@ -1,0 +1,15 @@
+//! Turns the options into a request: `mode` decides between `manual` and `in_place`, and each of those
+//! starts a new recovery or resumes the one in the work directory.
+
+mod checks;
+mod hosts;
+mod in_place;
+mod manual;
+mod members;
+mod mode;
+mod resume;
+mod target;
+
+pub use hosts::{control_plane_of, describe_member, local_member, warnings};
+pub use manual::data_dir_of;
+pub use mode::{Task, may_use_service_store, prepare, require_root};

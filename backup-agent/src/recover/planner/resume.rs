@@ -1,0 +1,131 @@
+//! Decides what an in-place command does with the recovery in the work directory.
+
+use super::in_place::plan;
+use super::mode::{Planner, Task};
+use super::target::is_same_source;
+use crate::error::{AgentError, Result};
+use crate::recover::host::{Destination, Hosts};
+use crate::recover::in_place::InPlace;
+use crate::recover::journal::{Journal, Phase};
+use crate::recover::options::{Options, Store, absolute};
+use crate::recover::preflight::probe;
+use crate::recover::recovery::Recovery;
+use crate::recover::request::{MemberTarget, RecoverRequest};
+use crate::recover::steps::check_old_members;
+use crate::recover::workspace::Workspace;
+use crate::system::progress::print_line;
+
+pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
+    let options = planner.options;
+    let new = async |earlier| Ok(Task::Recovery(Box::new(Box::pin(plan(planner, earlier)).await?)));
+    let Some(journal) = earlier else { return new(None).await };
+    journal.lock()?;
+    let (mut request, began) = (journal.request().clone(), journal.started_at());
+    match journal.phase() {
+        _ if options.undo => {
+            request.is_fenced = options.others_are_off;
+            leave_out(options, &mut request, true)?;
+        }
+        Phase::Finished if !options.names_backup() => {
+            request.is_fenced = options.others_are_off;
+            return match report_finished(&workspace(planner, request, None)?).await? {
+                Some(text) => {
+                    Ok(Task::Nothing(format!("The recovery of {began:.0} is finished. {text}")))
+                }
+                None => new(Some(journal)).await,
+            };
+        }
+        Phase::Preparing | Phase::Finished | Phase::RolledBack => return new(Some(journal)).await,
+        Phase::Serving if options.abandon => return new(Some(journal)).await,
+        // Until its cluster has started, only its journal knows where the survivor's data is.
+        Phase::Restoring if options.abandon => {
+            return Err(AgentError::refused(
+                "cannot abandon the unfinished recovery: its cluster has not started",
+                "Run this command without --abandon to resume it, or roll it back with --undo.",
+            ));
+        }
+        Phase::RollingBack => {
+            return Err(AgentError::refused(
+                format!("the recovery of {began:.0} is partly rolled back"),
+                "Finish that with --undo, then start a new one.",
+            ));
+        }
+        Phase::Restoring | Phase::Serving => {
+            let is_known = |host| hosts_of(&request).named_hosts.contains(host);
+            if !is_same_source(options, &request.source)? || !options.ssh.iter().all(is_known) {
+                return Err(AgentError::refused(
+                    format!(
+                        "the unfinished recovery of {began:.0} has another source or other hosts"
+                    ),
+                    "Run `quorate-backup-agent recover` without them to resume it, and add hosts \
+                     afterwards with `rejoin`. Or roll it back with --undo. If its cluster has \
+                     accepted writes and is lost now, add --abandon to recover those.",
+                ));
+            }
+            print_line(&format!("Resuming the recovery of {began:.0}, as it was planned then."));
+            request.wait_seconds = options.wait_seconds;
+            request.is_fenced |= options.others_are_off;
+            request.is_later_lost = options.without_later_writes;
+            leave_out(options, &mut request, journal.has_source())?;
+        }
+    }
+    let store = planner.store(Some(&request), true).await?;
+    Ok(Task::Recovery(Box::new(Recovery::resumed(workspace(planner, request, store)?))))
+}
+
+fn hosts_of(request: &RecoverRequest) -> &InPlace {
+    request.in_place.as_deref().expect("`mode::prepare` has checked the journal's mode")
+}
+
+fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Result<Workspace> {
+    let in_place = hosts_of(&request);
+    let (access, hosts) =
+        (planner.access_to(in_place.first())?, Hosts::new(in_place.ssh_config.clone()));
+    let inventory = in_place.inventory.clone();
+    planner.workspace(request, inventory, (store, access, hosts))
+}
+
+/// `None` if the recovered cluster has no quorum, so that it needs a new recovery.
+async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
+    let request = &workspace.request;
+    let found =
+        probe(&workspace.access, request.first().client_url.as_deref().unwrap_or_default()).await;
+    if !found.has_quorum || found.cluster_id != request.cluster_id().ok() {
+        return Ok(None);
+    }
+    let old = check_old_members(workspace, hosts_of(request)).await?;
+    Ok(Some(format!(
+        "Its cluster has a quorum. Old members: {old}.\nTo add a host, run `quorate-backup-agent rejoin` on it."
+    )))
+}
+
+fn leave_out(options: &Options, request: &mut RecoverRequest, has_source: bool) -> Result<()> {
+    let Some(in_place) = &mut request.in_place else { return Ok(()) };
+    for left in &options.leave_out {
+        if !in_place.named_hosts.iter().any(|named| named.host() == left.host()) {
+            let what = format!("{left} is not a host of this recovery");
+            return Err(AgentError::configuration(what, "Name the host as in --ssh."));
+        }
+        let is_left =
+            |ssh: &Option<Destination>| ssh.as_ref().is_some_and(|ssh| ssh.host() == left.host());
+        if !has_source && in_place.source().is_some_and(|(host, _)| is_left(&host.ssh)) {
+            return Err(AgentError::refused(
+                format!("{left} holds the source, which has not been copied yet"),
+                format!(
+                    "Run this command with --undo --leave-out {left}, then start a new recovery."
+                ),
+            ));
+        }
+        for host in in_place.hosts.extract_if(.., |host| is_left(&host.ssh)) {
+            print_line(&format!(
+                "Leaving out {left}. It may stay stopped until you run `rejoin` on it."
+            ));
+            request.dropped.extend(host.member.as_ref().map(MemberTarget::of));
+        }
+    }
+    request.members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
+    if let Some(path) = &options.ssh_config {
+        in_place.ssh_config = Some(absolute(path)?);
+    }
+    Ok(())
+}

@@ -1,0 +1,104 @@
+//! Builds the request of a new recovery: the new cluster's token, revision and quota.
+
+use std::path::PathBuf;
+
+use crate::catalogue::BackupSelector::{Id, Latest};
+use crate::catalogue::Catalogue;
+use crate::error::Result;
+use crate::format::timeline_name::is_of;
+use crate::recover::inventory::{Inventory, ServerKind};
+use crate::recover::options::{Options, absolute};
+use crate::recover::request::{MemberTarget, RecoverRequest, SourceRequest};
+use crate::recover::sources::{Choice, Origin};
+use crate::restore::data_dir::{quota_for, token_for};
+
+/// The default revision bump. If lost revisions were reused for other changes, client caches would
+/// silently miss them. OpenShift uses the same amount.
+const BUMP: u64 = 1_000_000_000;
+
+/// `on_hosts` is the highest revision in any member's data.
+pub fn new_request(
+    options: &Options,
+    choice: &Choice,
+    (members, data_dir): (Vec<MemberTarget>, PathBuf),
+    (catalogue, on_hosts): (Option<&Catalogue>, i64),
+) -> Result<RecoverRequest> {
+    let Choice { source, inventory, .. } = choice;
+    let exported = choice.examined.as_ref().map(|examined| examined.exported.clone());
+    let is_whole = exported.iter().all(|exported| exported.missing.is_empty());
+    let usual_bump = match inventory {
+        // The only member of a cluster has every acknowledged write. A learner may lack some.
+        Inventory::Survivor(own) if own.members.len() == 1 && own.lost.is_none() && is_whole => 0,
+        // Clients may have seen much higher revisions, as after an earlier recovery. Any cluster in
+        // the store may be a successor of this one, and too large a bump is harmless.
+        _ => {
+            let stored = catalogue.iter().flat_map(|all| all.timelines().map(|name| all.tip(name)));
+            let gap = stored.fold(on_hosts, i64::max) - source.revision_max;
+            (u64::try_from(gap).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
+        }
+    };
+    let is_etcd = matches!(inventory, Inventory::Survivor(own) if own.server == ServerKind::Etcd);
+    let usual_binary = if is_etcd { "etcd" } else { "quorate-server" };
+    let random_token = || token_for(&format!("{:016x}", rand::random::<u64>()));
+    Ok(RecoverRequest {
+        source: source_request(options, choice)?,
+        members,
+        dropped: Vec::new(),
+        data_dir,
+        token: options.token.clone().unwrap_or_else(random_token),
+        bump_revision: Some(options.bump_revision.unwrap_or(usual_bump)).filter(|bump| *bump > 0),
+        quota_bytes: options.quota_bytes.or(quota_for(inventory.size_bytes())),
+        known_revision: choice.compared.as_ref().map_or(0, |compared| compared.beyond(source)),
+        server_binary: options.server_binary.clone().unwrap_or_else(|| usual_binary.into()),
+        start_hook: options.start_hook.clone(),
+        wait_seconds: options.wait_seconds,
+        is_fenced: options.others_are_off,
+        log_end: inventory.log_end(),
+        is_later_lost: options.without_later_writes,
+        exported,
+        warnings: choice.warnings.clone(),
+        has_store: catalogue.is_some(),
+        typed_store: None,
+        in_place: None,
+    })
+}
+
+fn source_request(options: &Options, choice: &Choice) -> Result<SourceRequest> {
+    let cluster_id = choice.inventory.cluster_id().to_owned();
+    Ok(match choice.source.origin.clone() {
+        Origin::DataDir { path, wal_dir } => SourceRequest::DataDir {
+            path: absolute(&path)?,
+            wal_dir: wal_dir.as_deref().map(absolute).transpose()?,
+            server: match &choice.inventory {
+                Inventory::Survivor(survivor) => survivor.server,
+                Inventory::Backup(_) => ServerKind::Etcd,
+            },
+            tail: options.tail,
+        },
+        Origin::File { path, manifest } => SourceRequest::File { path, manifest },
+        Origin::Backup { id } => SourceRequest::Backup { id, cluster_id, until_revision: None },
+        Origin::Recorded { id, revision } => {
+            SourceRequest::Backup { id, cluster_id, until_revision: Some(revision) }
+        }
+    })
+}
+
+/// Whether the flags name no source, or that of an earlier run.
+pub fn is_same_source(options: &Options, earlier: &SourceRequest) -> Result<bool> {
+    let paths = options.from_data_dir.iter().chain(&options.from_file);
+    let paths = paths.map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
+    Ok(match (earlier, &options.from_backup) {
+        (_, None) if paths.is_empty() => true,
+        (SourceRequest::DataDir { path, tail, .. }, None) => {
+            paths.contains(path) && *tail == options.tail
+        }
+        (SourceRequest::File { path, .. }, None) => paths.contains(path),
+        (SourceRequest::Backup { id, .. }, Some(Id(named))) => id == named.as_str(),
+        (SourceRequest::Backup { cluster_id, .. }, Some(Latest)) => {
+            options.cluster_id.as_deref().is_none_or(|scope| is_of(cluster_id, scope))
+        }
+        // The store had more data than the directories that the flags name.
+        (SourceRequest::Backup { .. }, None) => options.from_file.is_none() && !options.no_store,
+        _ => false,
+    })
+}

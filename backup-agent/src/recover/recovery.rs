@@ -1,0 +1,94 @@
+//! A planned recovery, ready to be confirmed and run.
+
+use std::path::{Path, PathBuf};
+
+use super::journal::{Journal, Phase, Progress};
+use super::options::Options;
+use super::plan::Plan;
+use super::report::RecoveryReport;
+use super::request::Mode;
+use super::sources::{Choice, Comparison, Examined};
+use super::steps::{StepId, check_dropped, execute, steps_of};
+use super::workspace::{JOURNAL, Workspace};
+use crate::error::{AgentError, Result};
+use crate::system::durable::{create_private_dir, seal_file};
+use crate::system::progress::print_line;
+
+pub struct Recovery {
+    pub(super) workspace: Workspace,
+    /// `None` if an earlier run has chosen the source, or if it is a file.
+    pub sources: Option<Comparison>,
+    examined: Option<Examined>,
+    /// The recovery whose work directory has to make room.
+    earlier: Option<Journal>,
+}
+
+pub struct Outcome {
+    /// One line for each step that this run has done.
+    pub done: Vec<String>,
+    pub report: RecoveryReport,
+    pub report_file: PathBuf,
+}
+
+impl Recovery {
+    pub(super) fn new(
+        options: &Options,
+        workspace: Workspace,
+        Choice { compared, examined, objection, .. }: Choice,
+        earlier: Option<Journal>,
+    ) -> Result<Self> {
+        // The survivor may be right and the store stale, so a script must not choose.
+        if let Some(objection) = objection.filter(|_| options.yes && !options.dry_run) {
+            return Err(objection);
+        }
+        Ok(Self { workspace, sources: compared, examined, earlier })
+    }
+
+    pub(super) fn resumed(workspace: Workspace) -> Self {
+        Self { workspace, sources: None, examined: None, earlier: None }
+    }
+
+    pub async fn run(mut self, plan: &Plan, is_verbose: bool) -> Result<Outcome> {
+        let workspace = &mut self.workspace;
+        self.earlier
+            .take()
+            .iter()
+            .try_for_each(|earlier| archive(&workspace.directory, earlier))?;
+        create_private_dir(&workspace.directory)?;
+        check_dropped(workspace).await?;
+        if let Some(examined) = self.examined {
+            // If the export is on another file system, the step `rescue` repeats it.
+            if let Err(error) = seal_file(&examined.file(), &workspace.snapshot()) {
+                tracing::debug!(%error, "the planner's export is not used");
+                let _ = std::fs::remove_file(workspace.snapshot());
+            }
+            workspace.planned = Some(examined.inspected);
+        }
+        let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
+        let done = execute(steps_of(workspace), Some(&mut journal), is_verbose).await;
+        let is_in_place = !matches!(workspace.request.mode(), Mode::Manual);
+        let resume =
+            "The recovery is not finished. Run `quorate-backup-agent recover` to resume it";
+        match journal.phase() {
+            _ if !is_in_place => {}
+            _ if done.is_ok() => journal.note(&StepId::Finish, Progress::Checked, "")?,
+            Phase::Restoring => print_line(&format!("{resume}, or add --undo to roll it back.")),
+            Phase::Serving => print_line(&format!("{resume}.")),
+            _ => {}
+        }
+        let (done, report) = (done?, RecoveryReport::make(workspace, &journal, plan)?);
+        Ok(Outcome { done, report_file: report.write(workspace, plan)?, report })
+    }
+}
+
+fn archive(work_dir: &Path, earlier: &Journal) -> Result<()> {
+    // Collecting the components drops a trailing slash.
+    let mut name = work_dir.components().collect::<PathBuf>().into_os_string();
+    name.push(earlier.started_at().strftime(".%Y%m%dT%H%M%SZ").to_string());
+    while Path::new(&name).exists() {
+        name.push("+");
+    }
+    std::fs::rename(work_dir, &name).map_err(AgentError::io("rename", work_dir))?;
+    print_line(&format!("  ✓ moved the earlier recovery's files to {}", name.display()));
+    Ok(())
+}

@@ -1,0 +1,173 @@
+//! Finds the cluster to join, and decides which of its members stay.
+
+use futures::future::join_all;
+use quorate_cluster::membership::{Membership, is_majority};
+use quorate_cluster::model::MemberId;
+
+use crate::error::{AgentError, Result};
+use crate::format::manifest::MemberFacts;
+use crate::recover::access::Access;
+use crate::recover::host::MemberSurvey;
+use crate::recover::preflight::probe;
+use crate::recover::request::MemberTarget;
+use crate::recover::steps::member_list;
+use crate::recover::urls::moved_client_url;
+
+/// A cluster that has just confirmed its member list with a quorum.
+pub struct LiveCluster {
+    pub id: u64,
+    pub endpoint: String,
+    pub members: Vec<MemberFacts>,
+}
+
+/// The one cluster with a quorum behind these client URLs.
+pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluster> {
+    let lists = urls.iter().map(|url| async move {
+        let listed = member_list(&access.connect([url]).await?).await;
+        let (id, members) =
+            listed.map_err(|error| AgentError::Cluster { what: format!("{url}: {error}") })?;
+        // etcd 3.4 returns its list without asking the other members.
+        match probe(access, url).await.has_quorum {
+            true => Ok(LiveCluster { id, endpoint: url.clone(), members }),
+            false => Err(AgentError::Cluster { what: format!("{url} has no quorum") }),
+        }
+    });
+    let (mut found, mut errors) = (Vec::<LiveCluster>::new(), Vec::new());
+    for result in join_all(lists).await {
+        match result {
+            Ok(cluster) if found.iter().any(|known| known.id == cluster.id) => {}
+            Ok(cluster) => found.push(cluster),
+            Err(error) => errors.push(error.to_string()),
+        }
+    }
+    if let [one, other, ..] = &found[..] {
+        return Err(AgentError::refused(
+            format!(
+                "two clusters have a quorum: {:x} at {} and {:x} at {}",
+                one.id, one.endpoint, other.id, other.endpoint
+            ),
+            "Pass --endpoints with a client URL of the one to join. The recovery's report names it.",
+        ));
+    }
+    found.pop().ok_or_else(|| {
+        let reason = if urls.is_empty() { "no other member is known".into() } else { errors.join("; ") };
+        AgentError::refused(
+            format!("found no cluster with a quorum: {reason}"),
+            "Pass --endpoints with the client URL of a healthy member. If the quorum is lost, run `quorate-backup-agent recover` first.",
+        )
+    })
+}
+
+/// The client URLs of the other members, as far as this host knows them.
+pub fn known_members(member: &MemberSurvey) -> Vec<String> {
+    let (setup, own_peers) = (&member.setup, &member.setup.installation.peer_urls);
+    let old = member.facts().into_iter().flat_map(|facts| &facts.members);
+    let mut urls: Vec<_> = old.flat_map(|member| member.client_urls.clone()).collect();
+    let listed = quorate_input::split_list(setup.setting("initial-cluster").unwrap_or_default());
+    urls.extend(listed.filter_map(|pair| {
+        moved_client_url(setup.client_url()?, own_peers, &[pair.split_once('=')?.1.to_owned()])
+    }));
+    let own = &setup.installation;
+    urls.retain(|url| !own.advertised_client_urls.contains(url) && !own.endpoints.contains(url));
+    urls.sort();
+    urls.dedup();
+    urls
+}
+
+pub fn describe(member: &MemberFacts) -> String {
+    let name = if member.name.is_empty() { "never started" } else { &member.name };
+    format!("{} ({name}, {})", member.id, member.peer_urls.join(","))
+}
+
+/// Returns the members that stay, and those to remove. `replace` has the names or IDs of failed members
+/// that may be removed. If it is `None`, a single failed member may be.
+pub async fn split_members(
+    access: &Access,
+    survey: &MemberSurvey,
+    LiveCluster { endpoint, members, .. }: &LiveCluster,
+    replace: Option<&[String]>,
+) -> Result<(Vec<MemberFacts>, Vec<MemberFacts>)> {
+    let (own, named) = (MemberTarget::of(&survey.setup), replace.unwrap_or_default());
+    let is_named = |member: &MemberFacts, name: &String| {
+        member.name == *name || member.id.eq_ignore_ascii_case(name)
+    };
+    if let Some(name) =
+        named.iter().find(|name| !members.iter().any(|member| is_named(member, name)))
+    {
+        let all: Vec<_> = members.iter().map(describe).collect();
+        let hint = format!("Its members are {}.", all.join(", "));
+        return Err(AgentError::configuration(format!("the cluster has no member {name:?}"), hint));
+    }
+    let observed = Membership::new(access.connect([endpoint]).await?).observe().await;
+    let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
+    for member in members {
+        let state = observed.member(MemberId(member.numeric_id())).map(|member| &member.state);
+        let is_here = own.shares_peer_url(&member.peer_urls);
+        let is_replaced =
+            is_here || member.name == own.name || named.iter().any(|name| is_named(member, name));
+        // This host's member is stopped first, and its removal checks its state again.
+        let list = match (is_here || state.is_some_and(|state| state.is_removable()), is_replaced) {
+            (true, true) => &mut removed,
+            (true, false) => &mut failed,
+            (false, false) if state.is_some_and(|state| state.is_alive()) => &mut remaining,
+            (false, true) if state.is_some_and(|state| state.is_running()) => {
+                return Err(AgentError::refused(
+                    format!("cannot replace member {}: it is running", describe(member)),
+                    "Stop it first. To add this host as a further member, give it a unique name and address.",
+                ));
+            }
+            (false, _) => {
+                let state = state.map_or("unknown", |state| state.word());
+                return Err(AgentError::refused(
+                    format!("cannot tell whether member {} works: it is {state}", describe(member)),
+                    "Run `quoratectl doctor`, and run this command again when that member is up or down.",
+                ));
+            }
+        };
+        list.push(member.clone());
+    }
+    if replace.is_none() && removed.is_empty() && failed.len() == 1 && !failed[0].is_learner {
+        removed.append(&mut failed);
+    }
+    reject_obstacles((&remaining, &failed), members, named)?;
+    Ok((remaining, removed))
+}
+
+fn reject_obstacles(
+    (remaining, failed): (&[MemberFacts], &[MemberFacts]),
+    all: &[MemberFacts],
+    named: &[String],
+) -> Result<()> {
+    if let Some(learner) = remaining.iter().chain(failed).find(|member| member.is_learner) {
+        return Err(AgentError::refused(
+            format!("the learner {} has not been promoted yet", describe(learner)),
+            format!(
+                "Members join one at a time, so wait for it. If its `rejoin` was interrupted, run that \
+                 again on its host. If it is abandoned, pass --replace {}.",
+                learner.id
+            ),
+        ));
+    }
+    if !failed.is_empty() {
+        let ids: Vec<_> =
+            named.iter().chain(failed.iter().map(|member| &member.id)).cloned().collect();
+        let failed: Vec<_> = failed.iter().map(describe).collect();
+        return Err(AgentError::refused(
+            format!("cannot add a member while others do not respond: {}", failed.join(", ")),
+            format!("Repair them. If they are gone for good, pass --replace {}.", ids.join(",")),
+        ));
+    }
+    // This host's member is stopped before it is removed, so the others must be a quorum without it.
+    let (n_left, n_voters) =
+        (remaining.len(), all.iter().filter(|member| !member.is_learner).count());
+    if is_majority(n_left, n_voters) {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        format!(
+            "the cluster would lose its quorum: without this host, only {n_left} of its {n_voters} voters respond"
+        ),
+        "Repair or replace the other failed members first. If this host's member is healthy, check that \
+         its client URL is reachable from here.",
+    ))
+}

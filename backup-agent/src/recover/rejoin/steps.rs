@@ -1,0 +1,304 @@
+//! Runs or undoes a rejoin. It needs no journal: every step is idempotent, and the member list shows
+//! whether the member has been added.
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use quorate_cluster::membership::Membership;
+use quorate_cluster::model::MemberId;
+use serde::{Deserialize, Serialize};
+
+use super::cluster::describe;
+use crate::error::{AgentError, Result};
+use crate::format::manifest::MemberFacts;
+use crate::recover::access::Access;
+use crate::recover::afterwards::leftovers_of;
+use crate::recover::edit::{Change, Reconfiguration};
+use crate::recover::host::{
+    ControlPlane, Host, MemberSetup, Operation, STATE_DIR, held_by, kept_path,
+};
+use crate::recover::preflight::probe;
+use crate::recover::request::MemberTarget;
+use crate::recover::steps::{
+    Step, StepId, execute, finish_control_plane, member_list, resume_control_plane, retry,
+    wait_for_edits,
+};
+use crate::system::durable::write_atomic;
+use crate::system::progress::print_line;
+use crate::system::waiting::Waiting;
+
+/// A confirmed plan. It is saved from before the first change until the rejoin is finished or undone.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Rejoin {
+    pub id: String,
+    pub member: MemberSetup,
+    pub control_plane: Option<ControlPlane>,
+    pub cluster_id: u64,
+    /// The voters that stay.
+    pub remaining: Vec<MemberFacts>,
+    pub removed: Vec<MemberFacts>,
+    /// The client URL through which the cluster was found.
+    pub endpoint: String,
+    pub quota_bytes: Option<u64>,
+}
+
+/// What the steps need besides the plan.
+#[derive(Clone, Copy)]
+struct Run<'a> {
+    rejoin: &'a Rejoin,
+    access: &'a Access,
+    /// The timeout of each wait.
+    wait: Duration,
+}
+
+fn plan_file() -> PathBuf {
+    Path::new(STATE_DIR).join("rejoin.json")
+}
+
+impl Rejoin {
+    pub(super) fn saved() -> Option<Self> {
+        serde_json::from_slice(&std::fs::read(plan_file()).ok()?).ok()
+    }
+
+    /// Whether the cluster has been replaced since, or the member became a voter and lost its data.
+    pub(super) async fn is_stale(&self, access: &Access) -> bool {
+        match self.added(access).await {
+            Ok(added) => {
+                added.is_some_and(|own| !own.is_learner)
+                    && !self.member.data_dir().member().exists()
+            }
+            Err(error) => matches!(error, AgentError::Refused { .. }),
+        }
+    }
+
+    /// The plan in a few lines.
+    pub fn changes(&self) -> Result<Vec<String>> {
+        let (label, kept) = (self.member.supervisor().label(), kept_path(&self.id, &self.member));
+        let mut lines = vec![format!("stop {label}, and keep any data in {}", kept.display())];
+        let edits = self.reconfiguration(&self.remaining)?;
+        lines.extend(edits.summary());
+        lines.extend(
+            (!edits.by_hand.is_empty()).then(|| "wait until you have changed its settings".into()),
+        );
+        lines.extend(
+            self.removed.iter().map(|old| format!("remove member {} for good", describe(old))),
+        );
+        lines.push(format!("add {} as a learner, and promote it", self.member.name()));
+        lines.extend(
+            self.control_plane.iter().map(|_| "restart the Kubernetes control plane".into()),
+        );
+        Ok(lines)
+    }
+
+    pub fn edits(&self) -> Result<Vec<String>> {
+        let edits = self.reconfiguration(&self.remaining)?;
+        Ok([edits.diff(&self.member), edits.instructions(&self.member)].concat())
+    }
+
+    pub fn steps(&self, access: &Access) -> Vec<String> {
+        let run = Run { rejoin: self, access, wait: Duration::ZERO };
+        run.leave().into_iter().chain(run.join()).map(|step| step.planned.title).collect()
+    }
+
+    pub fn afterwards(&self) -> Vec<String> {
+        vec![leftovers_of(&self.id, &self.member)]
+    }
+
+    /// Returns the number of voters.
+    pub async fn run(&self, access: &Access, wait: Duration, is_verbose: bool) -> Result<usize> {
+        write_atomic(&plan_file(), &serde_json::to_vec(self).expect("a plan is plain data"))?;
+        let run = Run { rejoin: self, access, wait };
+        // A member that an earlier run added may already be a voter, and must not be stopped again.
+        let mut steps = if self.added(access).await?.is_none() { run.leave() } else { Vec::new() };
+        steps.extend(run.join());
+        execute(steps, None, is_verbose).await?;
+        let n_voters =
+            self.members(access).await?.iter().filter(|member| !member.is_learner).count();
+        std::fs::remove_file(plan_file()).map_err(AgentError::io("remove", &plan_file()))?;
+        Ok(n_voters)
+    }
+
+    /// Removes the learner, and gives this host its old data and settings back. Removed members stay removed.
+    pub async fn undo(&self, access: &Access, wait: Duration) -> Result<()> {
+        let added = match self.added(access).await {
+            // This rejoin still keeps the member stopped, so the member cannot have become a voter.
+            Err(error) if held_by().as_ref() == Some(&self.id) => {
+                print_line(&format!(
+                    "Warning: cannot check whether a learner was added: {error}. If so, remove it with \
+                     `quoratectl member remove`."
+                ));
+                None
+            }
+            added => added?,
+        };
+        if added.as_ref().is_some_and(|added| !added.is_learner) {
+            let what = format!("{} is a voter already", self.member.name());
+            return Err(AgentError::refused(what, "Run `quorate-backup-agent rejoin` to finish."));
+        }
+        let (id, member) = (self.id.clone(), self.member.clone());
+        let changes = self.reconfiguration(&self.remaining)?;
+        print_line(
+            &Host::Local.change(Operation::Revert { id, member: member.clone(), changes }).await?,
+        );
+        if let Some(learner) = &added {
+            print_line(&Run { rejoin: self, access, wait }.remove(learner).await?);
+        }
+        print_line(&Host::Local.change(Operation::Release { member }).await?);
+        if let Some(control_plane) = &self.control_plane {
+            resume_control_plane(&Host::Local, control_plane).await?;
+        }
+        std::fs::remove_file(plan_file()).map_err(AgentError::io("remove", &plan_file()))
+    }
+
+    /// A joining member must list exactly the cluster's members.
+    fn reconfiguration(&self, others: &[MemberFacts]) -> Result<Reconfiguration> {
+        let own = &self.member.installation;
+        let others = others.iter().map(|other| {
+            (if other.name.is_empty() { &other.id } else { &other.name }, &other.peer_urls)
+        });
+        let all = others.chain([(&own.name, &own.peer_urls)]);
+        let pairs =
+            all.flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
+        let cluster = pairs.collect::<Vec<_>>().join(",");
+        Reconfiguration::plan(
+            &self.member,
+            &Change::for_member(&self.member, cluster, self.quota_bytes),
+        )
+    }
+
+    async fn members(&self, access: &Access) -> Result<Vec<MemberFacts>> {
+        match member_list(&access.connect([&self.endpoint]).await?).await? {
+            (id, members) if id == self.cluster_id => Ok(members),
+            _ => Err(AgentError::refused(
+                format!(
+                    "{} does not belong to cluster {:x} any more",
+                    self.endpoint, self.cluster_id
+                ),
+                "Run `quorate-backup-agent rejoin` again, to make a new plan.",
+            )),
+        }
+    }
+
+    /// The member that this rejoin has added.
+    async fn added(&self, access: &Access) -> Result<Option<MemberFacts>> {
+        let own = MemberTarget::of(&self.member);
+        let is_new = |listed: &MemberFacts| {
+            own.shares_peer_url(&listed.peer_urls)
+                && self.removed.iter().all(|old| old.id != listed.id)
+        };
+        Ok(self.members(access).await?.into_iter().find(is_new))
+    }
+}
+
+impl<'a> Run<'a> {
+    /// The steps before the member is added.
+    fn leave(self) -> Vec<Step<'a>> {
+        let Rejoin { id, member, control_plane, removed, remaining, .. } = self.rejoin;
+        let (name, commands) = (member.name(), member.supervisor().commands());
+        let on_host = |step, title: String, operation| {
+            Step::new(step, title, "", Host::Local.change(operation))
+        };
+        let stop_kubernetes = control_plane.clone().map(|control_plane| {
+            let title = "stop the Kubernetes control plane on this host".to_owned();
+            on_host(StepId::StopKubernetes, title, Operation::StopControlPlane { control_plane })
+        });
+        let stop = Operation::Stop { id: id.clone(), member: member.clone() };
+        let stop = on_host(StepId::Stop, format!("stop {name}: {}", commands.stop), stop);
+        let edit =
+            Step::new(StepId::Edit, "wait for any edits that only you can make", "", async move {
+                let edits = self.rejoin.reconfiguration(remaining)?;
+                wait_for_edits(&Host::Local, member, &edits, self.waiting("your edits")).await?;
+                Ok("the settings are ready".to_owned())
+            });
+        let removals = removed.iter().map(|old| {
+            let title =
+                format!("remove member {} from the cluster; this cannot be undone", describe(old));
+            Step::new(StepId::Remove(old.id.clone()), title, "", self.remove(old)).brief("{}")
+        });
+        let title = format!("move the old data to {}", kept_path(id, member).display());
+        let set_aside =
+            Operation::SetAside { id: id.clone(), member: member.clone(), log_end: None };
+        let first =
+            stop_kubernetes.into_iter().chain([stop.brief(format!("stopped {name}")), edit]);
+        first.chain(removals).chain([on_host(StepId::SetAside, title, set_aside)]).collect()
+    }
+
+    fn join(self) -> Vec<Step<'a>> {
+        let Rejoin { member, control_plane, .. } = self.rejoin;
+        let (name, peers) = (member.name(), member.installation.peer_urls.join(","));
+        let start =
+            format!("make the edits, and start it: {}", member.supervisor().commands().start);
+        let add = async move { Ok(format!("member {:x}", self.add().await?.0)) };
+        let mut steps = vec![
+            Step::new(StepId::AddLearner, format!("add {name} at {peers} as a learner"), "", add),
+            Step::new(StepId::StartFirst, start, "", self.start()).brief("started it as a learner"),
+            Step::new(
+                StepId::Join(name.to_owned()),
+                "promote it once it has caught up",
+                "",
+                self.promote(),
+            )
+            .brief("promoted it"),
+        ];
+        steps.extend(control_plane.iter().map(|control_plane| {
+            let title = "start the API server, then the controllers, and restart the kubelet";
+            let run =
+                finish_control_plane(&Host::Local, control_plane, self.waiting("the API server"));
+            Step::new(StepId::StartKubernetes, title, "", run).brief("started the control plane")
+        }));
+        steps
+    }
+
+    fn waiting(self, what: &str) -> Waiting {
+        Waiting::new(what, self.wait, print_line)
+    }
+
+    async fn membership(self) -> Result<Membership> {
+        Ok(Membership::new(self.access.connect([&self.rejoin.endpoint]).await?))
+    }
+
+    async fn remove(self, old: &MemberFacts) -> Result<String> {
+        let (membership, id) = (self.membership().await?, MemberId(old.numeric_id()));
+        let waiting = self.waiting("the cluster to remove a member");
+        retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
+        Ok(format!("removed member {}", describe(old)))
+    }
+
+    async fn add(self) -> Result<MemberId> {
+        let (membership, urls) =
+            (self.membership().await?, &self.rejoin.member.installation.peer_urls);
+        let waiting = self.waiting("the cluster to accept a learner");
+        retry(waiting, async || Ok(membership.ensure_learner(urls).await?)).await
+    }
+
+    async fn start(self) -> Result<String> {
+        let Rejoin { id, member, .. } = self.rejoin;
+        let mut others = self.rejoin.members(self.access).await?;
+        others.retain(|other| !MemberTarget::of(member).shares_peer_url(&other.peer_urls));
+        let changes = self.rejoin.reconfiguration(&others)?;
+        // Members may have changed while the operator was editing.
+        wait_for_edits(&Host::Local, member, &changes, self.waiting("your edits")).await?;
+        Host::Local
+            .change(Operation::Configure { id: id.clone(), member: member.clone(), changes })
+            .await?;
+        Host::Local.change(Operation::Start { member: member.clone() }).await
+    }
+
+    async fn promote(self) -> Result<String> {
+        let (member, membership) = (&self.rejoin.member, self.membership().await?);
+        let removed =
+            || AgentError::Cluster { what: format!("{} has been removed again", member.name()) };
+        let id = MemberId(self.rejoin.added(self.access).await?.ok_or_else(removed)?.numeric_id());
+        let goal = format!(
+            "{} to catch up (its log: {})",
+            member.name(),
+            member.supervisor().commands().log
+        );
+        retry(self.waiting(&goal), async || Ok(membership.promote(id).await?)).await?;
+        let mut waiting = self.waiting(&goal);
+        while !probe(self.access, member.client_url().map_or("", String::as_str)).await.has_quorum {
+            waiting.pause("it is a voter, but does not serve reads yet").await?;
+        }
+        Ok(format!("{} is a voter and serves reads", member.name()))
+    }
+}

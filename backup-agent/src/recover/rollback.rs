@@ -1,0 +1,136 @@
+//! Undoes a recovery, unless that would leave two clusters running or the member without data.
+
+use super::host::{Operation, undone_path};
+use super::in_place::InPlace;
+use super::journal::{Journal, Phase, Progress};
+use super::preflight::responds;
+use super::recovery::Recovery;
+use super::request::{MemberTarget, Mode};
+use super::steps::{StepId, note_undone, reject_running, steps_of, undo};
+use super::survivor::read_live;
+use super::workspace::{JOURNAL, Workspace};
+use crate::error::{AgentError, Result};
+use crate::system::progress::print_line;
+
+impl Recovery {
+    /// Returns the closing lines.
+    pub async fn undo(&self) -> Result<Vec<String>> {
+        let workspace = &self.workspace;
+        let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
+        let was_done = journal.phase() == Phase::RolledBack;
+        match workspace.request.mode() {
+            _ if was_done => {}
+            Mode::Manual => reject_running(workspace).await?,
+            Mode::InPlace(in_place) | Mode::Embedded(in_place) => {
+                if journal.phase() != Phase::RollingBack {
+                    check_kept(workspace, in_place, &journal).await?;
+                }
+                reject_later_members(workspace, in_place, &journal).await?;
+                journal.note(&StepId::Rollback, Progress::Begun, "")?;
+            }
+        }
+        undo(steps_of(workspace), &mut journal).await?;
+        let mut lines = vec![match was_done {
+            true => "The recovery has been rolled back already.".to_owned(),
+            false => {
+                "The recovery is rolled back. The old cluster is as it was, so it probably has no \
+                      quorum: start its other members, or recover it again."
+                    .to_owned()
+            }
+        }];
+        let has_begun = |step| journal.record(step).is_some();
+        match workspace.store.as_deref() {
+            Some(store) if has_begun(&StepId::Restore) => note_undone(workspace, store).await,
+            None if has_begun(&StepId::Keep) || has_begun(&StepId::Backup) => lines.push(
+                "The store still lists the rolled-back cluster as current, which affects `latest` and \
+                 `check`. Run this command again with --store."
+                    .to_owned(),
+            ),
+            _ => {}
+        }
+        journal.note_rolled_back()?;
+        lines.extend(undone_writes(&journal).map(|note| format!("Note: {note}")));
+        Ok(lines)
+    }
+}
+
+/// Where the writes are that a rolled-back recovery's cluster has accepted.
+pub fn undone_writes(journal: &Journal) -> Option<String> {
+    let in_place = journal.request().in_place.as_ref()?;
+    let path = undone_path(&in_place.id, in_place.first());
+    (journal.phase() == Phase::RolledBack && path.exists()).then(|| {
+        format!(
+            "any writes to the rolled-back cluster are only in {}. `restore-keys --from-data-dir` can \
+             copy keys from there.",
+            path.display()
+        )
+    })
+}
+
+async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal) -> Result<()> {
+    for (index, (host, member)) in in_place.members().enumerate() {
+        let step =
+            if index == 0 { StepId::SetAside } else { StepId::Join(member.name().to_owned()) };
+        if journal.is_done(&step) {
+            let (id, member, had_data) =
+                (in_place.id.clone(), member.clone(), host.log_end.is_some());
+            workspace.change(host, Operation::CheckKept { id, member, had_data }).await?;
+        }
+    }
+    Ok(())
+}
+
+/// Members that have joined since the recovery would keep its cluster running beside the old one. The
+/// member list is read from the first member's files, because that member may be down.
+async fn reject_later_members(
+    workspace: &Workspace,
+    in_place: &InPlace,
+    journal: &Journal,
+) -> Result<()> {
+    // No member can have joined before the start, and a rollback that has stopped the first member
+    // has passed this check.
+    if journal.progress(&StepId::StartFirst).is_none_or(|progress| progress == Progress::Undone) {
+        return Ok(());
+    }
+    let (request, new) = (&workspace.request, format!("{:x}", workspace.request.cluster_id()?));
+    let reason = match read_live(&in_place.first().data_dir()) {
+        Ok((facts, _)) if facts.cluster_id.is_empty() || facts.lost.is_some() => {
+            "its log is damaged".into()
+        }
+        Ok((facts, _)) if facts.cluster_id != new => {
+            format!("it belongs to another cluster, {}", facts.cluster_id)
+        }
+        Ok((facts, _)) => {
+            for voter in facts.members.iter().filter(|member| !member.is_learner) {
+                let is_own = |member: &MemberTarget| member.shares_peer_url(&voter.peer_urls);
+                let is_given_up = request.is_fenced || request.dropped.iter().any(is_own);
+                if !request.members.iter().any(is_own) && (!is_given_up || responds(voter).await) {
+                    return Err(AgentError::refused(
+                        format!(
+                            "{} is a voter of the recovered cluster, and this recovery cannot stop it",
+                            voter.name
+                        ),
+                        "Stop it, and make sure that it cannot start again. Then run --undo with --others-are-off.",
+                    ));
+                }
+            }
+            return Ok(());
+        }
+        Err(error) => error.to_string(),
+    };
+    // Only the operator can rule out later members now. Broken data must not prevent a rollback.
+    let what = format!(
+        "cannot tell whether members have joined since the recovery, because the member list cannot be \
+         read from the data of {}: {reason}",
+        request.first().name
+    );
+    if request.is_fenced {
+        print_line(&format!("Warning: {what}. Continuing because of --others-are-off."));
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        what,
+        "If members have joined, as with `rejoin`, stop them and make sure that they cannot start \
+         again. Then, or if none has joined, run --undo with --others-are-off.",
+    ))
+}

@@ -1,0 +1,140 @@
+//! Exports a survivor while the plan is made. Only the export shows its exact revision and its damage,
+//! and only the export can be compared with the store. The recovery then uses the same file.
+
+use std::path::{Path, PathBuf};
+
+use super::history::History;
+use super::source::{Origin, Source, Trust, stored_revision};
+use crate::error::{AgentError, Result};
+use crate::format::timeline_name::selector;
+use crate::recover::host::{Host, Operation};
+use crate::recover::inventory::SurvivorFacts;
+use crate::recover::preflight::check_scratch_space;
+use crate::recover::request::Tail;
+use crate::recover::survivor::Exported;
+use crate::resolve::{Request, Target, materialize};
+use crate::snapshot::{SnapshotContent, SnapshotHistory, inspect};
+use crate::system::spool::Spool;
+use crate::timeline::timeline_of_survivor;
+
+/// A member's data directory, from which something can be recovered.
+pub struct Survivor {
+    pub name: String,
+    pub host: Host,
+    pub path: PathBuf,
+    pub wal_dir: Option<PathBuf>,
+    pub facts: SurvivorFacts,
+}
+
+pub struct Examined {
+    spool: Spool,
+    pub exported: Exported,
+    pub inspected: Inspected,
+    /// The timeline that the data does not contradict, and whether it is known to belong to it.
+    pub timeline: Option<(String, bool)>,
+    /// How the data contradicts that timeline.
+    pub objection: Option<AgentError>,
+}
+
+pub struct Inspected {
+    pub content: SnapshotContent,
+    /// The result of the comparison with the store, if it has passed.
+    pub compared: Option<String>,
+}
+
+impl Examined {
+    pub fn file(&self) -> PathBuf {
+        self.spool.path().join("snapshot.db")
+    }
+}
+
+impl Survivor {
+    /// Without an export, the revision is a range, because not every log entry creates one.
+    pub fn source(&self, examined: Option<&Examined>) -> Source {
+        let (facts, exact) = (&self.facts, examined.map(|examined| examined.exported.revision));
+        let trust = match examined {
+            Some(examined) if examined.objection.is_some() => Trust::Contradicted,
+            Some(examined) if !examined.exported.missing.is_empty() => Trust::Salvaged,
+            _ if facts.lost.is_some() => Trust::Cut,
+            _ => Trust::Read,
+        };
+        Source {
+            origin: Origin::DataDir { path: self.path.clone(), wal_dir: self.wal_dir.clone() },
+            cluster_id: facts.cluster_id.clone(),
+            member: self.name.clone(),
+            revision: exact.or(facts.database_revision).unwrap_or_default(),
+            revision_max: exact.unwrap_or(facts.revision_max()),
+            as_of: facts.written_at,
+            trust,
+            log_end: Some(facts.log_end()),
+        }
+    }
+
+    /// `scratch` is on the work directory's file system.
+    pub async fn examine(
+        &self,
+        tail: Tail,
+        history: Option<History<'_>>,
+        scratch: &Path,
+    ) -> Result<Examined> {
+        let mut examined = self.export(tail, None, scratch).await?;
+        let Some(history) = history else { return Ok(examined) };
+        let (file, content) = (examined.file(), &examined.inspected.content);
+        let own = SnapshotHistory::open(&file, content)?;
+        let found = timeline_of_survivor(history.catalogue, &self.facts.cluster_id, &own)?;
+        let Some(found) = found else { return Ok(examined) };
+        let (timeline, is_matched) = (found.timeline, found.is_matched);
+        let can_fill = is_matched
+            && matches!(self.host, Host::Local)
+            && (1..self.facts.revision_max().max(content.revision))
+                .contains(&stored_revision(history.catalogue, timeline));
+        if can_fill && !examined.exported.missing.is_empty() {
+            match self.export_filled(tail, history, timeline, scratch).await {
+                Ok(filled) => examined = filled,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot fill in the damaged data from the store")
+                }
+            }
+        }
+        if is_matched && examined.exported.missing.is_empty() {
+            let (file, inspected) = (examined.file(), &mut examined.inspected);
+            let has_tail = tail == Tail::Keep && self.facts.n_tail() > 0;
+            match history.compare(timeline, &file, &inspected.content, has_tail).await {
+                Ok(compared) => inspected.compared = Some(compared),
+                Err(error @ AgentError::Io { .. }) => return Err(error),
+                Err(error) => examined.objection = Some(error),
+            }
+        }
+        Ok(Examined { timeline: Some((timeline.to_owned(), is_matched)), ..examined })
+    }
+
+    async fn export_filled(
+        &self,
+        tail: Tail,
+        History { store, catalogue, keys }: History<'_>,
+        timeline: &str,
+        scratch: &Path,
+    ) -> Result<Examined> {
+        let (spool, scope) = (Spool::open(scratch)?, selector(timeline));
+        let (target, directory) = (&Target::LatestRecorded, spool.path());
+        let request = Request { store, keys, scope: Some(&scope), target, directory };
+        self.export(tail, Some(materialize(&request, catalogue).await?.file), scratch).await
+    }
+
+    async fn export(
+        &self,
+        tail: Tail,
+        backup: Option<PathBuf>,
+        scratch: &Path,
+    ) -> Result<Examined> {
+        // A dry run may be made in a read-only directory.
+        let spool = Spool::open(scratch).or_else(|_| Spool::open(&std::env::temp_dir()))?;
+        let (file, size_bytes) = (spool.path().join("snapshot.db"), self.facts.size_bytes);
+        check_scratch_space(spool.path().parent().unwrap_or(scratch), size_bytes)?;
+        let (path, wal_dir) = (self.path.clone(), self.wal_dir.clone());
+        let operation = Operation::Export { path, wal_dir, tail, size_bytes, backup };
+        let exported = self.host.run_with_output(operation, Some(&file)).await?;
+        let inspected = Inspected { content: inspect(&file).await?, compared: None };
+        Ok(Examined { spool, exported, inspected, timeline: None, objection: None })
+    }
+}

@@ -1,0 +1,16 @@
+//! Finds the data that a recovery could start from, and ranks it by data loss before anything is stopped.
+//!
+//! `choose` lists the candidates. `examine` exports the best survivor and compares it with the
+//! store's `history`, so that `ranking` knows its exact revision and condition.
+
+mod choose;
+mod examine;
+mod history;
+mod ranking;
+mod source;
+
+pub use choose::{Candidates, Choice, choose, inventory_of};
+pub use examine::{Examined, Inspected, Survivor};
+pub use history::{History, USE_THE_STORE};
+pub use ranking::{Comparison, Unreadable, age};
+pub use source::{Origin, Source, stored_revision};

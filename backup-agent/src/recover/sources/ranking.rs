@@ -1,0 +1,195 @@
+//! Ranks recovery sources by data loss, as a pure function.
+//!
+//! Survivors are compared by their last log entry, term before index, as in a Raft election: the more up-to-date log holds every
+//! committed entry of the other. Backups and deltas hold only committed changes, so they are compared by revision.
+
+use std::cmp::Reverse;
+use std::path::PathBuf;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::source::{Origin, Source, Trust};
+use crate::recover::plan::duration;
+
+/// All sources, the recommended one first.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct Comparison {
+    /// The recommended source, then the others by how much data they hold.
+    pub sources: Vec<Source>,
+    /// Why the first is recommended.
+    pub reason: String,
+    /// Directories that were named and cannot be read.
+    pub unreadable: Vec<Unreadable>,
+}
+
+/// A directory that cannot be read.
+#[derive(Clone, Debug, Serialize)]
+pub struct Unreadable {
+    pub path: PathBuf,
+    pub reason: String,
+}
+
+impl Comparison {
+    pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
+        let is_sound = |source: &&Source| source.trust.is_sound();
+        // For equal logs, prefer an undamaged one, then the first on the command line.
+        let survivors = sources.iter().filter(is_sound).filter(|source| source.log_end.is_some());
+        let survivor = survivors
+            .rev()
+            .max_by_key(|it| (it.log_end, it.trust != Trust::Salvaged, it.trust != Trust::Cut));
+        let stored = sources.iter().filter(is_sound).filter(|source| source.log_end.is_none());
+        // For equal revisions, prefer a backup without deltas, then the newer one.
+        let stored = stored
+            .max_by_key(|it| (it.revision, matches!(it.origin, Origin::Backup { .. }), it.as_of));
+        let n_survivors = sources.iter().filter(|source| source.log_end.is_some()).count();
+        let (best, reason) = match (survivor, stored) {
+            (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => {
+                (Some(stored), format!("the survivors reach only revision {}", survivor.revision_max))
+            }
+            (Some(survivor), Some(stored))
+                if survivor.trust == Trust::Salvaged && stored.revision == survivor.revision_max =>
+            {
+                (Some(stored), "the survivor is damaged and has nothing newer".to_owned())
+            }
+            (Some(survivor), _) if n_survivors > 1 => (
+                Some(survivor),
+                "it has the most up-to-date log, with every acknowledged write that any survivor has".to_owned(),
+            ),
+            (Some(survivor), _) => {
+                (Some(survivor), "replaying its log recovers everything that this survivor has".to_owned())
+            }
+            (None, Some(stored)) => {
+                (Some(stored), "no survivor is usable".to_owned())
+            }
+            (None, None) => {
+                (sources.first(), "it is the only source, but its data may be damaged".to_owned())
+            }
+        };
+        let best = best.cloned();
+        sources.sort_by_key(|source| {
+            let is_doubtful = !source.trust.is_sound();
+            let reach = Reverse((source.revision_max, source.as_of));
+            (Some(source) != best.as_ref(), is_doubtful, reach)
+        });
+        Self { sources, reason, unreadable }
+    }
+
+    /// The highest revision that other sources may have beyond `chosen`, or 0.
+    pub fn beyond(&self, chosen: &Source) -> i64 {
+        let others = self.sources.iter().filter(|other| {
+            // A log that is not more up to date has no additional committed entries.
+            let is_within = other.log_end.is_some() && other.log_end <= chosen.log_end;
+            // A contradicted survivor may still have writes that no other source has.
+            (other.trust.is_sound() || other.log_end.is_some()) && !is_within
+        });
+        others.map(|other| other.revision_max).max().unwrap_or_default()
+    }
+
+    /// What would be lost with this source, in a few words.
+    pub fn loss(&self, source: &Source, now: Timestamp) -> String {
+        let missing = self.beyond(source) - source.revision_max;
+        let since = match (source.log_end, source.as_of) {
+            _ if source.trust == Trust::Salvaged => return "what is damaged".to_owned(),
+            _ if source.trust == Trust::Cut && missing <= 0 => {
+                return "the end of its log".to_owned();
+            }
+            (Some(_), _) if missing <= 0 => return "no known loss".to_owned(),
+            (Some(_), _) => return revisions(missing),
+            (None, Some(at)) => format!("the last {}", age(at, now)),
+            (None, None) => "an unknown time".to_owned(),
+        };
+        if missing > 0 { format!("{since}, {}", revisions(missing)) } else { since }
+    }
+}
+
+fn revisions(n: i64) -> String {
+    if n == 1 { "up to 1 revision".to_owned() } else { format!("up to {n} revisions") }
+}
+
+/// Formats the time since `at`.
+pub fn age(at: Timestamp, now: Timestamp) -> String {
+    duration(now.duration_since(at).as_secs().max(0))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const NOW: &str = "2026-06-01T12:00:00Z";
+
+    fn now() -> Timestamp {
+        NOW.parse().expect("a time")
+    }
+
+    fn survivor(name: &str, log_end: (u64, u64), revisions: (i64, i64), trust: Trust) -> Source {
+        Source {
+            origin: Origin::DataDir { path: name.into(), wal_dir: None },
+            cluster_id: "c".into(),
+            member: name.into(),
+            revision: revisions.0,
+            revision_max: revisions.1,
+            as_of: Some(now()),
+            trust,
+            log_end: Some(log_end),
+        }
+    }
+
+    fn backup(id: &str, revision: i64, trust: Trust) -> Source {
+        Source {
+            origin: Origin::Backup { id: id.into() },
+            as_of: Some("2026-06-01T11:00:00Z".parse().expect("a time")),
+            log_end: None,
+            ..survivor("m1", (0, 0), (revision, revision), trust)
+        }
+    }
+
+    fn order(sources: &[Source]) -> Vec<String> {
+        let compared = Comparison::of(sources.to_vec(), Vec::new());
+        compared.sources.iter().map(ToString::to_string).collect()
+    }
+
+    /// With two survivors of five, the later term wins over the longer log, whose extra entries were never committed.
+    #[test]
+    fn the_later_term_wins_over_the_longer_log() {
+        let long = survivor("long", (3, 900), (850, 880), Trust::Read);
+        let late = survivor("late", (4, 870), (840, 860), Trust::Read);
+        let stored = backup("b", 855, Trust::Confirmed);
+        let sources = [stored, long.clone(), late.clone()];
+        assert_eq!(order(&sources), ["late (late)", "long (long)", "backup b"]);
+        let compared = Comparison::of(sources.to_vec(), Vec::new());
+        assert_eq!(compared.loss(&late, now()), "no known loss");
+        assert_eq!(
+            compared.loss(&compared.sources[2], now()),
+            "the last 1 h 0 min, up to 25 revisions"
+        );
+        // The log with the later term may have entries that the longer log lacks.
+        assert_eq!(compared.beyond(&long), 860);
+        assert_eq!(compared.beyond(&late), 855);
+    }
+
+    /// Newer deltas beat a stale survivor, and a disputed backup is the last resort.
+    #[test]
+    fn the_store_wins_if_it_has_a_higher_revision() {
+        let old = survivor("old", (2, 100), (90, 95), Trust::Read);
+        let recorded = Source {
+            origin: Origin::Recorded { id: "b".into(), revision: 400 },
+            ..backup("b", 400, Trust::Confirmed)
+        };
+        let (full, doubtful) =
+            (backup("b", 300, Trust::Proved), backup("d", 500, Trust::Contradicted));
+        assert_eq!(
+            order(&[old.clone(), doubtful.clone(), full.clone(), recorded.clone()]),
+            ["backup b and changes", "backup b", "old (old)", "backup d"]
+        );
+        assert_eq!(order(&[full, recorded])[0], "backup b and changes");
+        assert_eq!(order(&[doubtful, old])[0], "old (old)");
+    }
+
+    #[test]
+    fn an_intact_log_wins_over_a_truncated_one() {
+        let cut = survivor("cut", (2, 100), (95, 95), Trust::Cut);
+        let whole = survivor("whole", (2, 100), (90, 95), Trust::Read);
+        assert_eq!(order(&[cut, whole])[0], "whole (whole)");
+    }
+}

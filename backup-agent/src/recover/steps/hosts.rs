@@ -1,0 +1,229 @@
+//! The steps of an in-place recovery that stop, move and start the members on their hosts.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures::future::{join as both, join_all};
+
+use super::fence::reject_old_quorum;
+use super::{Step, StepId, join, serving, source};
+use crate::error::{AgentError, Result};
+use crate::recover::edit::Reconfiguration;
+use crate::recover::host::{Host, MemberSetup, Operation, kept_path};
+use crate::recover::in_place::InPlace;
+use crate::recover::inventory::SurvivorFacts;
+use crate::recover::preflight::probe;
+use crate::recover::urls::accepts_connections;
+use crate::recover::workspace::Workspace;
+use crate::system::durable::write_atomic;
+use crate::system::progress::print_line;
+use crate::system::waiting::Waiting;
+
+/// Where each survivor's log ended once it was stopped.
+const LOG_ENDS: &str = "log-ends.json";
+/// How long a resumed run waits for a member that may be starting after a reboot.
+const RESTART_TIMEOUT: Duration = Duration::from_secs(90);
+const REVERT: &str = "it is stopped, the edits are reverted, the new data is renamed, and the old data is moved back";
+
+type LogEnds = BTreeMap<String, (u64, u64)>;
+
+pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+    let names = in_place.members().map(|(_, member)| member.name()).collect::<Vec<_>>().join(", ");
+    let commands = in_place.members();
+    let commands =
+        commands.map(|(host, member)| host.command(&member.supervisor().commands().stop));
+    let check = "no process has the data open, and the source still has the newest data";
+    let step =
+        Step::new(StepId::Stop, format!("stop {names}"), check, stop_all(workspace, in_place));
+    let step = step.equivalent(commands).brief(format!("stopped {names}"));
+    step.undo("members that were running are started", async {
+        let mut done = Vec::new();
+        for (host, member) in in_place.members() {
+            // A member that had founded a separate cluster would accept writes from the clients.
+            let member = if host.is_standalone { member.kept_stopped() } else { member.clone() };
+            done.push(workspace.change(host, Operation::Release { member }).await?);
+        }
+        Ok(done.join(", "))
+    })
+}
+
+/// The survivors are read again, because they may have had a quorum since the plan was made.
+async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
+    let stops = in_place.members().map(|(host, member)| {
+        workspace.change(host, Operation::Stop { id: in_place.id.clone(), member: member.clone() })
+    });
+    join_all(stops).await.into_iter().try_for_each(|stopped| stopped.map(drop))?;
+    let (fenced, ends) =
+        both(reject_old_quorum(workspace, in_place), read_log_ends(workspace, in_place)).await;
+    let ends = fenced.and(ends)?;
+    let source = in_place.source().and_then(|(_, member)| ends.get(member.name()));
+    for (host, member) in in_place.members() {
+        let now = ends.get(member.name());
+        if now != host.log_end.as_ref() && now > source && !workspace.request.is_later_lost {
+            return Err(AgentError::refused(
+                format!("{} has received writes since the plan was made", member.name()),
+                "To recover them too, roll back with --undo and start over. To continue without \
+                 them, add --without-later-writes.",
+            ));
+        }
+    }
+    if source != workspace.request.log_end.as_ref() {
+        source::discard(workspace).await?;
+    }
+    let json = serde_json::to_vec(&ends).expect("plain data");
+    write_atomic(&workspace.directory.join(LOG_ENDS), &json)?;
+    Ok(source.map_or("stopped".to_owned(), |(term, index)| {
+        format!("stopped; the source ends at entry {index} of term {term}")
+    }))
+}
+
+/// A reboot starts k3s and RKE2 on their old data, which the recovery does not move aside.
+pub async fn reject_restart(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
+    let is_lost = workspace.request.is_later_lost;
+    if is_lost || read_log_ends(workspace, in_place).await? == saved_log_ends(workspace) {
+        return Ok(());
+    }
+    Err(AgentError::refused(
+        "a member has run again since this recovery stopped it",
+        "Roll back with --undo, and start over if the cluster is still lost.",
+    ))
+}
+
+async fn read_log_ends(workspace: &Workspace, in_place: &InPlace) -> Result<LogEnds> {
+    let mut ends = LogEnds::new();
+    for (host, member) in in_place.members().filter(|(host, _)| host.log_end.is_some()) {
+        let (path, wal_dir) = (member.real_data_dir.clone(), member.installation.wal_dir.clone());
+        let facts: SurvivorFacts =
+            workspace.host(host).run(Operation::Read { path, wal_dir }).await?;
+        ends.insert(member.name().to_owned(), facts.log_end());
+    }
+    Ok(ends)
+}
+
+fn saved_log_ends(workspace: &Workspace) -> LogEnds {
+    let json = std::fs::read(workspace.directory.join(LOG_ENDS)).unwrap_or_default();
+    serde_json::from_slice(&json).unwrap_or_default()
+}
+
+pub fn set_aside<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+    let step = Step::new(
+        StepId::SetAside,
+        format!("move the old data of {} aside", in_place.first().name()),
+        "it has not changed since the member was stopped",
+        move_data(workspace, in_place, 0),
+    );
+    step.equivalent([move_command(in_place, 0)]).undo(REVERT, revert(workspace, in_place, 0))
+}
+
+pub fn start_first<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
+    let (host, member) = in_place.member(0);
+    let step = serving::start_first(workspace, async {
+        // This is the last chance to prevent two clusters from accepting writes.
+        reject_old_quorum(workspace, in_place).await?;
+        configure(workspace, in_place, 0).await?;
+        workspace.change(host, Operation::Start { member: member.clone() }).await?;
+        Ok(Some(member.supervisor().commands().log))
+    });
+    let stop = Operation::Stop { id: in_place.id.clone(), member: member.clone() };
+    let step = step.equivalent([start_command(in_place, 0)]).recheck(wait_for_quorum(workspace));
+    step.undo("it is stopped", workspace.change(host, stop))
+}
+
+pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -> Step<'a> {
+    let (host, member) = in_place.member(index);
+    let commands = vec![move_command(in_place, index), start_command(in_place, index)];
+    let step = join::join(workspace, index, commands, async move |has_started| {
+        // `rejoin` may have started it, so its data must not be moved aside.
+        if !has_started {
+            move_data(workspace, in_place, index).await?;
+            let changes = configure(workspace, in_place, index).await?;
+            let waiting = workspace.waiting(format!("the edits on {}", host.label()));
+            wait_for_edits(&workspace.host(host), member, &changes, waiting).await?;
+        }
+        workspace.change(host, Operation::Start { member: member.clone() }).await?;
+        Ok(Some(host.command(&member.supervisor().commands().log)))
+    });
+    // A rollback abandons the whole new cluster, so the member need not be removed from it.
+    step.undo(REVERT, revert(workspace, in_place, index))
+}
+
+/// Shows the edits that only the operator can make, and waits for them.
+pub async fn wait_for_edits(
+    host: &Host,
+    member: &MemberSetup,
+    edits: &Reconfiguration,
+    mut waiting: Waiting,
+) -> Result<()> {
+    let check = Operation::IsEdited { member: member.clone(), changes: edits.by_hand.clone() };
+    if edits.by_hand.is_empty() || host.run(check.clone()).await? {
+        return Ok(());
+    }
+    print_line(&format!("Change these settings of {} now, but do not start it:", member.name()));
+    edits.instructions(member).iter().for_each(|line| print_line(line));
+    while !host.run::<bool>(check.clone()).await? {
+        waiting.pause("they are not saved yet").await?;
+    }
+    Ok(())
+}
+
+async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
+    let (host, member) = in_place.member(index);
+    let log_end = saved_log_ends(workspace).remove(member.name());
+    let log_end = log_end.filter(|_| !workspace.request.is_later_lost);
+    let (id, member) = (in_place.id.clone(), member.clone());
+    workspace.change(host, Operation::SetAside { id, member, log_end }).await
+}
+
+async fn configure(
+    workspace: &Workspace,
+    in_place: &InPlace,
+    index: usize,
+) -> Result<Reconfiguration> {
+    let (host, member) = in_place.member(index);
+    let (id, changes) = (in_place.id.clone(), in_place.reconfiguration(&workspace.request, index)?);
+    let operation = Operation::Configure { id, member: member.clone(), changes: changes.clone() };
+    workspace.change(host, operation).await.map(|_| changes)
+}
+
+async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
+    let (host, member) = in_place.member(index);
+    let (id, changes) = (in_place.id.clone(), in_place.reconfiguration(&workspace.request, index)?);
+    workspace.change(host, Operation::Revert { id, member: member.clone(), changes }).await
+}
+
+fn move_command(in_place: &InPlace, index: usize) -> String {
+    let (host, member) = in_place.member(index);
+    let (data, kept) = (member.data_dir().member(), kept_path(&in_place.id, member));
+    host.command(&format!("mv {} {}/", data.display(), kept.display()))
+}
+
+fn start_command(in_place: &InPlace, index: usize) -> String {
+    let (host, member) = in_place.member(index);
+    host.command(&format!("{}   # after the edits", member.supervisor().commands().start))
+}
+
+/// A recovery may be resumed long after it failed in one of its last steps.
+async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
+    let request = &workspace.request;
+    let timeout = RESTART_TIMEOUT.min(Duration::from_secs(request.wait_seconds));
+    let mut waiting = Waiting::new("the recovered cluster", timeout, print_line);
+    let first = request.first().client_url.as_deref().unwrap_or_default();
+    while !probe(&workspace.access, first).await.has_quorum {
+        let mut condition = "it has no quorum".to_owned();
+        for member in request.members.iter().chain(&request.dropped) {
+            let url = member.client_url.as_deref().unwrap_or_default();
+            if !accepts_connections(url, Duration::from_secs(1)).await {
+                condition.push_str(&format!("; {} does not respond", member.name));
+            }
+        }
+        if waiting.pause(&condition).await.is_err() {
+            return Err(AgentError::refused(
+                format!("cannot continue with the recovered cluster: {condition}"),
+                "If you can start its members, do that and run this command again. Otherwise run \
+                 `quorate-backup-agent recover --abandon`, which recovers from its current data. \
+                 --undo would discard every write that it has accepted.",
+            ));
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,70 @@
+//! The steps of each mode, in order. A step that does not apply to a request is `None`.
+
+use super::{Step, fence, hook, hosts, join, kubernetes, restore, source, store};
+use crate::recover::in_place::InPlace;
+use crate::recover::request::Mode;
+use crate::recover::workspace::Workspace;
+
+pub fn steps_of(workspace: &Workspace) -> Vec<Step<'_>> {
+    let steps = match workspace.request.mode() {
+        Mode::Manual => manual(workspace),
+        Mode::InPlace(hosts) => in_place(workspace, hosts),
+        Mode::Embedded(hosts) => embedded(workspace, hosts),
+    };
+    steps.into_iter().flatten().collect()
+}
+
+/// The operator moves the old data, so the survivor's export is stored before anything else changes.
+fn manual(workspace: &Workspace) -> Vec<Option<Step<'_>>> {
+    let request = &workspace.request;
+    let mut steps = vec![
+        Some(fence::all_stopped(workspace)),
+        source::download(workspace),
+        source::rescue(workspace, None),
+        store::compare_and_keep(workspace),
+        Some(restore::new_directory(workspace)),
+    ];
+    if request.is_online() {
+        steps.push(Some(hook::start_first(workspace)));
+        steps.extend((1..request.members.len()).map(|index| Some(hook::join(workspace, index))));
+        steps.extend([Some(join::confirm(workspace)), store::backup(workspace)]);
+    }
+    steps
+}
+
+/// A backup is verified before anything is stopped, and uploads wait until the cluster serves again.
+fn in_place<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Vec<Option<Step<'a>>> {
+    let others = 1..workspace.request.members.len();
+    let mut steps = vec![
+        source::download(workspace),
+        Some(fence::no_quorum(workspace, in_place)),
+        kubernetes::stop(workspace, in_place),
+        Some(hosts::stop(workspace, in_place)),
+        source::rescue(workspace, in_place.source()),
+        store::compare(workspace),
+        Some(hosts::set_aside(workspace, in_place)),
+        Some(restore::in_place(workspace, in_place)),
+        Some(hosts::start_first(workspace, in_place)),
+    ];
+    steps.extend(others.map(|index| Some(hosts::join(workspace, in_place, index))));
+    steps.extend([
+        Some(join::confirm(workspace)),
+        kubernetes::start(workspace, in_place),
+        Some(fence::old_members(workspace, in_place)),
+        store::keep(workspace),
+        store::backup(workspace),
+    ]);
+    steps
+}
+
+fn embedded<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Vec<Option<Step<'a>>> {
+    vec![
+        source::download(workspace),
+        Some(fence::no_quorum(workspace, in_place)),
+        Some(hosts::stop(workspace, in_place).recheck(hosts::reject_restart(workspace, in_place))),
+        source::rescue(workspace, in_place.source()),
+        store::compare(workspace),
+        Some(restore::prepare_snapshot(workspace, in_place)),
+        store::keep(workspace),
+    ]
+}

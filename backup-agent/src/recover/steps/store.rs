@@ -1,0 +1,201 @@
+//! The steps that use the backup store: they compare and keep the survivor's export, take a first
+//! backup, and record which cluster is current.
+
+use super::{Step, StepId};
+use crate::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::import_facts::is_imported;
+use crate::format::manifest::Source;
+use crate::format::packing::Packing;
+use crate::format::timeline_name::cluster_of;
+use crate::recover::inventory::{Inventory, SurvivorFacts};
+use crate::recover::request::{SourceRequest, Tail};
+use crate::recover::sources::{History, USE_THE_STORE, stored_revision};
+use crate::recover::workspace::Workspace;
+use crate::store::SnapshotStore;
+use crate::system::progress::print_line;
+
+const RETAINED: &str = "the backup is kept until retention deletes it";
+
+/// Both exist for the steps that compare and keep a survivor's export.
+#[derive(Clone, Copy)]
+struct Rescued<'a> {
+    workspace: &'a Workspace,
+    store: &'a dyn SnapshotStore,
+    survivor: &'a SurvivorFacts,
+}
+
+pub fn compare(workspace: &Workspace) -> Option<Step<'_>> {
+    let step = Step::new(
+        StepId::Compare,
+        "compare the rescued snapshot with the store",
+        "it has the newest backup's HashKV, and every write that the deltas have",
+        Rescued::of(workspace)?.compare(),
+    );
+    Some(step.equivalent(["etcdutl hashkv --rev BACKUP-REVISION WORK/snapshot.db"]))
+}
+
+pub fn keep(workspace: &Workspace) -> Option<Step<'_>> {
+    Some(keep_step("", Rescued::of(workspace)?.keep()))
+}
+
+pub fn compare_and_keep(workspace: &Workspace) -> Option<Step<'_>> {
+    let rescued = Rescued::of(workspace)?;
+    Some(keep_step(", before anything is changed", async move {
+        rescued.compare().await?;
+        rescued.keep().await
+    }))
+}
+
+fn keep_step<'a>(when: &str, run: impl Future<Output = Result<String>> + 'a) -> Step<'a> {
+    let title = format!("store the rescued snapshot as a backup{when}");
+    let run = async { run.await.map_err(suggest_no_store) };
+    Step::new(StepId::Keep, title, "the upload is read back", run).leaves(RETAINED)
+}
+
+pub fn backup(workspace: &Workspace) -> Option<Step<'_>> {
+    let store = workspace.store.as_deref()?;
+    let step = Step::new(
+        StepId::Backup,
+        "take a first backup of the recovered cluster",
+        "it is in the store, and no member contradicts it",
+        async move {
+            let client = workspace.client(workspace.request.first()).await?;
+            let manifest = take(&client, store, &options(workspace, ReadBack::Head)).await?;
+            match manifest.is_valid_backup() {
+                true => Ok(format!("backup {}", manifest.id)),
+                false => Err(disputed(&manifest)),
+            }
+        },
+    );
+    Some(
+        step.equivalent(["quorate-backup-agent backup now"])
+            .brief("took a new backup")
+            .leaves(RETAINED),
+    )
+}
+
+impl<'a> Rescued<'a> {
+    fn of(workspace: &'a Workspace) -> Option<Self> {
+        let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
+        Some(Self { workspace, store: workspace.store.as_deref()?, survivor })
+    }
+
+    /// Repeats the planner's comparison, unless the snapshot is the one that it has compared.
+    async fn compare(self) -> Result<String> {
+        let Self { workspace, store, survivor } = self;
+        let (request, content) = (&workspace.request, workspace.content().await?);
+        let planned = workspace.planned.as_ref().filter(|planned| planned.content == *content);
+        if let Some(compared) = planned.and_then(|planned| planned.compared.clone()) {
+            return Ok(compared);
+        }
+        let catalogue = Catalogue::read(store).await.map_err(suggest_no_store)?;
+        let Some(timeline) = workspace.source_timeline(&catalogue).await? else {
+            return Ok("not compared: it matches none of the cluster's timelines".into());
+        };
+        let keeps_tail = matches!(request.source, SourceRequest::DataDir { tail: Tail::Keep, .. });
+        let stored = stored_revision(&catalogue, &timeline);
+        if keeps_tail && stored > content.revision.max(request.known_revision) {
+            let (own, hint) = (content.revision, format!("Roll back with --undo. {USE_THE_STORE}"));
+            let what =
+                format!("the survivor ends at revision {own}, but the store reaches {stored}");
+            return Err(AgentError::refused(what, hint));
+        }
+        if !self.is_complete() {
+            return Ok("not compared: the survivor's database is damaged".into());
+        }
+        let history = History { store, catalogue: &catalogue, keys: &workspace.keys };
+        let has_tail = keeps_tail && survivor.n_tail() > 0;
+        history.compare(&timeline, &workspace.snapshot(), content, has_tail).await
+    }
+
+    fn is_complete(self) -> bool {
+        self.workspace.request.exported.iter().all(|exported| exported.missing.is_empty())
+    }
+
+    async fn keep(self) -> Result<String> {
+        let Self { workspace, store, survivor } = self;
+        let catalogue = Catalogue::read(store).await?;
+        // A timeline's deltas are applied to its backups, so it may hold only states that it had.
+        let timeline = workspace.source_timeline(&catalogue).await?;
+        let Some(cluster_id) = timeline.filter(|id| !is_imported(id) && self.is_complete()) else {
+            let text =
+                "the survivor's data is not stored: it belongs to none of the store's timelines";
+            print_line(&format!("  {text}"));
+            return Ok(text.into());
+        };
+        let content = workspace.content().await?;
+        let source = Source {
+            endpoint: "rescued from a data directory".into(),
+            member_id: survivor.member_id.clone(),
+            member_name: survivor.own().map(|own| own.name.clone()).unwrap_or_default(),
+            is_leader: false,
+            server_version: String::new(),
+            cluster_version: content.cluster_version.clone(),
+            storage_version: content.storage_version.clone(),
+            applied_index: None,
+        };
+        let members = survivor.members.clone();
+        let provenance = Provenance { cluster_id, source, members, alarms: Vec::new() };
+        let (file, options) = (workspace.snapshot(), options(workspace, ReadBack::Full));
+        let stored =
+            store_snapshot(store, &catalogue, (&file, content), provenance, &options).await?;
+        Ok(format!("stored as backup {}", stored.id))
+    }
+}
+
+/// An unreachable store must not block recovery from the survivor.
+fn suggest_no_store(mut error: AgentError) -> AgentError {
+    if let AgentError::Store { what, .. } = &mut error {
+        what.push_str(" (the store is optional: add --no-store to continue without it)");
+    }
+    error
+}
+
+fn options(workspace: &Workspace, read_back: ReadBack) -> BackupOptions {
+    let spool_dir = workspace.directory.clone();
+    let packing = Packing { keys: workspace.keys.clone(), ..Packing::default() };
+    BackupOptions { spool_dir, read_back, packing, include: Vec::new() }
+}
+
+/// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
+pub async fn note_successor(workspace: &Workspace, new: &str) {
+    let cluster_id = workspace.inventory.cluster_id();
+    let Some(store) = workspace.store.as_deref().filter(|_| !is_imported(cluster_id)) else {
+        return;
+    };
+    let noted = async {
+        let catalogue = Catalogue::read(store).await?;
+        let matched = workspace.source_timeline(&catalogue).await?;
+        let old = matched.as_deref().or(catalogue.current_timeline(cluster_id));
+        let old = old.unwrap_or(cluster_id);
+        let mut notes = catalogue.fresh_notes(store, old).await;
+        notes.add_successor(new.to_owned());
+        notes.write(store, old).await
+    };
+    if let Err(error) = noted.await {
+        tracing::warn!(%error, "cannot record the new cluster in the store");
+    }
+}
+
+/// Records a rollback: the old cluster is current again, although the new one has newer backups.
+pub async fn note_undone(workspace: &Workspace, store: &dyn SnapshotStore) {
+    let noted = async {
+        let new = format!("{:x}", workspace.request.cluster_id()?);
+        let catalogue = Catalogue::read(store).await?;
+        for timeline in catalogue.timelines_of(cluster_of(workspace.inventory.cluster_id())) {
+            let mut notes = catalogue.notes(timeline).clone();
+            if notes.successors.extract_if(.., |successor| *successor == new).count() > 0 {
+                notes.write(store, timeline).await?;
+            }
+        }
+        let new = catalogue.current_timeline(&new).unwrap_or(&new);
+        let mut notes = catalogue.fresh_notes(store, new).await;
+        notes.undone = Some(jiff::Timestamp::now());
+        notes.write(store, new).await
+    };
+    if let Err(error) = noted.await {
+        tracing::warn!(%error, "cannot record the rollback in the store");
+    }
+}

@@ -1,0 +1,168 @@
+//! The plan on one screen: the verdict, the source, the loss and the changes.
+
+use super::host::kept_path;
+use super::in_place::InPlace;
+use super::inventory::Inventory;
+use super::plan::{known_losses, possible_loss, time};
+use super::request::{Mode, SourceRequest};
+use super::sources::Comparison;
+use super::workspace::Workspace;
+use crate::error::Result;
+use crate::format::import_facts::is_imported;
+use crate::format::timeline_name::cluster_of;
+
+/// A damaged database can lack thousands of keys.
+const LOSSES_SHOWN: usize = 4;
+
+#[derive(Clone, Debug)]
+pub struct Summary {
+    /// The old cluster's ID, which the operator types to confirm.
+    pub cluster_id: String,
+    pub verdict: String,
+    pub source: String,
+    pub losses: Vec<String>,
+    pub changes: Vec<String>,
+    pub warnings: Vec<String>,
+    /// What only the operator can check.
+    pub precaution: Option<String>,
+}
+
+impl Summary {
+    pub(super) fn of(workspace: &Workspace, compared: Option<&Comparison>) -> Result<Self> {
+        let (request, id) = (&workspace.request, cluster_of(workspace.inventory.cluster_id()));
+        let cluster =
+            if is_imported(id) { "The cluster".into() } else { format!("Cluster {id:.8}") };
+        let (verdict, precaution, mut changes) = match request.mode() {
+            Mode::Manual => {
+                let (name, path) = (&request.first().name, request.data_dir.display());
+                (
+                    format!(
+                        "{cluster} is recovered manually: you or the start hook start its members."
+                    ),
+                    Some(
+                        "Make sure that all old members are stopped, and cannot restart."
+                            .to_owned(),
+                    ),
+                    vec![format!("create {path} for {name}, as a one-member cluster")],
+                )
+            }
+            Mode::InPlace(hosts) | Mode::Embedded(hosts) => {
+                let (verdict, precaution) = verdict(&cluster, hosts);
+                (verdict, precaution, changes(workspace, hosts)?)
+            }
+        };
+        let others: Vec<_> = request.members[1..].iter().map(|member| &*member.name).collect();
+        if !others.is_empty() && request.is_online() && !matches!(request.mode(), Mode::Embedded(_))
+        {
+            changes.push(format!("add {} without their old data", list(&others)));
+        }
+        let damage = request.exported.iter().flat_map(|exported| &exported.damage);
+        Ok(Self {
+            cluster_id: id.to_owned(),
+            verdict,
+            source: source(workspace, compared),
+            losses: losses(workspace),
+            changes,
+            warnings: damage.chain(&request.warnings).cloned().collect(),
+            precaution,
+        })
+    }
+}
+
+/// A member that does not respond may be down or cut off, and only the operator can tell which.
+fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
+    let unreached = hosts.unreached();
+    let names = unreached.iter().map(|old| if old.name.is_empty() { &*old.id } else { &*old.name });
+    let names = list(&names.collect::<Vec<_>>());
+    let verdict = match unreached.len() {
+        0 => format!("{cluster} has no quorum."),
+        1 => format!("{cluster} has lost quorum: {names} does not respond."),
+        _ => format!("{cluster} has lost quorum: {names} do not respond."),
+    };
+    let precaution = hosts.is_majority(unreached).then(|| {
+        format!(
+            "Make sure that {names} cannot run. If they are only cut off from this host, two clusters \
+             will accept writes."
+        )
+    });
+    (verdict, precaution)
+}
+
+fn changes(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>> {
+    let (first, label) = (hosts.first(), hosts.first().supervisor().label());
+    if first.is_embedded() {
+        let snapshot = "write a snapshot for the cluster reset, which you then run";
+        return Ok(vec![format!("stop {label}; its data stays where it is"), snapshot.to_owned()]);
+    }
+    let kubernetes =
+        hosts.control_planes().next().map(|_| "restart the Kubernetes control plane".into());
+    let edits = hosts.reconfiguration(&workspace.request, 0)?.summary();
+    let kept = kept_path(&hosts.id, first);
+    let stop = format!("stop {label}, and keep its data in {}", kept.display());
+    let restore = "restore it as a one-member cluster, and start it".to_owned();
+    Ok([Some(stop), edits, Some(restore), kubernetes].into_iter().flatten().collect())
+}
+
+fn source(workspace: &Workspace, compared: Option<&Comparison>) -> String {
+    let (request, revision) = (&workspace.request, workspace.revision());
+    let owner = request.in_place.as_ref().and_then(|in_place| in_place.source());
+    let name = match owner {
+        Some((host, member)) if host.ssh.is_none() => format!("{}, this host", member.name()),
+        Some((_, member)) => member.name().to_owned(),
+        None => source_name(&request.source),
+    };
+    let sources = compared.map_or(&[][..], |compared| &compared.sources);
+    let stored = sources.iter().find(|source| source.log_end.is_none());
+    let is_recommended = sources.first().is_some_and(|best| best.revision == revision);
+    let remark = match (&workspace.inventory, compared, stored) {
+        (Inventory::Survivor(_), _, _) if !request.has_store => {
+            "; no backup store to compare".into()
+        }
+        (Inventory::Survivor(_), _, Some(stored)) if stored.revision <= revision => {
+            let relation = if stored.revision < revision { "newer than" } else { "as new as" };
+            let at = stored.as_of.map(|at| format!(" of {}", time(at))).unwrap_or_default();
+            format!("; {relation} the backup{at}")
+        }
+        (Inventory::Backup(_), Some(compared), _) if is_recommended => {
+            format!("; {}", compared.reason)
+        }
+        _ => String::new(),
+    };
+    let v2 = request.exported.iter().filter(|exported| exported.n_v2_keys > 0);
+    let v2: String = v2.map(|exported| format!(" and {} v2 keys", exported.n_v2_keys)).collect();
+    format!("{name} (revision {revision}{v2}{remark})")
+}
+
+pub fn source_name(source: &SourceRequest) -> String {
+    match source {
+        SourceRequest::DataDir { path, .. } | SourceRequest::File { path, .. } => {
+            path.display().to_string()
+        }
+        SourceRequest::Backup { id, until_revision: None, .. } => format!("backup {id}"),
+        SourceRequest::Backup { id, .. } => format!("backup {id} and its deltas"),
+    }
+}
+
+fn losses(workspace: &Workspace) -> Vec<String> {
+    let mut lines = known_losses(workspace);
+    if lines.len() > LOSSES_SHOWN {
+        let n_hidden = lines.drain(LOSSES_SHOWN - 1..).count();
+        lines.push(format!("and {n_hidden} more, which -v and the report list"));
+    }
+    let unknown = "writes that reached only the lost members cannot be recovered";
+    match (lines.is_empty(), possible_loss(workspace).is_some()) {
+        (true, true) => lines.push(format!("none known; {unknown}")),
+        (true, false) => lines.push("none".to_owned()),
+        (false, true) => lines.push(unknown.to_owned()),
+        (false, false) => {}
+    }
+    lines
+}
+
+/// `a, b and c`
+pub fn list(names: &[&str]) -> String {
+    match names {
+        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
+        _ => names.concat(),
+    }
+}
