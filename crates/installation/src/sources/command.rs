@@ -10,7 +10,7 @@ use crate::launch::{Launch, is_unknown};
 /// Programs that execute the rest of their command line.
 const WRAPPERS: [&str; 10] =
     ["exec", "env", "nice", "ionice", "chrt", "taskset", "numactl", "nohup", "tini", "dumb-init"];
-const SHELLS: [&str; 5] = ["sh", "bash", "dash", "ash", "busybox"];
+const SHELLS: [&str; 4] = ["sh", "bash", "dash", "ash"];
 /// First arguments with which the server's binary does not run a member.
 const OTHER_USES: [&str; 4] = ["gateway", "grpc-proxy", "--version", "--help"];
 /// Limits a chain of scripts, because a script can run itself.
@@ -156,7 +156,7 @@ fn script_file(
 
 /// Whether a program only runs other programs.
 pub(super) fn is_launcher(name: &str) -> bool {
-    SHELLS.contains(&name) || WRAPPERS.contains(&name)
+    SHELLS.contains(&name) || WRAPPERS.contains(&name) || name == "busybox"
 }
 
 pub(super) fn is_member(args: &[String]) -> bool {

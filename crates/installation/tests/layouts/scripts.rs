@@ -157,6 +157,7 @@ fn containers_that_only_mount_the_data_are_not_members() {
         container(&["/backup.sh"]),
         container(&["sh", "-c", "mv /data/etcd /data/old"]),
         container(&["sh"]),
+        container(&["busybox", "ls", "/data/etcd"]),
     ]);
     let host = docker(TEXT, &others);
     host.add_data(&format!("{VOLUME}/etcd"));
