@@ -1,12 +1,10 @@
 //! What is left for the operator to do. Further lines of an entry are commands or settings to copy.
 
 use super::host::{MemberSetup, kept_path, word};
-use super::in_place::InPlace;
 use super::k3s::reset_procedure;
-use super::request::Mode;
 use super::steps::prepared_snapshot;
 use super::summary::list;
-use super::workspace::Workspace;
+use super::{InPlace, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
 

@@ -8,8 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use super::edit::{Change, Reconfiguration};
 use super::host::{ControlPlane, Destination, MemberSetup};
-use super::inventory::Inventory;
-use super::request::{MemberTarget, RecoverRequest};
+use super::{Inventory, MemberTarget, RecoverRequest};
 use crate::error::Result;
 use crate::format::manifest::MemberFacts;
 

@@ -47,13 +47,13 @@ pub enum Progress {
 #[serde(tag = "line", rename_all = "snake_case")]
 enum Line {
     Header { format_version: u32, at: Timestamp, request: Box<RecoverRequest> },
-    Event { at: Timestamp, step: String, progress: Progress, detail: String },
+    Event { at: Timestamp, step: StepId, progress: Progress, detail: String },
 }
 
 /// A step's state according to the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepRecord {
-    id: String,
+    id: StepId,
     pub progress: Progress,
     /// When the last attempt started.
     pub started_at: Timestamp,
@@ -70,7 +70,6 @@ pub struct Journal {
     file: File,
     request: RecoverRequest,
     started_at: Timestamp,
-    /// The steps, in the order of their first events.
     steps: Vec<StepRecord>,
 }
 
@@ -130,7 +129,7 @@ impl Journal {
                 0 => self.phase() != Phase::Preparing,
                 // An in-place recovery removes a voter that is left out, if it is down.
                 _ if new.in_place.is_some() => false,
-                _ => self.is_done(&StepId::Join(old.name.clone())),
+                _ => self.is_done(&StepId::join(&old.name)),
             };
             if has_joined && !new.members.get(index).is_some_and(|new| new.is_same_member(old)) {
                 return Err(MemberTarget::has_joined(&old.name, &old.peer_urls));
@@ -242,8 +241,7 @@ impl Journal {
 
     /// `None` if the step has not started.
     pub fn record(&self, step: &StepId) -> Option<&StepRecord> {
-        let id = step.to_string();
-        self.steps.iter().find(|record| record.id == id)
+        self.steps.iter().find(|record| record.id == *step)
     }
 
     pub fn progress(&self, step: &StepId) -> Option<Progress> {
@@ -260,20 +258,16 @@ impl Journal {
 
     /// Appends an event and syncs it.
     pub fn note(&mut self, step: &StepId, progress: Progress, detail: &str) -> Result<()> {
-        self.note_id(step.to_string(), progress, detail)
+        let at = Timestamp::now();
+        note(&mut self.steps, step, progress, at, detail);
+        self.append(&Line::Event { at, step: step.clone(), progress, detail: detail.to_owned() })
     }
 
     /// Marks every step as undone, including those that this run's list lacks.
     pub fn note_rolled_back(&mut self) -> Result<()> {
-        let open = self.steps.iter().filter(|step| step.progress != Progress::Undone);
-        let ids: Vec<_> = open.map(|step| step.id.clone()).collect();
-        ids.into_iter().try_for_each(|id| self.note_id(id, Progress::Undone, ""))
-    }
-
-    fn note_id(&mut self, step: String, progress: Progress, detail: &str) -> Result<()> {
-        let at = Timestamp::now();
-        note(&mut self.steps, &step, progress, at, detail);
-        self.append(&Line::Event { at, step, progress, detail: detail.to_owned() })
+        let mut open =
+            self.steps.clone().into_iter().filter(|step| step.progress != Progress::Undone);
+        open.try_for_each(|step| self.note(&step.id, Progress::Undone, ""))
     }
 
     fn append(&mut self, line: &Line) -> Result<()> {
@@ -286,28 +280,14 @@ impl Journal {
     }
 }
 
-fn note(steps: &mut Vec<StepRecord>, id: &str, progress: Progress, at: Timestamp, detail: &str) {
-    let record = match steps.iter().position(|record| record.id == id) {
-        Some(known) => &mut steps[known],
-        None => {
-            let (id, detail) = (id.to_owned(), String::new());
-            steps.push(StepRecord {
-                id,
-                progress,
-                started_at: at,
-                ended_at: at,
-                n_tries: 0,
-                detail,
-            });
-            steps.last_mut().expect("just pushed")
-        }
-    };
+fn note(steps: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timestamp, detail: &str) {
+    let known = steps.extract_if(.., |record| record.id == *id).next();
+    let (mut started_at, mut n_tries) = known.map_or((at, 0), |old| (old.started_at, old.n_tries));
     if progress == Progress::Begun {
-        record.started_at = at;
-        record.n_tries += 1;
+        (started_at, n_tries) = (at, n_tries + 1);
     }
-    (record.progress, record.ended_at) = (progress, at);
-    detail.clone_into(&mut record.detail);
+    let (id, detail) = (id.clone(), detail.to_owned());
+    steps.push(StepRecord { id, progress, started_at, ended_at: at, n_tries, detail });
 }
 
 #[cfg(test)]

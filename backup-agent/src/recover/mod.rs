@@ -39,11 +39,18 @@ mod survivor;
 mod urls;
 mod workspace;
 
+use in_place::{HostPlan, InPlace};
+use inventory::{BackupFacts, Inventory, ServerKind, SurvivorFacts};
+use journal::{Journal, Phase, Progress};
+use request::{MemberTarget, Mode, RecoverRequest, SourceRequest};
+use survivor::Exported;
+use workspace::Workspace;
+
 pub use access::Access;
 pub use options::{Operator, Options, Store};
 pub use plan::{Plan, section};
 pub use planner::{Task, data_dir_of, may_use_service_store, prepare};
-pub use recovery::Outcome;
+pub use recovery::{Outcome, Recovery};
 pub use report::RecoveryReport;
 pub use request::Tail;
-pub use sources::{Comparison, Origin, Source, age};
+pub use sources::{Comparison, Origin, Source};

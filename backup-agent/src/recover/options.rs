@@ -5,10 +5,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 
-use super::access::Access;
 use super::host::Destination;
-use super::request::Tail;
 use super::sources::Comparison;
+use super::{Access, Tail};
 use crate::catalogue::BackupSelector;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;

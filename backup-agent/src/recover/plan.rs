@@ -3,15 +3,13 @@
 use std::fmt;
 
 use jiff::Timestamp;
+use quorate_cluster::text::ago;
 use serde::Serialize;
 
 use super::afterwards::{leftovers, next_steps};
-use super::inventory::Inventory;
-use super::recovery::Recovery;
-use super::request::{SourceRequest, Tail};
 use super::steps::{PlannedStep, steps_of};
 use super::summary::Summary;
-use super::workspace::Workspace;
+use super::{Inventory, Recovery, SourceRequest, Tail, Workspace};
 use crate::error::Result;
 use crate::format::manifest::Verdict;
 
@@ -148,9 +146,9 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
     let mut lines = Vec::new();
     match &workspace.inventory {
         Inventory::Backup(backup) => {
-            let (until, ago) = (time(backup.as_of()), duration(backup.age_seconds));
+            let (until, age) = (time(backup.as_of()), ago(backup.as_of(), Timestamp::now()));
             lines.push(format!(
-                "from revision {} on: all writes after {until} ({ago} ago)",
+                "from revision {} on: all writes after {until} ({age})",
                 revision + 1
             ));
             lines.extend(backup.manifest.import_warning());
@@ -226,16 +224,4 @@ pub fn revision_change(workspace: &Workspace) -> String {
 /// Formats a time in UTC, to the second.
 pub(super) fn time(at: Timestamp) -> String {
     at.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
-}
-
-/// Formats seconds, such as `3 h 20 min`.
-pub(super) fn duration(seconds: i64) -> String {
-    let (days, hours) = (seconds / 86_400, seconds / 3_600 % 24);
-    let (minutes, seconds) = (seconds / 60 % 60, seconds % 60);
-    match (days, hours, minutes) {
-        (0, 0, 0) => format!("{seconds} s"),
-        (0, 0, _) => format!("{minutes} min {seconds} s"),
-        (0, _, _) => format!("{hours} h {minutes} min"),
-        _ => format!("{days} d {hours} h"),
-    }
 }

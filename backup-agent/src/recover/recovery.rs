@@ -2,14 +2,12 @@
 
 use std::path::{Path, PathBuf};
 
-use super::journal::{Journal, Phase, Progress};
-use super::options::Options;
 use super::plan::Plan;
 use super::report::RecoveryReport;
-use super::request::Mode;
 use super::sources::{Choice, Comparison, Examined};
 use super::steps::{StepId, check_dropped, execute, steps_of};
 use super::workspace::{JOURNAL, Workspace};
+use super::{Journal, Mode, Options, Phase, Progress};
 use crate::error::{AgentError, Result};
 use crate::system::durable::{create_private_dir, seal_file};
 use crate::system::progress::print_line;

@@ -7,12 +7,10 @@ use std::path::PathBuf;
 use quorate_etcd_files::snapfile::{SnapshotFile, current_revision};
 use serde::Serialize;
 
-use super::journal::Journal;
 use super::plan::{Plan, known_losses, possible_loss, revision_change, section};
-use super::request::Mode;
 use super::steps::StepId;
 use super::summary::source_name;
-use super::workspace::Workspace;
+use super::{Journal, Mode, Workspace};
 use crate::error::Result;
 use crate::snapshot::file_error;
 use crate::system::durable::write_atomic;

@@ -5,10 +5,8 @@ use std::path::PathBuf;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use serde::{Deserialize, Serialize};
 
-use super::in_place::InPlace;
-use super::inventory::ServerKind;
-use super::survivor::Exported;
 use super::urls::is_loopback;
+use super::{Exported, InPlace, ServerKind};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::snapshot::file_error;

@@ -1,14 +1,11 @@
 //! Undoes a recovery, unless that would leave two clusters running or the member without data.
 
-use super::host::{Operation, undone_path};
-use super::in_place::InPlace;
-use super::journal::{Journal, Phase, Progress};
+use super::host::{Action, undone_path};
 use super::preflight::responds;
-use super::recovery::Recovery;
-use super::request::{MemberTarget, Mode};
 use super::steps::{StepId, note_undone, reject_running, steps_of, undo};
 use super::survivor::read_live;
 use super::workspace::{JOURNAL, Workspace};
+use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery};
 use crate::error::{AgentError, Result};
 use crate::system::progress::print_line;
 
@@ -69,12 +66,10 @@ pub fn undone_writes(journal: &Journal) -> Option<String> {
 
 async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal) -> Result<()> {
     for (index, (host, member)) in in_place.members().enumerate() {
-        let step =
-            if index == 0 { StepId::SetAside } else { StepId::Join(member.name().to_owned()) };
+        let step = if index == 0 { StepId::SetAside } else { StepId::join(member.name()) };
         if journal.is_done(&step) {
-            let (id, member, had_data) =
-                (in_place.id.clone(), member.clone(), host.log_end.is_some());
-            workspace.change(host, Operation::CheckKept { id, member, had_data }).await?;
+            let check = Action::CheckKept { had_data: host.log_end.is_some() };
+            workspace.member(in_place, index).change(check).await?;
         }
     }
     Ok(())

@@ -1,12 +1,9 @@
 //! The plan on one screen: the verdict, the source, the loss and the changes.
 
 use super::host::kept_path;
-use super::in_place::InPlace;
-use super::inventory::Inventory;
 use super::plan::{known_losses, possible_loss, time};
-use super::request::{Mode, SourceRequest};
 use super::sources::Comparison;
-use super::workspace::Workspace;
+use super::{InPlace, Inventory, Mode, SourceRequest, Workspace};
 use crate::error::Result;
 use crate::format::import_facts::is_imported;
 use crate::format::timeline_name::cluster_of;

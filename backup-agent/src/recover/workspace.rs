@@ -7,13 +7,10 @@ use std::time::Duration;
 
 use quorate_client::Client;
 
-use super::access::Access;
-use super::host::{Host, Hosts, Operation};
-use super::in_place::HostPlan;
-use super::inventory::Inventory;
+use super::host::{Host, Hosts, Managed};
 use super::left_running::LeftRunning;
-use super::request::{MemberTarget, RecoverRequest};
 use super::sources::Inspected;
+use super::{Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
@@ -80,9 +77,9 @@ impl Workspace {
         self.hosts.get(host.ssh.as_ref())
     }
 
-    /// Runs an operation on a host, and returns what it did.
-    pub async fn change(&self, host: &HostPlan, operation: Operation) -> Result<String> {
-        self.host(host).change(operation).await
+    pub fn member<'a>(&self, in_place: &'a InPlace, index: usize) -> Managed<'a> {
+        let (host, member) = in_place.member(index);
+        Managed { host: self.host(host), id: &in_place.id, member }
     }
 
     /// Starts a wait that is limited to `wait_seconds`.

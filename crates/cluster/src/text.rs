@@ -43,7 +43,7 @@ pub(crate) fn short_duration(span: Duration) -> String {
 }
 
 /// Says how long before `now` something happened.
-pub(crate) fn ago(then: Timestamp, now: Timestamp) -> String {
+pub fn ago(then: Timestamp, now: Timestamp) -> String {
     match Duration::try_from(now.duration_since(then)) {
         Ok(span) if span.as_secs() >= 10 => format!("{} ago", short_duration(span)),
         Ok(_) | Err(_) => "just now".into(),

@@ -5,6 +5,7 @@ mod certificate;
 mod dns;
 #[cfg(feature = "dns")]
 mod lookup;
+mod offline;
 #[cfg(unix)]
 mod service_manager;
 mod trust;
@@ -15,6 +16,7 @@ pub use certificate::{CertificateInfo, Usage, certificates, strip_bom, strip_lea
 pub use dns::{Dns, DnsError, Target, first_name_server};
 #[cfg(feature = "dns")]
 pub use lookup::{lookup_address, lookup_host};
+pub use offline::{Role, check_certificate};
 #[cfg(unix)]
 pub use service_manager::ServiceManager;
 pub use trust::{ServerTrust, TrustedCas};

@@ -1,14 +1,9 @@
 //! Finds the CA that signed the server's certificate, and a client certificate that the server accepts.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use quorate_host::{CertificateInfo, TrustedCas, certificates};
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, Error};
+use quorate_host::{CertificateInfo, Role, TrustedCas, certificates, check_certificate};
+use rustls::pki_types::CertificateDer;
 
 use crate::candidate::Candidate;
 use crate::detection::ProblemKind;
@@ -46,31 +41,9 @@ fn server_ca(host: &Host, member: &Candidate) -> Option<PathBuf> {
     let beside = ["ca.crt", "ca.pem"].map(|name| file.with_file_name(name));
     let mut files = configured.into_iter().flatten().chain(beside).chain([file.clone()]);
     files.find(|ca| match read_chain(host, member, ca) {
-        Ok(roots) => may_have_signed(roots, &chain),
+        Ok(roots) => TrustedCas::new(roots).is_ok_and(|cas| cas.may_have_issued(&chain)),
         Err(error) => is_only_denied(host, ca, &error),
     })
-}
-
-/// False only if the certificate definitely has a different issuer. Expiry is not checked, because the connection reports it.
-fn may_have_signed(roots: Chain, chain: &[CertificateDer<'_>]) -> bool {
-    let Some((leaf, intermediates)) = chain.split_first() else { return true };
-    let (Ok(cas), Ok(leaf)) = (TrustedCas::new(roots), ParsedCertificate::try_from(leaf)) else {
-        return false;
-    };
-    let algorithms = default_provider().signature_verification_algorithms.all;
-    let now = UnixTime::now();
-    !matches!(
-        verify_server_cert_signed_by_trust_anchor(
-            &leaf,
-            &cas.roots,
-            intermediates,
-            now,
-            algorithms
-        ),
-        Err(Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature
-        ))
-    )
 }
 
 /// The first certificate that the server would accept, preferring one whose key this user can read.
@@ -125,23 +98,10 @@ fn client_pairs(host: &Host, member: &Candidate, ca: &Path) -> Vec<(PathBuf, Pat
 }
 
 /// Checks a client certificate as the server would. The error completes a sentence about the file.
-fn verify(cas: Option<&TrustedCas>, chain: &[CertificateDer<'_>]) -> Result<(), &'static str> {
-    let (leaf, intermediates) = chain.split_first().ok_or("is empty")?;
-    let info = CertificateInfo::read(leaf).map_err(|_| "is not a certificate")?;
-    let now = UnixTime::now();
-    if info.usage.is_some_and(|usage| !usage.client_auth) {
-        return Err("lacks the clientAuth usage");
-    }
-    if info.not_after < now.as_secs().cast_signed() {
-        return Err("has expired");
-    }
-    let Some(cas) = cas.filter(|cas| cas.verify_if_listed(leaf, now, true).is_none()) else {
-        return Ok(());
-    };
-    let (roots, provider) = (Arc::clone(&cas.roots), Arc::new(default_provider()));
-    let verifier = WebPkiClientVerifier::builder_with_provider(roots, provider).build().ok();
-    let verified = verifier.and_then(|it| it.verify_client_cert(leaf, intermediates, now).ok());
-    verified.map(|_| ()).ok_or("is not signed by the member's trusted CA")
+fn verify(cas: Option<&TrustedCas>, chain: &[CertificateDer<'_>]) -> Result<(), String> {
+    check_certificate(chain, Role::Client, None)?;
+    let is_trusted = cas.is_none_or(|cas| cas.may_have_issued(chain));
+    is_trusted.then_some(()).ok_or_else(|| "is not signed by the member's trusted CA".to_owned())
 }
 
 fn read_chain(host: &Host, member: &Candidate, file: &Path) -> Result<Chain, ReadError> {

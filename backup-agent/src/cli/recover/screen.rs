@@ -1,9 +1,10 @@
 //! Lays out a plan and its outcome for a terminal of 24 lines.
 
 use jiff::Timestamp;
+use quorate_cluster::text::ago;
 
 use crate::cli::print::{table_text, wrap};
-use crate::recover::{Comparison, Source, age};
+use crate::recover::{Comparison, Source};
 
 /// The maximum number of sources shown. A store may have thousands of backups.
 const SHOWN_MAX: usize = 12;
@@ -45,13 +46,13 @@ pub fn comparison_text(compared: &Comparison) -> String {
             (index + 1).to_string(),
             source.to_string(),
             revision,
-            source.as_of.map_or_else(|| "unknown".to_owned(), |at| age(at, now)),
+            source.as_of.map_or_else(|| "unknown".to_owned(), |at| ago(at, now)),
             source.trust.to_string(),
             compared.loss(source, now),
         ]
     };
     let shown: Vec<_> = compared.sources.iter().enumerate().take(SHOWN_MAX).map(row).collect();
-    let header = ["", "SOURCE", "REVISION", "AGE", "CONTENT", "WOULD BE LOST"];
+    let header = ["", "SOURCE", "REVISION", "WRITTEN", "CONTENT", "WOULD BE LOST"];
     let mut text = table_text(header, &shown);
     if compared.sources.len() > SHOWN_MAX {
         let n_more = compared.sources.len() - SHOWN_MAX;

@@ -42,11 +42,6 @@ impl Host {
         self.run_with_output(operation, None).await
     }
 
-    /// Runs an operation that returns a sentence for the report.
-    pub async fn change(&self, operation: Operation) -> Result<String> {
-        self.run(operation).await
-    }
-
     /// `output` is a file on this host.
     pub async fn run_with_output<T: DeserializeOwned>(
         &self,

@@ -24,6 +24,15 @@ pub struct ControlPlane {
     pub etcd_servers: Vec<String>,
 }
 
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum ControlPlaneAction {
+    Stop,
+    StartApiServer,
+    Probe,
+    /// Also restarts the kubelet.
+    StartControllers,
+}
+
 impl ControlPlane {
     pub(super) fn find(installation: Option<&Installation>) -> Result<Option<Self>> {
         let directory = match installation.map(|installation| &installation.control) {
@@ -52,27 +61,24 @@ impl ControlPlane {
         self.manifests().iter().map(|manifest| static_pod::commands_for(manifest)).collect()
     }
 
-    pub(super) fn stop(&self) -> Result<String> {
-        static_pod::stop(&self.manifests())?;
-        Ok("stopped".to_owned())
-    }
-
-    pub(super) fn start_api_server(&self) -> Result<String> {
-        static_pod::start(&self.api_server)?;
-        Ok("started".to_owned())
-    }
-
-    pub(super) fn start_controllers(&self) -> Result<String> {
-        self.controllers.iter().try_for_each(|manifest| static_pod::start(manifest))?;
-        // The cluster works even if the kubelet is not restarted, so a failure is only reported.
-        Ok(match systemd::systemctl(&["try-restart"], static_pod::KUBELET) {
-            Ok(_) => "the kubelet was restarted".to_owned(),
-            Err(error) => format!("restart the kubelet yourself, because {error}"),
-        })
+    /// Returns a problem that is not an error.
+    pub(super) fn perform(&self, action: ControlPlaneAction) -> Result<Option<String>> {
+        match action {
+            ControlPlaneAction::Stop => static_pod::stop(&self.manifests()).map(|()| None),
+            ControlPlaneAction::StartApiServer => {
+                static_pod::start(&self.api_server).map(|()| None)
+            }
+            ControlPlaneAction::Probe => self.probe(),
+            ControlPlaneAction::StartControllers => {
+                self.controllers.iter().try_for_each(|manifest| static_pod::start(manifest))?;
+                let restarted = systemd::systemctl(&["try-restart"], static_pod::KUBELET);
+                Ok(restarted.err().map(|error| format!("restart the kubelet yourself: {error}")))
+            }
+        }
     }
 
     /// Returns why the API server is not ready. `/readyz` includes a read from etcd.
-    pub(super) fn probe(&self) -> Result<Option<String>> {
+    fn probe(&self) -> Result<Option<String>> {
         let pod = static_pod::read(&self.api_server)?;
         let address = match pod.flag("bind-address").as_deref() {
             None | Some("0.0.0.0" | "::") => "127.0.0.1".to_owned(),

@@ -2,7 +2,8 @@
 //! ([ADR 12](../../../../docs/adr/0012-in-place-recovery.md)).
 //!
 //! - `operation` lists the operations. Each is idempotent, so it can be repeated after a crash or a
-//!   lost connection. `connection` runs one locally, or through `ssh` and `serve`.
+//!   lost connection. `connection` runs one locally, or through `ssh` and `serve`. The steps
+//!   use them through `managed`.
 //! - `survey` reads a host, and `setup` describes its member.
 //! - A `supervisor` stops and starts that member: `static_pod`, `systemd`, `container`, `embedded`
 //!   or `by_hand`.
@@ -17,6 +18,7 @@ mod data;
 mod embedded;
 mod files;
 mod kubernetes;
+mod managed;
 mod operation;
 mod program;
 mod serve;
@@ -33,7 +35,8 @@ pub use connection::{Host, Hosts};
 pub use container_spec::ContainerSpec;
 pub use data::{StagedRestore, kept_path, undone_path};
 pub use kubernetes::ControlPlane;
-pub use operation::Operation;
+pub use managed::Managed;
+pub use operation::{Action, Operation};
 pub use serve::{protocol, serve};
 pub use setup::MemberSetup;
 pub use ssh::Destination;

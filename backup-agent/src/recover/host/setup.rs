@@ -42,11 +42,15 @@ impl MemberSetup {
         let observed = setup.supervisor().observe()?;
         (setup.was_started, setup.container) = (observed.was_started, observed.container);
         let sources = setup.installation.settings.values().map(|setting| &setting.source);
-        let others = observed.file.into_iter().chain(setup.installation.start_script.clone());
-        for path in sources.filter_map(source_file).chain(others).collect::<Vec<_>>() {
+        for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
             let text = files::read(&setup.supervisor().location(&path))?;
             setup.files.extend(text.map(|text| (path, text)));
         }
+        // A script is only shown, so it need not be readable.
+        let script = setup.installation.start_script.clone();
+        setup
+            .files
+            .extend(script.and_then(|path| Some(path.clone()).zip(files::read(&path).ok()?)));
         Ok(setup)
     }
 

@@ -7,12 +7,11 @@ use super::hosts::{SurveyedHost, WithData};
 use super::mode::Planner;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::recover::access::Access;
 use crate::recover::host::{Data, MemberSetup};
-use crate::recover::in_place::InPlace;
 use crate::recover::preflight::{
     check_certificates, check_data_space, check_scratch_space, not_lost, probe,
 };
+use crate::recover::{Access, InPlace};
 use crate::system::progress::print_line;
 
 /// This check runs first, because the hints of the others would mislead on a healthy cluster.

@@ -10,11 +10,9 @@ use crate::format::manifest::MemberFacts;
 use crate::recover::host::{
     ControlPlane, Data, Destination, HELD_BY, Hosts, MemberSurvey, Operation, STATE_DIR, Survey,
 };
-use crate::recover::inventory::SurvivorFacts;
 use crate::recover::k3s;
-use crate::recover::options::Options;
-use crate::recover::request::MemberTarget;
 use crate::recover::sources::{Candidates, Survivor, Unreadable};
+use crate::recover::{MemberTarget, Options, SurvivorFacts};
 
 pub struct SurveyedHost {
     pub ssh: Option<Destination>,
@@ -37,8 +35,7 @@ pub async fn survey_hosts(
 ) -> Result<Vec<SurveyedHost>> {
     let all = [None].into_iter().chain(options.ssh.iter().map(Some));
     let surveys = all.map(|ssh| async move {
-        let operation =
-            Operation::Survey { name: options.member.clone().filter(|_| ssh.is_none()) };
+        let operation = Operation::Survey(options.member.clone().filter(|_| ssh.is_none()));
         let survey = connections.get(ssh).run(operation).await.map_err(with_leave_out_hint)?;
         Ok(SurveyedHost { ssh: ssh.cloned(), survey })
     });
@@ -106,6 +103,7 @@ pub fn local_member(survey: &Survey, by_hand: bool) -> Result<&MemberSurvey> {
 fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a MemberSurvey> {
     let member = survey.member.as_ref().filter(|member| member.setup.client_url().is_some());
     let member = member.filter(|member| by_hand || member.setup.is_managed());
+    let member = member.filter(|member| !member.setup.installation.peer_urls.is_empty());
     member.ok_or_else(|| {
         let problems: String = survey.problems.iter().map(|it| format!("; {it}")).collect();
         AgentError::refused(

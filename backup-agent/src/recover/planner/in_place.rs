@@ -16,14 +16,11 @@ use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::host::Hosts;
 use crate::recover::in_place::{HostPlan, InPlace, new_id};
-use crate::recover::inventory::Inventory;
-use crate::recover::journal::{Journal, Phase};
 use crate::recover::options::{Store, absolute};
 use crate::recover::preflight::check_lost;
-use crate::recover::recovery::Recovery;
-use crate::recover::request::MemberTarget;
 use crate::recover::rollback::undone_writes;
 use crate::recover::sources::{Choice, History, Source, choose};
+use crate::recover::{Inventory, Journal, MemberTarget, Phase, Recovery};
 use crate::restore::data_dir::{QUOTA_DEFAULT, quota_for};
 use crate::system::progress::print_line;
 

@@ -12,15 +12,13 @@ use super::target::{is_same_source, new_request};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::IMPORTED;
-use crate::recover::access::Access;
 use crate::recover::host::{Host, Hosts, Operation, detect_members};
-use crate::recover::inventory::{Inventory, SurvivorFacts};
-use crate::recover::journal::{Journal, Phase};
 use crate::recover::options::{Options, absolute};
-use crate::recover::recovery::Recovery;
-use crate::recover::request::{RecoverRequest, SourceRequest};
 use crate::recover::sources::{
     Candidates, History, Origin, Survivor, Unreadable, choose, inventory_of,
+};
+use crate::recover::{
+    Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest, SurvivorFacts,
 };
 use crate::system::mount_point::is_vacant_volume;
 use crate::system::progress::print_line;

@@ -4,10 +4,8 @@ use quorate_etcd_files::datadir::InitialUrls;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::inventory::Inventory;
-use crate::recover::options::Options;
-use crate::recover::request::{MemberTarget, RecoverRequest};
 use crate::recover::urls::moved_client_url;
+use crate::recover::{Inventory, MemberTarget, Options, RecoverRequest};
 use crate::restore::data_dir::parse_initial_cluster;
 
 /// The member that is restored comes first. The others keep the order of the earlier run, so that those that have

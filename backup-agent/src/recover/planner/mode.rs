@@ -7,14 +7,10 @@ use quorate_installation::Control;
 
 use super::{manual, resume};
 use crate::error::{AgentError, Result};
-use crate::recover::access::Access;
 use crate::recover::host::{Hosts, MemberSetup, STATE_DIR, detect_members};
-use crate::recover::inventory::Inventory;
-use crate::recover::journal::{Journal, Phase};
 use crate::recover::options::{Operator, Options, Store, absolute};
-use crate::recover::recovery::Recovery;
-use crate::recover::request::{RecoverRequest, SourceRequest};
 use crate::recover::workspace::{JOURNAL, Workspace};
+use crate::recover::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
 use crate::system::progress::print_line;
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";

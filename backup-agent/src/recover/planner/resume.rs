@@ -5,14 +5,10 @@ use super::mode::{Planner, Task};
 use super::target::is_same_source;
 use crate::error::{AgentError, Result};
 use crate::recover::host::{Destination, Hosts};
-use crate::recover::in_place::InPlace;
-use crate::recover::journal::{Journal, Phase};
 use crate::recover::options::{Options, Store, absolute};
 use crate::recover::preflight::probe;
-use crate::recover::recovery::Recovery;
-use crate::recover::request::{MemberTarget, RecoverRequest};
 use crate::recover::steps::check_old_members;
-use crate::recover::workspace::Workspace;
+use crate::recover::{InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Workspace};
 use crate::system::progress::print_line;
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {

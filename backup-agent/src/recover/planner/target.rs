@@ -6,10 +6,9 @@ use crate::catalogue::BackupSelector::{Id, Latest};
 use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::format::timeline_name::is_of;
-use crate::recover::inventory::{Inventory, ServerKind};
 use crate::recover::options::{Options, absolute};
-use crate::recover::request::{MemberTarget, RecoverRequest, SourceRequest};
 use crate::recover::sources::{Choice, Origin};
+use crate::recover::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest};
 use crate::restore::data_dir::{quota_for, token_for};
 
 /// The default revision bump. If lost revisions were reused for other changes, client caches would

@@ -4,14 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use jiff::Timestamp;
 use quorate_client::{Config, HttpEndpoint, Tls, http_get};
-use quorate_host::{CertificateInfo, TrustedCas};
+use quorate_host::{Role, TrustedCas, check_certificate};
 use quorate_installation::Kind;
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
-use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::{ParsedCertificate, WebPkiClientVerifier};
-use rustls::{CertificateError, Error};
+use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AgentError, Result};
@@ -36,12 +32,6 @@ type Chain = Vec<CertificateDer<'static>>;
 /// A member's certificates in DER, by setting. Private keys never leave their host.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub struct Certificates(BTreeMap<String, (PathBuf, Vec<Vec<u8>>)>);
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Role {
-    Server,
-    Client,
-}
 
 impl Certificates {
     /// Runs on the member's host. Also checks that each key belongs to its certificate.
@@ -199,65 +189,12 @@ fn trusted(member: &MemberSurvey, setting: &str) -> Option<(TrustedCas, String)>
     Some((TrustedCas::new(list).ok()?, format!("{} of {}", path.display(), member.setup.name())))
 }
 
-/// Verifies a certificate. The error is a phrase that follows the file name, such as "expired at …". Only faults that
-/// etcd would also reject are reported, because Go accepts some certificates that webpki does not.
 fn verify(
     chain: &[CertificateDer<'_>],
     role: Role,
     host: Option<&str>,
     (cas, issuer): (&TrustedCas, &str),
 ) -> Result<(), String> {
-    let Some((leaf, intermediates)) = chain.split_first() else { return Ok(()) };
-    let info = CertificateInfo::read(leaf).map_err(|error| format!("is invalid: {error}"))?;
-    let date = |second| Timestamp::from_second(second).unwrap_or_default();
-    if date(info.not_after) < Timestamp::now() {
-        return Err(format!("expired at {}", date(info.not_after)));
-    }
-    if date(info.not_before) > Timestamp::now() {
-        return Err(format!("is not valid before {}", date(info.not_before)));
-    }
-    if let Some(host) = host.filter(|host| !info.is_valid_for(host)) {
-        return Err(format!("is not valid for {host}"));
-    }
-    match (role, info.usage) {
-        (Role::Server, Some(usage)) if !usage.server_auth => {
-            return Err("lacks serverAuth".to_owned());
-        }
-        (Role::Client, Some(usage)) if !usage.client_auth => {
-            return Err("lacks clientAuth".to_owned());
-        }
-        _ => {}
-    }
-    if cas.verify_if_listed(leaf, UnixTime::now(), role == Role::Client).is_some() {
-        return Ok(());
-    }
-    match verify_issuer(leaf, intermediates, role, cas) {
-        Err(Error::InvalidCertificate(
-            CertificateError::UnknownIssuer | CertificateError::BadSignature,
-        )) => Err(format!("was not issued by {issuer}")),
-        _ => Ok(()),
-    }
-}
-
-fn verify_issuer(
-    leaf: &CertificateDer<'_>,
-    intermediates: &[CertificateDer<'_>],
-    role: Role,
-    cas: &TrustedCas,
-) -> Result<(), Error> {
-    let (provider, now) = (rustls::crypto::aws_lc_rs::default_provider(), UnixTime::now());
-    if role == Role::Server {
-        let (leaf, all) =
-            (ParsedCertificate::try_from(leaf)?, provider.signature_verification_algorithms.all);
-        return verify_server_cert_signed_by_trust_anchor(
-            &leaf,
-            &cas.roots,
-            intermediates,
-            now,
-            all,
-        );
-    }
-    let builder = WebPkiClientVerifier::builder_with_provider(cas.roots.clone(), provider.into());
-    let verifier = builder.build().map_err(|error| Error::General(error.to_string()))?;
-    verifier.verify_client_cert(leaf, intermediates, now).map(drop)
+    check_certificate(chain, role, host)?;
+    cas.may_have_issued(chain).then_some(()).ok_or_else(|| format!("was not issued by {issuer}"))
 }

@@ -8,9 +8,8 @@ use quorate_client::{Client, ClientError, EtcdError};
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::access::Access;
-use crate::recover::in_place::InPlace;
 use crate::recover::urls::{accepts_connections, is_loopback};
+use crate::recover::{Access, InPlace};
 use crate::restore::loopback_server::is_auth_error;
 
 /// Kept short, because every check waits this long for each lost host, which extends the outage.

@@ -6,12 +6,11 @@ use quorate_cluster::model::MemberId;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::access::Access;
 use crate::recover::host::MemberSurvey;
 use crate::recover::preflight::probe;
-use crate::recover::request::MemberTarget;
 use crate::recover::steps::member_list;
 use crate::recover::urls::moved_client_url;
+use crate::recover::{Access, MemberTarget};
 
 /// A cluster that has just confirmed its member list with a quorum.
 pub struct LiveCluster {

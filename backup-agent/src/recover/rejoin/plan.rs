@@ -14,16 +14,14 @@ use crate::error::{AgentError, Result};
 use crate::recover::access::{Access, cannot};
 use crate::recover::host::{Host, MemberSetup, MemberSurvey, Operation, STATE_DIR, Survey};
 use crate::recover::in_place::new_id;
-use crate::recover::inventory::SurvivorFacts;
-use crate::recover::options::Operator;
 use crate::recover::planner::{
     control_plane_of, describe_member, local_member, require_root, warnings,
 };
 use crate::recover::preflight::{
     check_certificates, check_data_space, check_peer_connection, probe,
 };
-use crate::recover::request::MemberTarget;
 use crate::recover::urls::is_loopback;
+use crate::recover::{MemberTarget, Operator, SurvivorFacts};
 use crate::restore::data_dir::quota_for;
 use crate::system::durable::create_private_dir;
 use crate::system::progress::print_line;
@@ -82,8 +80,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
             "To take a member out of its cluster, use `quoratectl member remove`.",
         ));
     }
-    let survey: Survey =
-        Host::Local.run(Operation::Survey { name: options.member.clone() }).await?;
+    let survey: Survey = Host::Local.run(Operation::Survey(options.member.clone())).await?;
     let member = local_member(&survey, false)?;
     if member.setup.is_embedded() {
         return Err(AgentError::refused(

@@ -11,18 +11,14 @@ use serde::{Deserialize, Serialize};
 use super::cluster::describe;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::access::Access;
 use crate::recover::afterwards::leftovers_of;
 use crate::recover::edit::{Change, Reconfiguration};
 use crate::recover::host::{
-    ControlPlane, Host, MemberSetup, Operation, STATE_DIR, held_by, kept_path,
+    Action, ControlPlane, Host, Managed, MemberSetup, STATE_DIR, held_by, kept_path,
 };
 use crate::recover::preflight::probe;
-use crate::recover::request::MemberTarget;
-use crate::recover::steps::{
-    Step, StepId, execute, finish_control_plane, member_list, resume_control_plane, retry,
-    wait_for_edits,
-};
+use crate::recover::steps::{Step, StepId, execute, member_list, retry};
+use crate::recover::{Access, MemberTarget};
 use crate::system::durable::write_atomic;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
@@ -135,19 +131,23 @@ impl Rejoin {
             let what = format!("{} is a voter already", self.member.name());
             return Err(AgentError::refused(what, "Run `quorate-backup-agent rejoin` to finish."));
         }
-        let (id, member) = (self.id.clone(), self.member.clone());
-        let changes = self.reconfiguration(&self.remaining)?;
-        print_line(
-            &Host::Local.change(Operation::Revert { id, member: member.clone(), changes }).await?,
-        );
+        print_line(&self.change(Action::Revert(self.reconfiguration(&self.remaining)?)).await?);
         if let Some(learner) = &added {
             print_line(&Run { rejoin: self, access, wait }.remove(learner).await?);
         }
-        print_line(&Host::Local.change(Operation::Release { member }).await?);
+        print_line(&self.change(Action::Release).await?);
         if let Some(control_plane) = &self.control_plane {
-            resume_control_plane(&Host::Local, control_plane).await?;
+            control_plane.start(&Host::Local, None).await?;
         }
         std::fs::remove_file(plan_file()).map_err(AgentError::io("remove", &plan_file()))
+    }
+
+    fn managed(&self) -> Managed<'_> {
+        Managed { host: Host::Local, id: &self.id, member: &self.member }
+    }
+
+    async fn change(&self, action: Action) -> Result<String> {
+        self.managed().change(action).await
     }
 
     /// A joining member must list exactly the cluster's members.
@@ -195,32 +195,24 @@ impl<'a> Run<'a> {
     fn leave(self) -> Vec<Step<'a>> {
         let Rejoin { id, member, control_plane, removed, remaining, .. } = self.rejoin;
         let (name, commands) = (member.name(), member.supervisor().commands());
-        let on_host = |step, title: String, operation| {
-            Step::new(step, title, "", Host::Local.change(operation))
-        };
-        let stop_kubernetes = control_plane.clone().map(|control_plane| {
-            let title = "stop the Kubernetes control plane on this host".to_owned();
-            on_host(StepId::StopKubernetes, title, Operation::StopControlPlane { control_plane })
-        });
-        let stop = Operation::Stop { id: id.clone(), member: member.clone() };
-        let stop = on_host(StepId::Stop, format!("stop {name}: {}", commands.stop), stop);
-        let edit =
-            Step::new(StepId::Edit, "wait for any edits that only you can make", "", async move {
-                let edits = self.rejoin.reconfiguration(remaining)?;
-                wait_for_edits(&Host::Local, member, &edits, self.waiting("your edits")).await?;
-                Ok("the settings are ready".to_owned())
-            });
-        let removals = removed.iter().map(|old| {
-            let title =
-                format!("remove member {} from the cluster; this cannot be undone", describe(old));
-            Step::new(StepId::Remove(old.id.clone()), title, "", self.remove(old)).brief("{}")
-        });
+        let mut steps = Vec::from_iter(control_plane.iter().map(|control_plane| {
+            let title = "stop the Kubernetes control plane on this host";
+            Step::new(StepId::StopKubernetes, title, "", control_plane.stop(&Host::Local))
+        }));
+        let (title, stop) =
+            (format!("stop {name}: {}", commands.stop), self.rejoin.change(Action::Stop));
+        steps.push(Step::new(StepId::Stop, title, "", stop).brief(format!("stopped {name}")));
+        let edit = async move { self.edits(remaining).await.map(|_| "they are ready".to_owned()) };
+        steps.push(Step::new(StepId::Edit, "wait for any edits that only you can make", "", edit));
+        steps.extend(removed.iter().map(|old| {
+            let title = format!("remove member {}; this cannot be undone", describe(old));
+            Step::new(StepId::OfMember(format!("remove-{}", old.id)), title, "", self.remove(old))
+                .brief("{}")
+        }));
         let title = format!("move the old data to {}", kept_path(id, member).display());
-        let set_aside =
-            Operation::SetAside { id: id.clone(), member: member.clone(), log_end: None };
-        let first =
-            stop_kubernetes.into_iter().chain([stop.brief(format!("stopped {name}")), edit]);
-        first.chain(removals).chain([on_host(StepId::SetAside, title, set_aside)]).collect()
+        let set_aside = self.rejoin.change(Action::SetAside(None));
+        steps.push(Step::new(StepId::SetAside, title, "", set_aside));
+        steps
     }
 
     fn join(self) -> Vec<Step<'a>> {
@@ -232,18 +224,12 @@ impl<'a> Run<'a> {
         let mut steps = vec![
             Step::new(StepId::AddLearner, format!("add {name} at {peers} as a learner"), "", add),
             Step::new(StepId::StartFirst, start, "", self.start()).brief("started it as a learner"),
-            Step::new(
-                StepId::Join(name.to_owned()),
-                "promote it once it has caught up",
-                "",
-                self.promote(),
-            )
-            .brief("promoted it"),
+            Step::new(StepId::join(name), "promote it once it has caught up", "", self.promote())
+                .brief("promoted it"),
         ];
         steps.extend(control_plane.iter().map(|control_plane| {
             let title = "start the API server, then the controllers, and restart the kubelet";
-            let run =
-                finish_control_plane(&Host::Local, control_plane, self.waiting("the API server"));
+            let run = control_plane.start(&Host::Local, Some(self.waiting("the API server")));
             Step::new(StepId::StartKubernetes, title, "", run).brief("started the control plane")
         }));
         steps
@@ -271,17 +257,20 @@ impl<'a> Run<'a> {
         retry(waiting, async || Ok(membership.ensure_learner(urls).await?)).await
     }
 
+    /// Returns once those of the edits are made that are left to the operator.
+    async fn edits(self, others: &[MemberFacts]) -> Result<Reconfiguration> {
+        let edits = self.rejoin.reconfiguration(others)?;
+        self.rejoin.managed().wait_for_edits(&edits, self.waiting("your edits")).await?;
+        Ok(edits)
+    }
+
+    /// Lists the members again, because they may have changed since the plan was made.
     async fn start(self) -> Result<String> {
-        let Rejoin { id, member, .. } = self.rejoin;
+        let own = MemberTarget::of(&self.rejoin.member);
         let mut others = self.rejoin.members(self.access).await?;
-        others.retain(|other| !MemberTarget::of(member).shares_peer_url(&other.peer_urls));
-        let changes = self.rejoin.reconfiguration(&others)?;
-        // Members may have changed while the operator was editing.
-        wait_for_edits(&Host::Local, member, &changes, self.waiting("your edits")).await?;
-        Host::Local
-            .change(Operation::Configure { id: id.clone(), member: member.clone(), changes })
-            .await?;
-        Host::Local.change(Operation::Start { member: member.clone() }).await
+        others.retain(|other| !own.shares_peer_url(&other.peer_urls));
+        self.rejoin.change(Action::Configure(self.edits(&others).await?)).await?;
+        self.rejoin.change(Action::Start).await
     }
 
     async fn promote(self) -> Result<String> {

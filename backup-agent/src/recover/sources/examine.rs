@@ -8,10 +8,8 @@ use super::source::{Origin, Source, Trust, stored_revision};
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::selector;
 use crate::recover::host::{Host, Operation};
-use crate::recover::inventory::SurvivorFacts;
 use crate::recover::preflight::check_scratch_space;
-use crate::recover::request::Tail;
-use crate::recover::survivor::Exported;
+use crate::recover::{Exported, SurvivorFacts, Tail};
 use crate::resolve::{Request, Target, materialize};
 use crate::snapshot::{SnapshotContent, SnapshotHistory, inspect};
 use crate::system::spool::Spool;
@@ -129,10 +127,10 @@ impl Survivor {
     ) -> Result<Examined> {
         // A dry run may be made in a read-only directory.
         let spool = Spool::open(scratch).or_else(|_| Spool::open(&std::env::temp_dir()))?;
-        let (file, size_bytes) = (spool.path().join("snapshot.db"), self.facts.size_bytes);
-        check_scratch_space(spool.path().parent().unwrap_or(scratch), size_bytes)?;
+        let (file, size) = (spool.path().join("snapshot.db"), self.facts.size_bytes);
+        check_scratch_space(spool.path().parent().unwrap_or(scratch), size)?;
         let (path, wal_dir) = (self.path.clone(), self.wal_dir.clone());
-        let operation = Operation::Export { path, wal_dir, tail, size_bytes, backup };
+        let operation = Operation::Export { path, wal_dir, tail, size, backup };
         let exported = self.host.run_with_output(operation, Some(&file)).await?;
         let inspected = Inspected { content: inspect(&file).await?, compared: None };
         Ok(Examined { spool, exported, inspected, timeline: None, objection: None })

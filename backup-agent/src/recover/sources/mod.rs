@@ -12,5 +12,5 @@ mod source;
 pub use choose::{Candidates, Choice, choose, inventory_of};
 pub use examine::{Examined, Inspected, Survivor};
 pub use history::{History, USE_THE_STORE};
-pub use ranking::{Comparison, Unreadable, age};
+pub use ranking::{Comparison, Unreadable};
 pub use source::{Origin, Source, stored_revision};

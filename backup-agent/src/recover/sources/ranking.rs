@@ -7,10 +7,10 @@ use std::cmp::Reverse;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
+use quorate_cluster::text::ago;
 use serde::Serialize;
 
 use super::source::{Origin, Source, Trust};
-use crate::recover::plan::duration;
 
 /// All sources, the recommended one first.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -96,7 +96,7 @@ impl Comparison {
             }
             (Some(_), _) if missing <= 0 => return "no known loss".to_owned(),
             (Some(_), _) => return revisions(missing),
-            (None, Some(at)) => format!("the last {}", age(at, now)),
+            (None, Some(at)) => format!("writes since {}", ago(at, now)),
             (None, None) => "an unknown time".to_owned(),
         };
         if missing > 0 { format!("{since}, {}", revisions(missing)) } else { since }
@@ -105,11 +105,6 @@ impl Comparison {
 
 fn revisions(n: i64) -> String {
     if n == 1 { "up to 1 revision".to_owned() } else { format!("up to {n} revisions") }
-}
-
-/// Formats the time since `at`.
-pub fn age(at: Timestamp, now: Timestamp) -> String {
-    duration(now.duration_since(at).as_secs().max(0))
 }
 
 #[cfg(test)]
@@ -161,7 +156,7 @@ mod tests {
         assert_eq!(compared.loss(&late, now()), "no known loss");
         assert_eq!(
             compared.loss(&compared.sources[2], now()),
-            "the last 1 h 0 min, up to 25 revisions"
+            "writes since 60m ago, up to 25 revisions"
         );
         // The log with the later term may have entries that the longer log lacks.
         assert_eq!(compared.beyond(&long), 860);

@@ -1,8 +1,6 @@
 //! The checks against split brain. One old member is harmless, because the cluster ID changes. A
 //! majority of them forms the old cluster again, and a lost host may boot at any time.
 
-use std::time::Duration;
-
 use futures::future::{join, join_all};
 use quorate_cluster::membership::is_majority;
 use quorate_etcd_files::snapfile::SnapshotFile;
@@ -12,16 +10,12 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::MemberFacts;
-use crate::recover::in_place::InPlace;
-use crate::recover::inventory::Inventory;
-use crate::recover::preflight::{Administrators, check_lost, returned_members};
+use crate::recover::preflight::{Administrators, check_lost, responds, returned_members};
 use crate::recover::sources::stored_revision;
-use crate::recover::urls::accepts_connections;
-use crate::recover::workspace::Workspace;
+use crate::recover::{InPlace, Inventory, Workspace};
 use crate::snapshot::file_error;
 use crate::system::progress::print_line;
 
-const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 const HEALTH: [&str; 1] = ["etcdctl endpoint health --cluster   # must fail everywhere"];
 
 pub fn all_stopped(workspace: &Workspace) -> Step<'_> {
@@ -41,11 +35,7 @@ pub fn all_stopped(workspace: &Workspace) -> Step<'_> {
 }
 
 async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
-    let probes = members.iter().map(|member| async move {
-        let urls = member.peer_urls.iter().chain(&member.client_urls);
-        let answers = join_all(urls.map(|url| accepts_connections(url, PROBE_TIMEOUT))).await;
-        answers.contains(&true).then_some(member)
-    });
+    let probes = members.iter().map(async |member| responds(member).await.then_some(member));
     let alive: Vec<_> = join_all(probes).await.into_iter().flatten().collect();
     if alive.is_empty() {
         return Ok(format!("none of {} members responds", members.len()));

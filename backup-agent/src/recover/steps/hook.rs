@@ -9,9 +9,8 @@ use super::serving::{self, is_running};
 use super::{Step, join};
 use crate::error::{AgentError, Result};
 use crate::recover::left_running::LeftRunning;
-use crate::recover::request::RecoverRequest;
 use crate::recover::urls::listen_urls;
-use crate::recover::workspace::Workspace;
+use crate::recover::{RecoverRequest, Workspace};
 use crate::system::progress::print_line;
 
 const HOOK_TIMEOUT: Duration = Duration::from_secs(300);

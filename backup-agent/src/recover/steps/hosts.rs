@@ -8,13 +8,10 @@ use futures::future::{join as both, join_all};
 use super::fence::reject_old_quorum;
 use super::{Step, StepId, join, serving, source};
 use crate::error::{AgentError, Result};
-use crate::recover::edit::Reconfiguration;
-use crate::recover::host::{Host, MemberSetup, Operation, kept_path};
-use crate::recover::in_place::InPlace;
-use crate::recover::inventory::SurvivorFacts;
+use crate::recover::host::{Action, Managed, Operation, kept_path};
 use crate::recover::preflight::probe;
 use crate::recover::urls::accepts_connections;
-use crate::recover::workspace::Workspace;
+use crate::recover::{InPlace, SurvivorFacts, Workspace};
 use crate::system::durable::write_atomic;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
@@ -40,8 +37,9 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
         let mut done = Vec::new();
         for (host, member) in in_place.members() {
             // A member that had founded a separate cluster would accept writes from the clients.
-            let member = if host.is_standalone { member.kept_stopped() } else { member.clone() };
-            done.push(workspace.change(host, Operation::Release { member }).await?);
+            let member = &if host.is_standalone { member.kept_stopped() } else { member.clone() };
+            let own = Managed { host: workspace.host(host), id: &in_place.id, member };
+            done.push(own.change(Action::Release).await?);
         }
         Ok(done.join(", "))
     })
@@ -49,9 +47,8 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
 
 /// The survivors are read again, because they may have had a quorum since the plan was made.
 async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
-    let stops = in_place.members().map(|(host, member)| {
-        workspace.change(host, Operation::Stop { id: in_place.id.clone(), member: member.clone() })
-    });
+    let stops = (0..in_place.members().count())
+        .map(async |index| workspace.member(in_place, index).change(Action::Stop).await);
     join_all(stops).await.into_iter().try_for_each(|stopped| stopped.map(drop))?;
     let (fenced, ends) =
         both(reject_old_quorum(workspace, in_place), read_log_ends(workspace, in_place)).await;
@@ -116,79 +113,45 @@ pub fn set_aside<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a
 }
 
 pub fn start_first<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
-    let (host, member) = in_place.member(0);
     let step = serving::start_first(workspace, async {
         // This is the last chance to prevent two clusters from accepting writes.
         reject_old_quorum(workspace, in_place).await?;
-        configure(workspace, in_place, 0).await?;
-        workspace.change(host, Operation::Start { member: member.clone() }).await?;
-        Ok(Some(member.supervisor().commands().log))
+        let first = workspace.member(in_place, 0);
+        first.change(Action::Configure(in_place.reconfiguration(&workspace.request, 0)?)).await?;
+        first.change(Action::Start).await?;
+        Ok(Some(first.member.supervisor().commands().log))
     });
-    let stop = Operation::Stop { id: in_place.id.clone(), member: member.clone() };
     let step = step.equivalent([start_command(in_place, 0)]).recheck(wait_for_quorum(workspace));
-    step.undo("it is stopped", workspace.change(host, stop))
+    step.undo("it is stopped", async { workspace.member(in_place, 0).change(Action::Stop).await })
 }
 
 pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -> Step<'a> {
-    let (host, member) = in_place.member(index);
+    let (host, own) = (in_place.member(index).0, workspace.member(in_place, index));
     let commands = vec![move_command(in_place, index), start_command(in_place, index)];
     let step = join::join(workspace, index, commands, async move |has_started| {
         // `rejoin` may have started it, so its data must not be moved aside.
         if !has_started {
             move_data(workspace, in_place, index).await?;
-            let changes = configure(workspace, in_place, index).await?;
-            let waiting = workspace.waiting(format!("the edits on {}", host.label()));
-            wait_for_edits(&workspace.host(host), member, &changes, waiting).await?;
+            let edits = in_place.reconfiguration(&workspace.request, index)?;
+            own.wait_for_edits(&edits, workspace.waiting("your edits".into())).await?;
+            own.change(Action::Configure(edits)).await?;
         }
-        workspace.change(host, Operation::Start { member: member.clone() }).await?;
-        Ok(Some(host.command(&member.supervisor().commands().log)))
+        own.change(Action::Start).await?;
+        Ok(Some(host.command(&own.member.supervisor().commands().log)))
     });
     // A rollback abandons the whole new cluster, so the member need not be removed from it.
     step.undo(REVERT, revert(workspace, in_place, index))
 }
 
-/// Shows the edits that only the operator can make, and waits for them.
-pub async fn wait_for_edits(
-    host: &Host,
-    member: &MemberSetup,
-    edits: &Reconfiguration,
-    mut waiting: Waiting,
-) -> Result<()> {
-    let check = Operation::IsEdited { member: member.clone(), changes: edits.by_hand.clone() };
-    if edits.by_hand.is_empty() || host.run(check.clone()).await? {
-        return Ok(());
-    }
-    print_line(&format!("Change these settings of {} now, but do not start it:", member.name()));
-    edits.instructions(member).iter().for_each(|line| print_line(line));
-    while !host.run::<bool>(check.clone()).await? {
-        waiting.pause("they are not saved yet").await?;
-    }
-    Ok(())
-}
-
 async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
-    let (host, member) = in_place.member(index);
-    let log_end = saved_log_ends(workspace).remove(member.name());
-    let log_end = log_end.filter(|_| !workspace.request.is_later_lost);
-    let (id, member) = (in_place.id.clone(), member.clone());
-    workspace.change(host, Operation::SetAside { id, member, log_end }).await
-}
-
-async fn configure(
-    workspace: &Workspace,
-    in_place: &InPlace,
-    index: usize,
-) -> Result<Reconfiguration> {
-    let (host, member) = in_place.member(index);
-    let (id, changes) = (in_place.id.clone(), in_place.reconfiguration(&workspace.request, index)?);
-    let operation = Operation::Configure { id, member: member.clone(), changes: changes.clone() };
-    workspace.change(host, operation).await.map(|_| changes)
+    let own = workspace.member(in_place, index);
+    let log_end = saved_log_ends(workspace).remove(own.member.name());
+    own.change(Action::SetAside(log_end.filter(|_| !workspace.request.is_later_lost))).await
 }
 
 async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
-    let (host, member) = in_place.member(index);
-    let (id, changes) = (in_place.id.clone(), in_place.reconfiguration(&workspace.request, index)?);
-    workspace.change(host, Operation::Revert { id, member: member.clone(), changes }).await
+    let edits = in_place.reconfiguration(&workspace.request, index)?;
+    workspace.member(in_place, index).change(Action::Revert(edits)).await
 }
 
 fn move_command(in_place: &InPlace, index: usize) -> String {

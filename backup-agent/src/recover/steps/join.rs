@@ -12,8 +12,7 @@ use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::access::cannot;
 use crate::recover::preflight::responds;
-use crate::recover::request::{MemberTarget, Mode};
-use crate::recover::workspace::Workspace;
+use crate::recover::{MemberTarget, Mode, Workspace};
 use crate::restore::loopback_server::is_auth_error;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
@@ -67,7 +66,7 @@ pub fn join<'a>(
     let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
     let etcdctl = format!("etcdctl --endpoints {endpoint} member");
     let step = Step::new(
-        StepId::Join(name.clone()),
+        StepId::join(name),
         format!("add {name} as a learner, start it empty, promote it"),
         "it is a voter and has caught up with the leader",
         add(workspace, member, start),

@@ -5,25 +5,16 @@ use futures::future::join_all;
 
 use super::{Step, StepId};
 use crate::error::Result;
-use crate::recover::host::{Commands, ControlPlane, Host, Operation};
-use crate::recover::in_place::InPlace;
-use crate::recover::workspace::Workspace;
-use crate::system::waiting::Waiting;
+use crate::recover::host::{Commands, ControlPlane};
+use crate::recover::{HostPlan, InPlace, Workspace};
 
 pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<'a>> {
-    let step = Step::new(
-        StepId::StopKubernetes,
-        format!("stop the Kubernetes control plane on {}", labels(in_place)?),
-        "the API servers, controller managers and schedulers have exited",
-        stop_all(workspace, in_place),
-    );
+    let title = format!("stop the Kubernetes control plane on {}", labels(in_place)?);
+    let check = "the API servers, controller managers and schedulers have exited";
+    let step = Step::new(StepId::StopKubernetes, title, check, stop_all(workspace, in_place));
     let step = step.equivalent(commands(in_place, |commands| commands.stop));
-    Some(step.brief("stopped the control plane").undo("the manifests are moved back", async {
-        for (host, control_plane) in in_place.control_planes() {
-            resume_control_plane(&workspace.host(host), control_plane).await?;
-        }
-        Ok("the manifests are back".into())
-    }))
+    let undo = on_all(in_place, async |host, own| own.start(&workspace.host(host), None).await);
+    Some(step.brief("stopped the control plane").undo("the manifests are moved back", undo))
 }
 
 pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<'a>> {
@@ -32,15 +23,10 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
         StepId::StartKubernetes,
         format!("start the API server, then the controllers, and restart the kubelet on {hosts}"),
         "every API server passes /readyz",
-        async {
-            let started = in_place.control_planes().map(|(host, control_plane)| async {
-                let waiting = workspace.waiting(format!("the API server on {}", host.label()));
-                let done =
-                    finish_control_plane(&workspace.host(host), control_plane, waiting).await;
-                Ok(format!("{}: {}", host.label(), done?))
-            });
-            Ok(join_all(started).await.into_iter().collect::<Result<Vec<_>>>()?.join("; "))
-        },
+        on_all(in_place, async |host, own| {
+            let waiting = workspace.waiting(format!("the API server on {}", host.label()));
+            own.start(&workspace.host(host), Some(waiting)).await
+        }),
     );
     let kubelets = in_place.control_planes();
     let kubelets = kubelets.map(|(host, _)| host.command("systemctl try-restart kubelet"));
@@ -50,40 +36,15 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
 }
 
 async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
-    let stops = in_place.control_planes().map(|(host, control_plane)| {
-        workspace.change(host, Operation::StopControlPlane { control_plane: control_plane.clone() })
-    });
-    join_all(stops).await.into_iter().try_for_each(|stopped| stopped.map(drop))?;
-    Ok("the control plane is stopped".into())
+    on_all(in_place, async |host, own| own.stop(&workspace.host(host)).await).await
 }
 
-/// Starts the API server, then the controllers, and checks that the API still answers.
-pub async fn finish_control_plane(
-    host: &Host,
-    control_plane: &ControlPlane,
-    mut waiting: Waiting,
+async fn on_all(
+    in_place: &InPlace,
+    act: impl AsyncFn(&HostPlan, &ControlPlane) -> Result<String>,
 ) -> Result<String> {
-    let own = || control_plane.clone();
-    let mut done = String::new();
-    for start in [
-        Operation::StartApiServer { control_plane: own() },
-        Operation::StartControllers { control_plane: own() },
-    ] {
-        done = host.change(start).await?;
-        let probe = Operation::ProbeApiServer { control_plane: own() };
-        while let Some(problem) = host.run::<Option<String>>(probe.clone()).await? {
-            waiting.pause(&problem).await?;
-        }
-    }
-    Ok(format!("the API answers, and {done}"))
-}
-
-/// For a rollback. The old cluster may have no quorum, so the API server is not awaited.
-pub async fn resume_control_plane(host: &Host, control_plane: &ControlPlane) -> Result<()> {
-    host.change(Operation::StartApiServer { control_plane: control_plane.clone() }).await?;
-    host.change(Operation::StartControllers { control_plane: control_plane.clone() })
-        .await
-        .map(drop)
+    let done = join_all(in_place.control_planes().map(|(host, own)| act(host, own))).await;
+    done.into_iter().try_fold(String::new(), |_, done| done)
 }
 
 /// `None` if no host has a control plane.

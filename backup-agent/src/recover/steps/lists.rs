@@ -1,9 +1,7 @@
 //! The steps of each mode, in order. A step that does not apply to a request is `None`.
 
 use super::{Step, fence, hook, hosts, join, kubernetes, restore, source, store};
-use crate::recover::in_place::InPlace;
-use crate::recover::request::Mode;
-use crate::recover::workspace::Workspace;
+use crate::recover::{InPlace, Mode, Workspace};
 
 pub fn steps_of(workspace: &Workspace) -> Vec<Step<'_>> {
     let steps = match workspace.request.mode() {

@@ -8,11 +8,7 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::selector;
 use crate::recover::host::{Host, MemberSetup, Operation, word};
-use crate::recover::in_place::HostPlan;
-use crate::recover::inventory::{BackupFacts, Inventory};
-use crate::recover::request::{SourceRequest, Tail};
-use crate::recover::survivor::Exported;
-use crate::recover::workspace::Workspace;
+use crate::recover::{BackupFacts, Exported, HostPlan, Inventory, SourceRequest, Tail, Workspace};
 use crate::resolve::{Request, Target, materialize};
 use crate::snapshot::{SnapshotContent, compare};
 use crate::system::durable::seal_file;
@@ -112,9 +108,9 @@ pub fn rescue<'a>(
     let host = owner.map_or(Host::Local, |(host, _)| workspace.host(host));
     let owner = owner.map(|(_, member)| format!(" of {}", member.name())).unwrap_or_default();
     let with_tail = if *tail == Tail::Keep { " --with-tail" } else { "" };
-    let (wal_dir, size_bytes) = (wal_dir.clone(), workspace.inventory.size_bytes());
+    let (wal_dir, size) = (wal_dir.clone(), workspace.inventory.size_bytes());
     let operation =
-        Operation::Export { path: path.clone(), wal_dir, tail: *tail, size_bytes, backup: None };
+        Operation::Export { path: path.clone(), wal_dir, tail: *tail, size, backup: None };
     let step = Step::new(
         StepId::Rescue,
         format!(

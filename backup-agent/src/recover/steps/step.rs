@@ -3,12 +3,13 @@
 use std::fmt;
 
 use futures::future::{FutureExt, LocalBoxFuture};
-use serde::{Serialize, Serializer};
+use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
 
 /// The names are stored in journals, so they never change.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
 pub enum StepId {
     Fetch,
     ReadFile,
@@ -19,12 +20,10 @@ pub enum StepId {
     Compare,
     PrepareSnapshot,
     Edit,
-    Remove(String),
     SetAside,
     Restore,
     AddLearner,
     StartFirst,
-    Join(String),
     Confirm,
     StartKubernetes,
     OldMembers,
@@ -34,40 +33,20 @@ pub enum StepId {
     Finish,
     /// Not a step: marks the rollback of an in-place recovery.
     Rollback,
+    /// `join-NAME` or `remove-ID`.
+    #[serde(untagged)]
+    OfMember(String),
+}
+
+impl StepId {
+    pub fn join(name: &str) -> Self {
+        Self::OfMember(format!("join-{name}"))
+    }
 }
 
 impl fmt::Display for StepId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Fetch => "fetch",
-            Self::ReadFile => "read-file",
-            Self::Fence => "fence",
-            Self::StopKubernetes => "stop-kubernetes",
-            Self::Stop => "stop",
-            Self::Rescue => "rescue",
-            Self::Compare => "compare",
-            Self::PrepareSnapshot => "prepare-snapshot",
-            Self::Edit => "edit",
-            Self::Remove(id) => return write!(f, "remove-{id}"),
-            Self::SetAside => "set-aside",
-            Self::Restore => "restore",
-            Self::AddLearner => "add-learner",
-            Self::StartFirst => "start-first",
-            Self::Join(name) => return write!(f, "join-{name}"),
-            Self::Confirm => "confirm",
-            Self::StartKubernetes => "start-kubernetes",
-            Self::OldMembers => "old-members",
-            Self::Keep => "keep",
-            Self::Backup => "backup",
-            Self::Finish => "finish",
-            Self::Rollback => "rollback",
-        })
-    }
-}
-
-impl Serialize for StepId {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
+        self.serialize(f)
     }
 }
 

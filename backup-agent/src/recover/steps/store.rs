@@ -9,10 +9,8 @@ use crate::format::import_facts::is_imported;
 use crate::format::manifest::Source;
 use crate::format::packing::Packing;
 use crate::format::timeline_name::cluster_of;
-use crate::recover::inventory::{Inventory, SurvivorFacts};
-use crate::recover::request::{SourceRequest, Tail};
 use crate::recover::sources::{History, USE_THE_STORE, stored_revision};
-use crate::recover::workspace::Workspace;
+use crate::recover::{Inventory, SourceRequest, SurvivorFacts, Tail, Workspace};
 use crate::store::SnapshotStore;
 use crate::system::progress::print_line;
 

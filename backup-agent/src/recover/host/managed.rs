@@ -1,0 +1,67 @@
+//! A member or a control plane, on whichever host it runs.
+
+use super::kubernetes::ControlPlaneAction::{Probe, StartApiServer, StartControllers, Stop};
+use super::{Action, ControlPlane, Host, MemberSetup, Operation};
+use crate::error::Result;
+use crate::recover::edit::Reconfiguration;
+use crate::system::progress::print_line;
+use crate::system::waiting::Waiting;
+
+pub struct Managed<'a> {
+    pub host: Host,
+    /// The recovery's ID.
+    pub id: &'a str,
+    pub member: &'a MemberSetup,
+}
+
+impl Managed<'_> {
+    fn operation(&self, action: Action) -> Operation {
+        Operation::Member { id: self.id.to_owned(), member: self.member.clone(), action }
+    }
+
+    /// Returns what it did.
+    pub async fn change(&self, action: Action) -> Result<String> {
+        self.host.run(self.operation(action)).await
+    }
+
+    /// Shows the edits that only the operator can make, and waits for them.
+    pub async fn wait_for_edits(
+        &self,
+        edits: &Reconfiguration,
+        mut waiting: Waiting,
+    ) -> Result<()> {
+        let check = self.operation(Action::IsEdited(edits.by_hand.clone()));
+        if edits.by_hand.is_empty() || self.host.run(check.clone()).await? {
+            return Ok(());
+        }
+        let (name, lines) = (self.member.name(), edits.instructions(self.member).join("\n"));
+        print_line(&format!("Change these settings of {name} now, but do not start it:\n{lines}"));
+        while !self.host.run::<bool>(check.clone()).await? {
+            waiting.pause("they are not saved yet").await?;
+        }
+        Ok(())
+    }
+}
+
+impl ControlPlane {
+    pub async fn stop(&self, host: &Host) -> Result<String> {
+        host.run::<Option<String>>(Operation::ControlPlane(self.clone(), Stop)).await?;
+        Ok("the control plane is stopped".into())
+    }
+
+    /// Starts the API server, then the controllers. With `waiting`, the API must answer after each. A
+    /// rollback does not wait, because the old cluster may have no quorum.
+    pub async fn start(&self, host: &Host, mut waiting: Option<Waiting>) -> Result<String> {
+        let run =
+            |action| host.run::<Option<String>>(Operation::ControlPlane(self.clone(), action));
+        for start in [StartApiServer, StartControllers] {
+            run(start).await?.iter().for_each(|problem| print_line(&format!("Warning: {problem}")));
+            while let Some(waiting) = &mut waiting
+                && let Some(problem) = run(Probe).await?
+            {
+                waiting.pause(&problem).await?;
+            }
+        }
+        Ok("the control plane is started".into())
+    }
+}
