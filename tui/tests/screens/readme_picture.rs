@@ -51,11 +51,15 @@ fn replayed(recording: &Path) -> App {
     app
 }
 
-/// Every screen can be drawn from a recording of release f015747.
+/// Every screen can be drawn from the recordings of earlier releases.
 #[test]
-fn a_released_recording_is_drawn() {
-    let path = testbed::repository().join("testing/released/f015747/dashboard-recording.gz");
-    let mut session = Session::from(replayed(&path));
+fn released_recordings_are_drawn() {
+    ["f015747", "51b29e9"].into_iter().for_each(assert_is_drawn);
+}
+
+fn assert_is_drawn(release: &str) {
+    let dir = testbed::repository().join("testing/released").join(release);
+    let mut session = Session::from(replayed(&dir.join("dashboard-recording.gz")));
     assert!(session.text().contains(" alive, can lose "), "{}", session.text());
     for keys in ["3", "9", "2", "1\n"] {
         session = session.press(keys);

@@ -6,4 +6,5 @@ mod guards;
 mod mistakes;
 mod operator;
 mod rancher;
+mod released;
 mod user_setups;
