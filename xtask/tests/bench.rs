@@ -45,7 +45,7 @@ fn the_default_phases_are_measured() {
 }
 
 #[test]
-#[ignore = "runs with --full"]
+#[ignore = "a benchmark"]
 fn the_api_server_phases_are_measured() {
     let medians = bench(&["--only=api-create,api-list"]);
     assert!(value(&medians, "api-create", "syncs") > 0.0);
@@ -53,7 +53,7 @@ fn the_api_server_phases_are_measured() {
 }
 
 #[test]
-#[ignore = "runs with --full"]
+#[ignore = "a benchmark"]
 fn the_slow_disk_limits_the_update_rate() {
     let medians = bench(&["--only=slow-disk", "--disk-throughput=25", "--p99-limit=500"]);
     assert!(value(&medians, "slow-disk", "p50") > 5.0);

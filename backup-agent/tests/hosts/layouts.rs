@@ -10,7 +10,7 @@ use testbed::{Version, reference, wait_for};
 use super::quorate_server;
 
 #[test]
-#[ignore = "runs with --full; the recovery tests use every layout too"]
+#[ignore = "starts twelve clusters; the recovery tests use every layout too"]
 fn every_layout_runs_every_server() -> Result<()> {
     let releases = [Version::V3_5_1, Version::V3_6_18, Version::V3_7_4];
     for server in
@@ -25,7 +25,7 @@ fn every_layout_runs_every_server() -> Result<()> {
 }
 
 #[test]
-#[ignore = "runs with --full; the recovery tests use every layout too"]
+#[ignore = "starts twelve clusters; the recovery tests use every layout too"]
 fn every_hand_written_layout_runs_every_server() -> Result<()> {
     let releases = [Version::V3_5_1, Version::V3_7_4].map(|version| reference(version, "etcd"));
     for server in [quorate_server()].into_iter().chain(releases) {

@@ -22,9 +22,6 @@ use side::{Ports, Security, Side, program, quorate_server};
 use std::path::PathBuf;
 use std::sync::Arc;
 
-/// Attempts per script if one side times out, because other tests may be loading the host.
-const ATTEMPTS_MAX: usize = 3;
-
 /// Normalizes a run by removing the intentional differences.
 type Rules = fn(&Invocation, Run) -> Run;
 
@@ -37,17 +34,11 @@ fn compare_with(invocations: &[Invocation], sides: [Side; 2], rules: Rules) {
     must_agree(|| differing(invocations, &sides, rules));
 }
 
-/// Runs a comparison, and retries if the only differences are one-sided timeouts.
-fn must_agree(compare: impl Fn() -> Difference) {
-    for attempt in 1.. {
-        let report = compare();
-        if report.text.is_empty() {
-            return;
-        }
-        let is_last = attempt == ATTEMPTS_MAX || !report.only_timeouts;
-        assert!(!is_last, "outputs differ:\n{}", report.text);
-        println!("retrying, because only one side timed out:\n{}", report.text);
-    }
+/// Runs a comparison. `cargo xtask test` retries one that is inconclusive.
+fn must_agree(compare: impl FnOnce() -> Difference) {
+    let Difference { text, only_timeouts } = compare();
+    let note = if only_timeouts { "inconclusive, because only one side timed out" } else { "" };
+    assert!(text.is_empty(), "outputs differ:\n{text}\n{note}");
 }
 
 struct Difference {
@@ -157,7 +148,7 @@ macro_rules! scripts {
             }
 
             #[test]
-            #[ignore = "full runs only: the script already runs against another server"]
+            #[ignore = "runs with --full: the script already runs against another server"]
             fn $full() {
                 crate::$full(SCRIPT);
             }

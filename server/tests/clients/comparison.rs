@@ -1,7 +1,7 @@
 //! Runs a client program against Quorate and etcd, and compares its output.
 //!
-//! The output against etcd is deterministic, so it is cached next to the program and CI uses the cache. If Quorate's output
-//! differs from the cached one, and always in a full test run, the program runs against both servers concurrently.
+//! The output against etcd is deterministic, so it is cached next to the program and CI uses the cache. After a failure,
+//! and always in a full test run, the program runs against both servers concurrently.
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
@@ -11,29 +11,15 @@ use testbed::{Client, reference, thorough};
 
 use super::fixture::{self, ProgramOutput};
 
-/// The number of attempts, each on fresh clusters. The programs use all three members, so a check occasionally fails because
-/// a member lags. That happens with etcd too. A real bug fails every attempt.
-const TRIES: usize = 3;
-
-/// Fails unless every check succeeds on both servers with the same output.
+/// Fails unless every check succeeds on both servers with the same output. `cargo xtask test` retries this failure.
 pub fn compare(client: Client) {
-    if let Some(known) = ProgramOutput::load_cached(client).filter(|_| thorough(true, false)) {
-        let ours = fixture::run(client, ours());
-        match check_outputs(client, &ours, &known) {
-            Ok(()) => return,
-            Err(report) => {
-                println!("retrying against a running etcd after this failure:\n{report}")
-            }
-        }
-    }
-    for _ in 1..TRIES {
-        match try_once(client) {
-            Ok(()) => return,
-            Err(report) => println!("retrying after this failure:\n{report}"),
-        }
-    }
-    if let Err(report) = try_once(client) {
-        panic!("{report}");
+    let result = match ProgramOutput::load_cached(client).filter(|_| thorough(true, false)) {
+        Some(known) => check_outputs(client, &fixture::run(client, ours()), &known),
+        None => compare_with_running_etcd(client),
+    };
+    if let Err(report) = result {
+        let _ = ProgramOutput::file(client).map(fs::remove_file);
+        panic!("{report}\nthe client's checks failed or differ");
     }
 }
 
@@ -41,7 +27,7 @@ fn ours() -> &'static Path {
     Path::new(env!("CARGO_BIN_EXE_quorate-server"))
 }
 
-fn try_once(client: Client) -> Result<(), String> {
+fn compare_with_running_etcd(client: Client) -> Result<(), String> {
     let etcd = reference(client.measure(), "etcd");
     let (theirs, ours) = thread::scope(|scope| {
         let theirs = scope.spawn(|| fixture::run(client, &etcd));

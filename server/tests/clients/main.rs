@@ -21,7 +21,7 @@ fn go_3_7_4() {
 
 /// The same program with clientv3 3.5.0, which most deployed software still uses.
 #[test]
-#[ignore = "full runs only: go_3_7_4 makes the same calls in every run"]
+#[ignore = "runs with --full: go_3_7_4 makes the same calls in every run"]
 fn go_3_5_0() {
     compare(Client::Go35);
 }

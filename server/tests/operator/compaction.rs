@@ -78,14 +78,10 @@ async fn periodic_compaction_keeps_the_retention_as_etcd_does() {
     futures::future::join_all(watched).await;
 }
 
-/// In revision mode, both servers compact every five minutes and keep exactly the configured number of revisions. The
-/// test takes five minutes, so it runs only with `QUORATE_SLOW_TESTS=1`.
+/// In revision mode, both servers compact every five minutes and keep exactly the configured number of revisions.
 #[tokio::test]
+#[ignore = "runs with --full: takes five minutes"]
 async fn revision_compaction_keeps_what_etcds_keeps() {
-    if std::env::var_os("QUORATE_SLOW_TESTS").is_none() {
-        println!("skipped: takes five minutes; set QUORATE_SLOW_TESTS=1 to run it");
-        return;
-    }
     let dir = tempfile::tempdir().unwrap();
     let flags = ["--auto-compaction-mode=revision", "--auto-compaction-retention=100"];
     let clusters = both(dir.path(), &flags);

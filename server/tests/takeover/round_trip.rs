@@ -142,7 +142,7 @@ async fn round_trip_3_7() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full runs only: every run tests the oldest and the newest release"]
+#[ignore = "runs with --full: every run tests the oldest and the newest release"]
 async fn round_trip_3_5() {
     round_trip(Version::V3_5_1).await;
 }

@@ -127,7 +127,7 @@ async fn three_of_3_7_are_migrated() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "full runs only: every run tests the oldest and the newest release"]
+#[ignore = "runs with --full: every run tests the oldest and the newest release"]
 async fn three_of_3_5_are_migrated() {
     rounds_of(Version::V3_5_1).await;
 }

@@ -14,6 +14,7 @@ mod port;
 mod process;
 mod reference;
 mod repository;
+mod skip;
 mod usage;
 mod versitygw;
 
@@ -29,5 +30,6 @@ pub use port::free_ports;
 pub use process::Process;
 pub use reference::{Version, reference, reference_home};
 pub use repository::repository;
+pub use skip::{SKIPPED, skip};
 pub use usage::Usage;
 pub use versitygw::{VERSITYGW, versitygw, versitygw_dir};

@@ -181,7 +181,7 @@ mod tests {
         let tools = find_package(&files, "quorate-tools", ".rpm");
         if !repo::has_program("rpm") {
             // `cargo xtask test` installs rpm. The test above covers hosts without it.
-            return;
+            return testbed::skip("rpm is not installed");
         }
         let rpm =
             |options: &str| repo::output(Command::new("rpm").arg(options).arg(tools)).unwrap();

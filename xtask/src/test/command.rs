@@ -1,10 +1,14 @@
 //! Runs the test steps in order and prints a summary with timings. Later steps still run after a failure.
 
+use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, bail};
 
-use super::{network, prerequisites, suites};
+use super::binary::Binary;
+use super::prerequisites;
+use super::selection::Selection;
+use super::suites::{self, Results};
 use crate::{check, clients, fuzz, hosts, reference, repo, stores};
 
 /// How long each fuzzer runs. Inputs that longer runs have found are in the committed corpus.
@@ -23,31 +27,39 @@ pub struct Options {
     /// Run every round and etcd release, where CI runs only a sample
     #[arg(long)]
     full: bool,
-    /// Run only tests whose name contains this text
-    filter: Option<String>,
+    /// Run only tests whose name contains any of these texts
+    filters: Vec<String>,
 }
 
 struct Summary {
     start: Instant,
     lines: Vec<String>,
     failures: Vec<(&'static str, anyhow::Error)>,
+    results: Results,
 }
 
 impl Summary {
     fn step(&mut self, name: &'static str, work: impl FnOnce() -> Result<()>) {
+        self.test_step(name, |_| work());
+    }
+
+    fn test_step(&mut self, name: &'static str, work: impl FnOnce(&mut Results) -> Result<()>) {
         println!("\ntest: == {name}");
-        let start = Instant::now();
-        let outcome = work();
+        let (start, n_failed) = (Instant::now(), self.results.tally.failed);
+        let outcome = work(&mut self.results);
         let word = if outcome.is_ok() { "ok" } else { "FAILED" };
         if let Err(error) = outcome {
             self.failures.push((name, error));
+            // A failed step counts even without a failed test, so that a failed run never ends with "0 failed".
+            self.results.tally.failed = self.results.tally.failed.max(n_failed + 1);
         }
         self.lines.push(format!("{:>7.1} s  {name}: {word}", start.elapsed().as_secs_f64()));
     }
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    let mut summary = Summary { start: Instant::now(), lines: Vec::new(), failures: Vec::new() };
+    let (start, results) = (Instant::now(), Results::default());
+    let mut summary = Summary { start, lines: Vec::new(), failures: Vec::new(), results };
     if !options.unit {
         summary.step("system packages", prerequisites::install_missing);
         summary.step("reference etcd", || reference::run(&reference::Options::default()));
@@ -56,18 +68,31 @@ pub fn run(options: &Options) -> Result<()> {
         summary.step("S3 server", || stores::run(&stores::Options::default()));
         summary.step("test hosts", || hosts::run(&hosts::Options::default()));
     }
-    summary.step("build", repo::build_all);
+    let mut binaries = Vec::new();
+    summary.step("build", || {
+        repo::build_all()?;
+        binaries = Binary::all()?;
+        binaries.retain(|binary| binary.is_unit || !options.unit);
+        Ok(())
+    });
     if !options.skip_check {
         summary.step("check", || check::run(&check::Options::default()));
     }
-    let filter = options.filter.as_deref();
-    if let Some(filter) = filter {
-        summary.step("filter", || check_filter(filter, options));
+    let commit = head_commit();
+    let selection = Selection { filters: &options.filters, is_full: options.full, commit: &commit };
+    if !options.filters.is_empty() {
+        let tests: Vec<_> = binaries.iter().flat_map(|binary| &binary.tests).collect();
+        summary.step("filters", || selection.check_filters(&tests));
     }
-    summary.step("unit tests", || unit_tests(filter));
+    if binaries.is_empty() {
+        return print_summary(&summary);
+    }
+    summary.test_step("unit tests", |results| suites::run_unit(&binaries, &selection, results));
     if !options.unit {
-        summary.step("integration tests", || suites::run(filter, options.full));
-        if filter.is_none() {
+        summary.test_step("integration tests", |results| {
+            suites::run_integration(&binaries, &selection, results)
+        });
+        if options.filters.is_empty() {
             let short = fuzz::Options { seconds: FUZZ_SECONDS, target: None, corpus: None };
             summary.step("fuzzers", || fuzz::run(&short));
         }
@@ -75,34 +100,10 @@ pub fn run(options: &Options) -> Result<()> {
     print_summary(&summary)
 }
 
-/// Fails if the filter selects nothing, so that a mistyped name does not look like a test that passed.
-fn check_filter(filter: &str, options: &Options) -> Result<()> {
-    let count = |targets: &[&str], selection: &[&str]| -> Result<usize> {
-        let mut cargo = repo::cargo();
-        cargo.args(["test", "--workspace", "--locked", "--quiet"]).args(targets);
-        cargo.args(["--", "--list", "--format=terse", filter]).args(selection);
-        Ok(repo::output(&mut cargo)?.lines().filter(|line| line.ends_with(": test")).count())
-    };
-    let targets: &[&str] = if options.unit { &["--lib", "--bins"] } else { &["--tests"] };
-    let matches = count(targets, &[])?;
-    if matches == 0 {
-        bail!("no test name contains `{filter}`");
-    }
-    if !options.full && count(targets, &["--ignored"])? == matches {
-        bail!("`{filter}` matches only tests that need --full");
-    }
-    Ok(())
-}
-
-fn unit_tests(filter: Option<&str>) -> Result<()> {
-    // In-process clusters mostly wait for elections, so use more threads than CPUs.
-    let processors = std::thread::available_parallelism().map_or(1, usize::from);
-    let mut cargo = network::cargo_inside();
-    cargo
-        .args(["test", "--workspace", "--locked", "--no-fail-fast", "--lib", "--bins"])
-        .args(filter)
-        .args(["--", &format!("--test-threads={}", 3 * processors)]);
-    repo::run(&mut cargo)
+/// Empty outside a git checkout.
+fn head_commit() -> String {
+    let mut git = Command::new("git");
+    repo::output(git.args(["rev-parse", "HEAD"]).current_dir(repo::root())).unwrap_or_default()
 }
 
 fn print_summary(summary: &Summary) -> Result<()> {
@@ -119,9 +120,12 @@ fn print_summary(summary: &Summary) -> Result<()> {
     if all > TARGET_DURATION {
         println!("test: exceeded the target of {} minutes", TARGET_DURATION.as_secs() / 60);
     }
+    summary.results.notes.iter().for_each(|note| println!("test: {note}"));
+    let tally = summary.results.tally;
     if !summary.failures.is_empty() {
         let names: Vec<_> = summary.failures.iter().map(|(name, _)| *name).collect();
-        bail!("failed: {}", names.join(", "));
+        bail!("failed: {}\n{tally}", names.join(", "));
     }
+    println!("{tally}");
     Ok(())
 }

@@ -1,10 +1,14 @@
 //! `cargo xtask test`: everything that CI runs, fastest feedback first.
 
+mod binary;
 mod command;
 #[cfg(test)]
 mod environment_tests;
 pub mod network;
+mod outcome;
 mod prerequisites;
+mod retry;
+mod selection;
 mod suites;
 
 pub use command::{Options, run};

@@ -5,8 +5,6 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
-use crate::repo;
-
 /// `unshare` arguments that create a network namespace, bring up its loopback and exec the command.
 const NETWORK: &[&str] = &["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"];
 /// Also creates a PID namespace, so that all child processes exit with the test. The shell stays as PID 1 to reap them, and
@@ -50,17 +48,14 @@ pub fn is_isolated() -> bool {
     *HAS_NETWORK
 }
 
-/// A cargo command, in a network namespace if possible.
-pub fn cargo_inside() -> Command {
-    let cargo = repo::cargo();
-    if !*HAS_NETWORK {
-        return cargo;
+/// A command that runs `program` in a network namespace, if possible.
+pub fn without_network(program: &Path) -> Command {
+    let mut command = Command::new(if *HAS_NETWORK { Path::new("unshare") } else { program });
+    if *HAS_NETWORK {
+        // Some tests run cargo. The build has already downloaded all crates.
+        command.args(NETWORK).arg(program).env("CARGO_NET_OFFLINE", "true");
     }
-    let mut inside = Command::new("unshare");
-    inside.args(NETWORK).arg(cargo.get_program()).current_dir(repo::root());
-    // The build has already downloaded all crates.
-    inside.env("CARGO_NET_OFFLINE", "true");
-    inside
+    command
 }
 
 /// A command that runs `program` in its own namespaces, if possible.

@@ -1,19 +1,21 @@
-//! Runs the integration tests. Each gets its own process, network namespace and PID namespace, so ports never collide and no
-//! child outlives its test.
+//! Runs the tests. Each integration test gets its own process, network namespace and PID namespace, so ports never collide
+//! and no child outlives its test. The unit tests of a crate share one process.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, ensure};
 use parking_lot::Mutex;
 use testbed::FULL_TESTS;
 
-use super::network;
-use crate::{reference, repo};
+use super::binary::Binary;
+use super::outcome::{Failure, Outcome, Tally, logs};
+use super::selection::{Decision, Selection};
+use super::{network, retry};
+use crate::repo;
 
 /// This many tests always run in parallel. Additional tests would compete for CPU, unless the running ones are waiting
 /// for elections or timers.
@@ -22,52 +24,67 @@ const PARALLEL_MIN: usize = 4;
 const PARALLEL_MAX: usize = 8;
 const IDLE_THRESHOLD: f64 = 0.3;
 const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// The timeout of one test. The slowest test takes three or four minutes.
-const TIME_MAX: Duration = Duration::from_secs(15 * 60);
-/// Suites and modules that detect lost or wrong data. They are never retried, because even a rare failure is a real bug.
-const NEVER_RETRIED: [&str; 20] = [
-    "faults",
-    "released",
-    "takeover",
-    "damage",
-    "rescue",
-    "bump",
-    "disaster",
-    "compatibility",
-    "point_in_time",
-    "point_in_time_after_failure",
-    "point_in_time_edge_cases",
-    "rollbacks",
-    "timelines",
-    "import",
-    "recover",
-    "recovery",
-    "recover_edge_cases",
-    "recover_sources",
-    "restore",
-    "saved",
-];
-/// If more tests than this fail, a busy host is not the cause, and none is retried.
-const RETRIED_TESTS_MAX: usize = 4;
-/// How many trailing lines of a failed test's output are printed.
-const LINES_SHOWN: usize = 60;
 
-/// A test binary.
-struct Suite {
-    name: String,
-    program: PathBuf,
-    dir: PathBuf,
+/// The results of all tests so far.
+#[derive(Default)]
+pub struct Results {
+    pub tally: Tally,
+    /// Lines for the summary: the sampled tests and the retried ones.
+    pub notes: Vec<String>,
+    failures: Vec<String>,
 }
 
+impl Results {
+    fn add(&mut self, id: &str, outcome: Outcome) {
+        self.tally += outcome.tally;
+        self.failures.extend(outcome.failure.map(|failure| format!("{id}:\n{}", failure.excerpt)));
+    }
+
+    /// Ends a step, which fails if any of its tests did.
+    fn finish_step(&mut self) -> Result<()> {
+        println!("test: logs are in {}", logs().display());
+        let failures = std::mem::take(&mut self.failures);
+        ensure!(failures.is_empty(), "{}", failures.join("\n"));
+        Ok(())
+    }
+}
+
+fn print_skipped(binary: &Binary, test: &str, reason: &str) {
+    println!("{:9}  {} {test}: skipped ({reason})", "", binary.name);
+}
+
+/// Runs the selected unit tests, one crate at a time.
+pub fn run_unit(
+    binaries: &[Binary],
+    selection: &Selection<'_>,
+    results: &mut Results,
+) -> Result<()> {
+    // In-process clusters mostly wait for elections, so use more threads than CPUs.
+    let n_threads = 3 * thread::available_parallelism().map_or(1, usize::from);
+    for binary in binaries.iter().filter(|binary| binary.is_unit) {
+        let tests: Vec<_> = binary.tests.iter().filter(|test| selection.matches(test)).collect();
+        if tests.is_empty() {
+            continue;
+        }
+        let mut command = binary.command(network::without_network);
+        command.args(selection.filters).arg(format!("--test-threads={n_threads}"));
+        let start = Instant::now();
+        let outcome = Outcome::of(&mut command, &binary.name, tests.len());
+        println!("{:>7.1} s  {}: {}", start.elapsed().as_secs_f64(), binary.name, outcome.tally);
+        let ignored = tests.iter().filter_map(|test| Some((&test.name, test.ignored.as_ref()?)));
+        for (test, reason) in ignored.chain(&outcome.skips) {
+            print_skipped(binary, test, reason);
+        }
+        results.add(&binary.name, outcome);
+    }
+    results.finish_step()
+}
+
+/// An integration test that will run.
 struct Test<'a> {
-    suite: &'a Suite,
-    name: String,
+    suite: &'a Binary,
+    name: &'a str,
     is_full: bool,
-}
-
-struct Failure<'a> {
-    test: &'a Test<'a>,
-    output: String,
 }
 
 impl Test<'_> {
@@ -75,50 +92,77 @@ impl Test<'_> {
         format!("{} {}", self.suite.name, self.name)
     }
 
-    fn is_never_retried(&self) -> bool {
-        let module = self.name.split("::").next().unwrap_or_default();
-        [self.suite.name.as_str(), module].iter().any(|name| NEVER_RETRIED.contains(name))
-    }
-
-    /// The file with the output of its latest run.
-    fn log(&self) -> PathBuf {
-        logs().join(format!("{}.log", self.id().replace([' ', ':'], "-")))
-    }
-
-    /// On failure, returns the tail of the output.
-    fn run(&self) -> Result<(), String> {
-        let mut command = network::isolated(&self.suite.program);
-        command.args(["--exact", &self.name, "--nocapture"]).current_dir(&self.suite.dir);
-        command.env("CARGO_MANIFEST_DIR", &self.suite.dir);
-        command.env("QUORATE_REFERENCE_DIR", reference::install_dir()).env("QUORATE_IS_BUILT", "1");
+    fn run(&self) -> Outcome {
+        let mut command = self.suite.command(network::isolated);
+        command.args(["--exact", self.name, "--nocapture"]);
         if self.is_full {
             command.env(FULL_TESTS, "1").arg("--include-ignored");
         }
-        finish(&mut command, &self.log()).map_err(|error| format!("{error:#}"))
+        let start = Instant::now();
+        let outcome = Outcome::of(&mut command, &self.id(), 1);
+        let word = match outcome.tally {
+            Tally { failed: 1.., .. } => "FAILED".to_owned(),
+            Tally { passed: 1.., .. } => "ok".to_owned(),
+            _ => format!(
+                "skipped ({})",
+                outcome.skips.values().next().map_or("not found", |why| why)
+            ),
+        };
+        println!("{:>7.1} s  {}: {word}", start.elapsed().as_secs_f64(), self.id());
+        outcome
+    }
+
+    /// Runs the test again, alone, for as long as [`retry`] allows it.
+    fn retry(&self, mut outcome: Outcome, notes: &mut Vec<String>) -> Outcome {
+        for _ in 0..retry::RETRIES_MAX {
+            let Some(Failure { output, excerpt }) = &outcome.failure else { break };
+            let Some(reason) = retry::reason(&self.suite.name, output) else { break };
+            println!("test: retrying {} after this failure:\n{excerpt}", self.id());
+            notes.push(format!("RETRIED {}: {reason}", self.id()));
+            outcome = self.run();
+        }
+        outcome
     }
 }
 
-fn logs() -> PathBuf {
-    repo::target_dir().join("test-logs")
-}
-
-/// Runs the tests whose name contains `filter`, slowest first.
-pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
-    let suites = suites()?;
+/// Runs the selected integration tests.
+pub fn run_integration(
+    binaries: &[Binary],
+    selection: &Selection<'_>,
+    results: &mut Results,
+) -> Result<()> {
+    let suites = binaries.iter().filter(|binary| !binary.is_unit);
+    let (suites, listed): (Vec<_>, Vec<_>) =
+        suites.flat_map(|suite| suite.tests.iter().map(move |test| (suite, test))).unzip();
     let mut tests = Vec::new();
-    for suite in &suites {
-        let ignored = listed(&suite.program, &["--ignored"])?;
-        let is_left_out = |name: &String| !is_full && ignored.contains(name);
-        let all = listed(&suite.program, &[])?.into_iter().filter(|name| !is_left_out(name));
-        let selected = all.filter(|name| filter.is_none_or(|part| name.contains(part)));
-        tests.extend(selected.map(|name| Test { suite, name, is_full }));
+    for (index, decision) in selection.decide(&listed).into_iter().enumerate() {
+        let (suite, name) = (suites[index], listed[index].name.as_str());
+        match decision {
+            None => {}
+            Some(Decision::Run) => tests.push(Test { suite, name, is_full: selection.is_full }),
+            Some(Decision::Sample) => {
+                results.notes.push(format!("sampled from --full: {} {name}", suite.name));
+                tests.push(Test { suite, name, is_full: true });
+            }
+            Some(Decision::Skip(reason)) => {
+                print_skipped(suite, name, reason);
+                results.tally.skipped += 1;
+            }
+        }
     }
-    fs::create_dir_all(logs())?;
-    let mut times = Times::read();
-    tests.sort_by_key(|test| std::cmp::Reverse(times.of(&test.id())));
+    for (test, outcome) in run_in_parallel(&mut tests) {
+        let outcome = test.retry(outcome, &mut results.notes);
+        results.add(&test.id(), outcome);
+    }
+    results.finish_step()
+}
 
-    let admission = Admission::default();
-    let (next, found) = (AtomicUsize::new(0), Mutex::new((Vec::new(), &mut times)));
+/// Starts the slowest tests first.
+fn run_in_parallel<'a, 'b>(tests: &'a mut [Test<'b>]) -> Vec<(&'a Test<'b>, Outcome)> {
+    let times = Times::read();
+    tests.sort_by_key(|test| std::cmp::Reverse(times.of(&test.id())));
+    let (tests, admission) = (&*tests, Admission::default());
+    let (next, finished) = (AtomicUsize::new(0), Mutex::new((Vec::new(), times)));
     thread::scope(|scope| {
         for _ in 0..PARALLEL_MAX {
             scope.spawn(|| {
@@ -127,20 +171,16 @@ pub fn run(filter: Option<&str>, is_full: bool) -> Result<()> {
                     let start = Instant::now();
                     let outcome = test.run();
                     admission.leave();
-                    let mut found = found.lock();
-                    found.1.note(&test.id(), start.elapsed());
-                    let word = if outcome.is_ok() { "ok" } else { "FAILED" };
-                    println!("{:>7.1} s  {}: {word}", start.elapsed().as_secs_f64(), test.id());
-                    found.0.extend(outcome.err().map(|output| Failure { test, output }));
+                    let (outcomes, times) = &mut *finished.lock();
+                    times.note(&test.id(), start.elapsed());
+                    outcomes.push((test, outcome));
                 }
             });
         }
     });
-    let (failures, times) = found.into_inner();
+    let (outcomes, times) = finished.into_inner();
     times.write();
-    println!("test: {} tests, {} failed", tests.len(), failures.len());
-    println!("test: logs are in {}", logs().display());
-    retry_failures(failures)
+    outcomes
 }
 
 /// Limits how many tests run in parallel.
@@ -189,94 +229,6 @@ fn cpu_times() -> Option<(f64, f64)> {
     let times: Vec<f64> =
         text.lines().next()?.split_whitespace().skip(1).take(8).flat_map(str::parse).collect();
     Some((times.get(3)? + times.get(4)?, times.iter().sum()))
-}
-
-/// Retries failed tests once, in isolation, in case they only timed out on a busy host.
-fn retry_failures(failures: Vec<Failure<'_>>) -> Result<()> {
-    let can_retry = failures.len() <= RETRIED_TESTS_MAX;
-    let mut reasons = Vec::new();
-    for Failure { test, output } in failures {
-        let is_final = !can_retry || test.is_never_retried();
-        match if is_final { Err(output.clone()) } else { test.run() } {
-            Ok(()) => {
-                println!(
-                    "test: FLAKY {}: passed when retried in isolation. First attempt:\n{output}",
-                    test.id()
-                )
-            }
-            Err(output) => reasons.push(format!("{}:\n{output}", test.id())),
-        }
-    }
-    if !reasons.is_empty() {
-        bail!("{}", reasons.join("\n"));
-    }
-    Ok(())
-}
-
-/// Asks cargo for the integration test binaries.
-fn suites() -> Result<Vec<Suite>> {
-    let mut cargo = repo::cargo();
-    cargo.args(["test", "--workspace", "--locked", "--no-run", "--quiet", "--message-format=json"]);
-    cargo.args(["--test", "*"]);
-    let messages = repo::output(&mut cargo)?;
-    let mut suites = Vec::new();
-    for line in messages.lines() {
-        let message: serde_json::Value =
-            serde_json::from_str(line).context("cannot parse cargo's output")?;
-        let Some(program) =
-            message["executable"].as_str().filter(|_| message["profile"]["test"] == true)
-        else {
-            continue;
-        };
-        let text = |value: &serde_json::Value| {
-            value.as_str().map(str::to_owned).context("cannot parse cargo's output")
-        };
-        let manifest = PathBuf::from(text(&message["manifest_path"])?);
-        let dir = manifest.parent().context("manifest path has no parent")?.to_owned();
-        suites.push(Suite {
-            name: text(&message["target"]["name"])?,
-            program: program.into(),
-            dir,
-        });
-    }
-    Ok(suites)
-}
-
-fn listed(program: &Path, args: &[&str]) -> Result<Vec<String>> {
-    let listed =
-        repo::output(Command::new(program).args(["--list", "--format", "terse"]).args(args))?;
-    Ok(listed.lines().filter_map(|line| line.strip_suffix(": test")).map(str::to_owned).collect())
-}
-
-/// Runs the command until it exits or `TIME_MAX` has passed.
-fn finish(command: &mut Command, log: &Path) -> Result<()> {
-    let printed = fs::File::create(log).with_context(|| log.display().to_string())?;
-    let mut child = command
-        .stdin(Stdio::null())
-        .stdout(printed.try_clone()?)
-        .stderr(printed.try_clone()?)
-        .spawn()
-        .context("cannot start the test")?;
-    let start = Instant::now();
-    let status = loop {
-        if let Some(status) = child.try_wait()? {
-            break status.to_string();
-        }
-        if start.elapsed() > TIME_MAX {
-            child.kill()?;
-            child.wait()?;
-            break format!("timed out after {} minutes", TIME_MAX.as_secs() / 60);
-        }
-        thread::sleep(Duration::from_millis(20));
-    };
-    if status == "exit status: 0" {
-        return Ok(());
-    }
-    let bytes = fs::read(log)?;
-    let text = String::from_utf8_lossy(&bytes);
-    let lines: Vec<_> = text.lines().collect();
-    let end = &lines[lines.len().saturating_sub(LINES_SHOWN)..];
-    bail!("{}\n{status}", end.join("\n"))
 }
 
 /// The last duration of each test in ms. Starting the slowest first avoids waiting for a single test at the end.

@@ -25,21 +25,14 @@ struct Round {
     seed: u64,
 }
 
-/// Builds the shim; `None` if the host has no C compiler.
-fn shim(directory: &Path) -> Option<PathBuf> {
+fn shim(directory: &Path) -> PathBuf {
     let source = "src/tests/power_loss_shim.c";
     let library = directory.join("power_loss_shim.so");
     let mut compile = Command::new("cc");
     compile.args(["-O1", "-shared", "-fPIC", "-o"]).arg(&library).arg(source).arg("-ldl");
-    let output = match compile.output() {
-        Ok(output) => output,
-        Err(error) => {
-            eprintln!("not run, there is no C compiler: {error}");
-            return None;
-        }
-    };
+    let output = compile.output().expect("the C compiler that the build needs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    Some(library)
+    library
 }
 
 impl Round {
@@ -71,7 +64,7 @@ impl Round {
     ) -> Vec<u64> {
         let mut child = Command::new(std::env::current_exe().unwrap());
         child
-            .args(["--exact", CHILD, "--nocapture", "--test-threads=1"])
+            .args(["--exact", CHILD, "--ignored", "--nocapture", "--test-threads=1"])
             .env("LD_PRELOAD", shim)
             .env("POWER_DIR", directory)
             .env("POWER_OPERATIONS", n_operations.to_string())
@@ -93,8 +86,8 @@ impl Round {
     }
 }
 
-/// Not a test itself: the body of the child process that the other tests start.
 #[test]
+#[ignore = "the body of the child process that the other tests start"]
 fn child() {
     let Ok(directory) = std::env::var("POWER_DIR") else { return };
     let variable = |name: &str| std::env::var(name).unwrap();
@@ -115,9 +108,9 @@ fn child() {
     std::process::exit(0);
 }
 
-fn failures(engine: EngineKind, sync: SyncPolicy) -> Option<Vec<String>> {
+fn failures(engine: EngineKind, sync: SyncPolicy) -> Vec<String> {
     let directory = tempfile::tempdir().unwrap();
-    let shim = shim(directory.path())?;
+    let shim = shim(directory.path());
     let mut failures = Vec::new();
     for is_random in [false, true] {
         for seed in 0..rounds(ROUNDS) {
@@ -127,27 +120,26 @@ fn failures(engine: EngineKind, sync: SyncPolicy) -> Option<Vec<String>> {
             }
         }
     }
-    Some(failures)
+    failures
 }
 
 /// sled keeps flushed data, because its sync is replaced.
 #[test]
 fn sled_keeps_what_was_flushed() {
-    assert_eq!(failures(EngineKind::Sled, SyncPolicy::Always).unwrap_or_default(), [""; 0]);
+    assert_eq!(failures(EngineKind::Sled, SyncPolicy::Always), [""; 0]);
 }
 
 /// redb also keeps flushed data on a real file system.
 #[test]
 fn redb_keeps_what_was_flushed() {
-    assert_eq!(failures(EngineKind::Redb, SyncPolicy::Always).unwrap_or_default(), [""; 0]);
+    assert_eq!(failures(EngineKind::Redb, SyncPolicy::Always), [""; 0]);
 }
 
 /// Control: without syncs both engines lose data, and the check detects it.
 #[test]
 fn both_engines_lose_data_without_syncs() {
     for engine in [EngineKind::Sled, EngineKind::Redb] {
-        if let Some(failures) = failures(engine, SyncPolicy::Never) {
-            assert!(failures.len() as u64 > ROUNDS / 2, "{engine} lost only {failures:?}");
-        }
+        let failures = failures(engine, SyncPolicy::Never);
+        assert!(failures.len() as u64 > ROUNDS / 2, "{engine} lost only {failures:?}");
     }
 }

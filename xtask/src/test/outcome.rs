@@ -1,0 +1,154 @@
+//! Runs a test process, and counts the tests that passed, failed or did not run.
+
+use std::collections::BTreeMap;
+use std::ops::AddAssign;
+use std::path::{Path, PathBuf};
+use std::process::{Command, ExitStatus, Stdio};
+use std::time::{Duration, Instant};
+use std::{fmt, fs, thread};
+
+use anyhow::{Context, Result, bail};
+use testbed::SKIPPED;
+
+use crate::repo;
+
+/// The timeout of one process. The slowest test takes about five minutes.
+const TIME_MAX: Duration = Duration::from_secs(15 * 60);
+/// How many trailing lines of output are printed for each failed test.
+const LINES_SHOWN: usize = 60;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Tally {
+    pub passed: usize,
+    pub failed: usize,
+    pub skipped: usize,
+}
+
+impl AddAssign for Tally {
+    fn add_assign(&mut self, other: Self) {
+        self.passed += other.passed;
+        self.failed += other.failed;
+        self.skipped += other.skipped;
+    }
+}
+
+impl fmt::Display for Tally {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(out, "{} passed, {} failed, {} skipped", self.passed, self.failed, self.skipped)
+    }
+}
+
+/// The result of one test process.
+pub struct Outcome {
+    pub tally: Tally,
+    /// The reason of each test that called [`testbed::skip`], by the test's name.
+    pub skips: BTreeMap<String, String>,
+    pub failure: Option<Failure>,
+}
+
+pub struct Failure {
+    pub output: String,
+    /// The end of the output, and how the process ended.
+    pub excerpt: String,
+}
+
+pub fn logs() -> PathBuf {
+    repo::target_dir().join("test-logs")
+}
+
+impl Outcome {
+    /// Runs a command that selects `n_tests` tests, and keeps its output in a log named after `id`.
+    pub fn of(command: &mut Command, id: &str, n_tests: usize) -> Self {
+        let log = logs().join(format!("{}.log", id.replace([' ', ':'], "-")));
+        let error = match finish(command, &log) {
+            Ok(status) => (!status.success()).then(|| status.to_string()),
+            Err(error) => Some(format!("{error:#}")),
+        };
+        let output = fs::read(&log).unwrap_or_default();
+        Self::parse(&String::from_utf8_lossy(&output), error, n_tests)
+    }
+
+    fn parse(output: &str, error: Option<String>, n_tests: usize) -> Self {
+        let marked = output.lines().filter_map(|line| line.strip_prefix(SKIPPED)?.split_once(": "));
+        let skips: BTreeMap<_, _> =
+            marked.map(|(test, reason)| (test.to_owned(), reason.to_owned())).collect();
+        let counts = output.rsplit_once("test result: ").and_then(|(_, result)| counts(result));
+        // A test can end its process with status 0.
+        let error = error.or_else(|| counts.is_none().then(|| "exited without a result".into()));
+        let (returned, failed) = counts.unwrap_or_default();
+        let passed = returned.saturating_sub(skips.len());
+        let failed = failed.max(usize::from(error.is_some()));
+        let failure = error.map(|error| {
+            let lines: Vec<_> = output.lines().collect();
+            let end = &lines[lines.len().saturating_sub(LINES_SHOWN * failed)..];
+            Failure { output: output.to_owned(), excerpt: format!("{}\n{error}", end.join("\n")) }
+        });
+        let passed = passed.min(n_tests.saturating_sub(failed));
+        let skipped = n_tests.saturating_sub(passed + failed);
+        Self { tally: Tally { passed, failed, skipped }, skips, failure }
+    }
+}
+
+/// The passed and failed tests in the harness's summary: `ok. 3 passed; 0 failed; …`.
+fn counts(result: &str) -> Option<(usize, usize)> {
+    let count = |word: &str| result.split_once(word)?.0.rsplit(' ').next()?.parse().ok();
+    count(" passed;").zip(count(" failed;"))
+}
+
+/// Runs the command until it exits or `TIME_MAX` has passed.
+fn finish(command: &mut Command, log: &Path) -> Result<ExitStatus> {
+    fs::create_dir_all(logs())?;
+    let printed = fs::File::create(log).with_context(|| log.display().to_string())?;
+    command.stdin(Stdio::null()).stdout(printed.try_clone()?).stderr(printed);
+    let mut child = command.spawn().context("cannot start the test")?;
+    let start = Instant::now();
+    loop {
+        if let Some(status) = child.try_wait()? {
+            return Ok(status);
+        }
+        if start.elapsed() > TIME_MAX {
+            child.kill()?;
+            child.wait()?;
+            bail!("timed out after {} minutes", TIME_MAX.as_secs() / 60);
+        }
+        thread::sleep(Duration::from_millis(20));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_test_that_ran_to_its_end_has_passed() {
+        let result = |passed, failed| format!("test result: ok. {passed} passed; {failed} failed;");
+        let cases = [
+            (result(1, 0), None, 1, "1 passed, 0 failed, 0 skipped"),
+            // The name matched no test.
+            (result(0, 0), None, 1, "0 passed, 0 failed, 1 skipped"),
+            (result(3, 2), Some("exit status: 101"), 6, "3 passed, 2 failed, 1 skipped"),
+            // The process died after the summary, or before it.
+            (result(1, 0), Some("signal: 11"), 1, "0 passed, 1 failed, 0 skipped"),
+            ("running 5 tests".into(), Some("signal: 6"), 5, "0 passed, 1 failed, 4 skipped"),
+            ("running 1 test".into(), None, 1, "0 passed, 1 failed, 0 skipped"),
+        ];
+        for (output, error, n_tests, expected) in cases {
+            let outcome = Outcome::parse(&output, error.map(str::to_owned), n_tests);
+            assert_eq!(outcome.tally.to_string(), expected, "{output}");
+            assert_eq!(outcome.failure.is_some(), outcome.tally.failed > 0, "{output}");
+        }
+    }
+
+    /// Runs itself in a child process, where it skips while the harness captures its output.
+    #[test]
+    fn a_test_that_calls_skip_is_counted_as_skipped() {
+        const NAME: &str = "test::outcome::tests::a_test_that_calls_skip_is_counted_as_skipped";
+        if std::env::var_os("IS_CHILD").is_some() {
+            return testbed::skip("needs root: really");
+        }
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        let outcome = Outcome::of(child.args(["--exact", NAME]).env("IS_CHILD", "1"), NAME, 1);
+        assert_eq!(outcome.tally, Tally { passed: 0, failed: 0, skipped: 1 });
+        assert_eq!(outcome.skips, [(NAME.into(), "needs root: really".into())].into());
+    }
+}
