@@ -5,10 +5,10 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
+use quorate_host::is_loopback;
 use quorate_installation::{Control, Installation, Product, ProductSettings, host_root};
 
 use super::host::word;
-use super::urls::is_loopback;
 
 /// Unit flags that the reset omits: they join a cluster, hold a secret, or have no effect on it.
 const OMITTED: [&str; 5] = ["server", "cluster-init", "token", "agent-token", "vpn-auth"];

@@ -36,7 +36,6 @@ mod sources;
 mod steps;
 mod summary;
 mod survivor;
-mod urls;
 mod workspace;
 
 use in_place::{HostPlan, InPlace};

@@ -3,9 +3,9 @@
 use std::path::PathBuf;
 
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_host::is_loopback;
 use serde::{Deserialize, Serialize};
 
-use super::urls::is_loopback;
 use super::{Exported, InPlace, ServerKind};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
@@ -30,7 +30,6 @@ pub enum SourceRequest {
         id: String,
         cluster_id: String,
         /// Also restore its deltas, up to this revision.
-        #[serde(default)]
         until_revision: Option<i64>,
     },
     /// A snapshot file.
@@ -115,7 +114,6 @@ pub struct RecoverRequest {
     /// Raise the revision by this much and mark everything before as compacted.
     pub bump_revision: Option<u64>,
     /// The backend quota in bytes, if the default is too small for the data.
-    #[serde(default)]
     pub quota_bytes: Option<u64>,
     /// The highest revision that another source may have, if that is newer than this source. Otherwise 0.
     #[serde(default)]
@@ -129,13 +127,11 @@ pub struct RecoverRequest {
     /// Skip probing the old members, because the operator has confirmed that they are stopped.
     pub is_fenced: bool,
     /// Term and index of the survivor's last log entry when the log was first read.
-    #[serde(default)]
     pub log_end: Option<(u64, u64)>,
     /// Discard what the survivor has written since then.
     #[serde(default)]
     pub is_later_lost: bool,
     /// What the survivor's export held when the plan was made.
-    #[serde(default)]
     pub exported: Option<Exported>,
     /// What the operator must know before confirming.
     #[serde(default)]
@@ -143,7 +139,6 @@ pub struct RecoverRequest {
     #[serde(default)]
     pub has_store: bool,
     /// The store's URL, if the operator typed it at a prompt.
-    #[serde(default)]
     pub typed_store: Option<String>,
     /// Present if the recovery stops, configures and starts the members itself.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -7,6 +7,7 @@ pub mod durable;
 pub mod file_hash;
 pub mod http;
 pub mod mount_point;
+pub mod program;
 pub mod progress;
 pub mod secret;
 pub mod spool;

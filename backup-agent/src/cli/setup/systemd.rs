@@ -3,13 +3,13 @@
 use std::fs;
 use std::os::unix::fs::{DirBuilderExt, MetadataExt, PermissionsExt, chown};
 use std::path::Path;
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use quorate_installation::host_root;
 
 use crate::cli::service::{UNIT, on_host};
 use crate::error::{AgentError, Result};
+use crate::system::program;
 
 /// The system account that owns directory stores.
 pub const ACCOUNT: &str = "quorate-backup";
@@ -108,17 +108,7 @@ fn problem(pid: &str) -> Option<String> {
 
 /// Returns the standard output.
 fn run(program: &str, arguments: &[&str]) -> Result<String> {
-    let output = Command::new(program).args(arguments).output();
-    let output = output.map_err(AgentError::io("run", Path::new(program)))?;
-    if !output.status.success() {
-        let reason = String::from_utf8_lossy(&output.stderr);
-        return Err(failed(format!(
-            "`{program} {}` failed: {}",
-            arguments.join(" "),
-            reason.trim()
-        )));
-    }
-    Ok(String::from_utf8_lossy(&output.stdout).into_owned())
+    program::run(program, arguments).map_err(|error| failed(error.to_string()))
 }
 
 fn failed(what: String) -> AgentError {

@@ -4,10 +4,11 @@
 //! and a new one takes its name.
 
 use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{ContainerSpec, MemberSetup, files, program, state};
+use super::{ContainerSpec, MemberSetup, files, state};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Draft, edit_container};
 use crate::system::durable::write_atomic;
+use crate::system::program;
 
 /// Part of the name of a container that has been replaced.
 pub const OLD_INFIX: &str = "-before-recovery-";

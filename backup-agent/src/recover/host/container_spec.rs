@@ -3,8 +3,8 @@
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
-use super::program;
 use crate::error::{AgentError, Result};
+use crate::system::program;
 
 /// The fields of `inspect` that are copied to the new container, with their options.
 const COPIED: [(&str, &str); 15] = [
@@ -36,7 +36,6 @@ pub struct ContainerSpec {
     pub restart_policy: String,
     pub is_running: bool,
     /// Why an equivalent container cannot be created.
-    #[serde(default)]
     pub obstacle: Option<String>,
 }
 

@@ -4,8 +4,7 @@
 //! point.
 
 use std::fs;
-use std::os::unix::fs::MetadataExt;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_etcd_files::datadir::DataDir;
 
@@ -52,15 +51,6 @@ fn moves(member: &MemberSetup, label: &str) -> Vec<(PathBuf, PathBuf)> {
 fn separate_wal(member: &MemberSetup) -> Option<PathBuf> {
     let data_dir = member.data_dir();
     data_dir.wal_in_member().is_none().then(|| data_dir.wal())
-}
-
-pub fn is_mount_point(path: &Path) -> bool {
-    let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
-    // A bind mount can have its parent's device.
-    let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
-    let escaped = path.to_string_lossy().replace('\\', "\\134").replace(' ', "\\040");
-    let is_listed = mounts.lines().any(|line| line.split(' ').nth(4) == Some(&escaped));
-    is_listed || (path.exists() && device(path) != path.parent().and_then(device))
 }
 
 pub fn is_set_aside(id: &str, member: &MemberSetup) -> bool {

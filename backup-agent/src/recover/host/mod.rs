@@ -20,7 +20,6 @@ mod files;
 mod kubernetes;
 mod managed;
 mod operation;
-mod program;
 mod serve;
 mod settings;
 mod setup;

@@ -4,15 +4,16 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::{DataDir, resolve};
+use quorate_host::{is_local, is_loopback};
 use quorate_installation::{Control, Installation, SettingSource};
 use serde::{Deserialize, Serialize};
 
 use super::container_spec::ContainerSpec;
-use super::{data, files, static_pod};
+use super::{files, static_pod};
 use crate::error::Result;
 use crate::format::manifest::MemberFacts;
 use crate::recover::inventory::SurvivorFacts;
-use crate::recover::urls::{is_local, is_loopback};
+use crate::system::mount_point::is_mount_point;
 
 /// Journaled, because detection may not find the member once it is stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +33,7 @@ impl MemberSetup {
     pub(super) fn read(installation: Installation) -> Result<Self> {
         let real_data_dir = resolve(&installation.data_dir);
         let mut setup = Self {
-            is_mount_point: data::is_mount_point(&real_data_dir),
+            is_mount_point: is_mount_point(&real_data_dir),
             real_data_dir,
             installation: Box::new(installation),
             files: BTreeMap::new(),

@@ -18,11 +18,11 @@ use tokio::process::{Child, Command};
 use tokio::sync::OnceCell;
 
 use super::operation::Operation;
-use super::program::last_lines;
 use super::serve::{LINE_BYTES_MAX, REPLY_PREFIX, Reply, protocol};
 use super::state::STATE_DIR;
 use crate::error::{AgentError, Result};
 use crate::system::durable::create_private_file;
+use crate::system::program::last_lines;
 use crate::system::progress::{Progress, print_line};
 use crate::system::spool::Spool;
 

@@ -11,12 +11,13 @@ use serde::{Deserialize, Serialize};
 use super::container::OLD_INFIX;
 use super::kubernetes::ControlPlane;
 use super::setup::MemberSetup;
-use super::{data, state, systemd};
+use super::{state, systemd};
 use crate::error::{AgentError, Result};
 use crate::recover::inventory::SurvivorFacts;
 use crate::recover::preflight::{Administrators, Certificates};
 use crate::recover::survivor::{is_in_use, read_live};
 use crate::system::durable::free_bytes;
+use crate::system::mount_point::is_mount_point;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct Survey {
@@ -137,7 +138,7 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
     }
     // Renaming a mount point fails. Renaming a link would leave the new data on another disk.
     let data_dir = member.data_dir();
-    let is_fixed = |path: &PathBuf| path.is_symlink() || data::is_mount_point(path);
+    let is_fixed = |path: &PathBuf| path.is_symlink() || is_mount_point(path);
     match [data_dir.member(), data_dir.snap(), data_dir.wal()]
         .into_iter()
         .find(|path| !member.is_embedded() && is_fixed(path))

@@ -3,9 +3,10 @@
 use std::path::{Path, PathBuf};
 
 use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{MemberSetup, files, program};
+use super::{MemberSetup, files};
 use crate::error::Result;
 use crate::recover::edit::{Change, Draft, edit_unit};
+use crate::system::program;
 
 /// The drop-in that keeps the unit stopped. Drop-ins are applied in name order, so the `zz-` prefix puts it last.
 const HOLD: &str = "zz-quorate-stopped.conf";

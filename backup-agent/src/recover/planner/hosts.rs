@@ -195,6 +195,7 @@ pub fn candidates(
         path: member.setup.installation.data_dir.clone(),
         wal_dir: member.setup.installation.wal_dir.clone(),
         facts: (*facts).clone(),
+        examined: None,
     });
     let members = || hosts.iter().filter_map(|host| host.survey.member.as_ref());
     let unreadable = members().filter_map(|member| {

@@ -239,14 +239,9 @@ async fn read_all(directories: &[Directory]) -> Result<Candidates> {
         let read = Operation::Read { path: path.clone(), wal_dir: wal_dir.clone() };
         match Host::Local.run::<SurvivorFacts>(read).await {
             Ok(facts) => {
-                let name = facts.own().map_or(&facts.member_id, |own| &own.name);
-                let is_taken = found.survivors.iter().any(|other| other.name == *name);
-                let name = if is_taken {
-                    format!("{name}, copy {}", found.survivors.len())
-                } else {
-                    name.clone()
-                };
-                found.survivors.push(Survivor { name, host: Host::Local, path, wal_dir, facts });
+                let name = facts.own().map_or(&facts.member_id, |own| &own.name).clone();
+                let (host, examined) = (Host::Local, None);
+                found.survivors.push(Survivor { name, host, path, wal_dir, facts, examined });
             }
             Err(error)
                 if directories.len() > 1 || matches!(error, AgentError::Integrity { .. }) =>

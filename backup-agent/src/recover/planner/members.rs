@@ -1,10 +1,10 @@
 //! The members that a recovery restores: from the flags, else from the earlier run, else from the source.
 
 use quorate_etcd_files::datadir::InitialUrls;
+use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::urls::moved_client_url;
 use crate::recover::{Inventory, MemberTarget, Options, RecoverRequest};
 use crate::restore::data_dir::parse_initial_cluster;
 

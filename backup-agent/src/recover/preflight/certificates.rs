@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_client::{Config, HttpEndpoint, Tls, http_get};
-use quorate_host::{Role, TrustedCas, check_certificate};
+use quorate_host::{Role, TrustedCas, check_certificate, host_of};
 use quorate_installation::Kind;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
@@ -13,7 +13,6 @@ use serde::{Deserialize, Serialize};
 use crate::error::{AgentError, Result};
 use crate::recover::access::Access;
 use crate::recover::host::{MemberSetup, MemberSurvey};
-use crate::recover::urls::host;
 
 const SERVER: &str = "cert-file";
 const CLIENT_CA: &str = "trusted-ca-file";
@@ -131,7 +130,7 @@ fn check_client_port(member: &MemberSurvey, access: &Access) -> Result<()> {
         let cas = ca.map(read_chain).transpose()?.and_then(|list| TrustedCas::new(list).ok());
         let cas = cas.unwrap_or_else(TrustedCas::from_system);
         let issuer = ca.map_or("the system's CAs".to_owned(), |path| path.display().to_string());
-        verify(&chain, Role::Server, host(url), (&cas, &issuer))
+        verify(&chain, Role::Server, Some(host_of(url)), (&cas, &issuer))
             .map_err(|reason| rejected(format!("{} of {name} {reason}", path.display())))?;
     }
     let Some((cas, issuer)) = trusted(member, CLIENT_CA) else { return Ok(()) };
@@ -152,7 +151,7 @@ fn check_peer_port(member: &MemberSurvey, verifier: &MemberSurvey) -> Result<()>
     let has_client_role = member.setup.setting(PEER_CLIENT).is_none();
     for url in urls {
         for role in [Role::Server].into_iter().chain(has_client_role.then_some(Role::Client)) {
-            verify(&chain, role, host(url), (&cas, &issuer)).map_err(|reason| {
+            verify(&chain, role, Some(host_of(url)), (&cas, &issuer)).map_err(|reason| {
                 rejected(format!("{} of {} {reason}", path.display(), member.setup.name()))
             })?;
         }

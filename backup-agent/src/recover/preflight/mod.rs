@@ -7,5 +7,5 @@ mod space;
 
 pub use accounts::Administrators;
 pub use certificates::{Certificates, check_certificates, check_peer_connection};
-pub use quorum::{check_lost, not_lost, probe, responds, returned_members};
+pub use quorum::{accepts_connections, check_lost, not_lost, probe, responds, returned_members};
 pub use space::{check_data_space, check_scratch_space};

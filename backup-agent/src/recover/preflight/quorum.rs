@@ -5,10 +5,11 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use quorate_client::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, EtcdError};
+use quorate_host::is_loopback;
+use tokio::net::TcpStream;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::recover::urls::{accepts_connections, is_loopback};
 use crate::recover::{Access, InPlace};
 use crate::restore::loopback_server::is_auth_error;
 
@@ -28,7 +29,7 @@ pub struct Probe {
 pub async fn probe(access: &Access, url: &str) -> Probe {
     let mut config = access.config([url]);
     (config.dial_timeout, config.request_timeout) = (CONNECT_TIMEOUT, Some(REQUEST_TIMEOUT));
-    if !accepts_connections(url, CONNECT_TIMEOUT).await {
+    if !accepts_connections(url).await {
         return Probe::default();
     }
     let Ok(client) = Client::connect(config).await else { return Probe::default() };
@@ -48,6 +49,17 @@ pub async fn probe(access: &Access, url: &str) -> Probe {
     Probe { cluster_id, has_quorum, revision: revision.unwrap_or_default() }
 }
 
+/// True if the URL's port accepts connections.
+pub async fn accepts_connections(url: &str) -> bool {
+    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
+    let address = rest.split('/').next().unwrap_or(rest);
+    !scheme.starts_with("unix")
+        && matches!(
+            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await,
+            Ok(Ok(_))
+        )
+}
+
 /// Whether anything listens on one of the member's ports.
 pub async fn responds(member: &MemberFacts) -> bool {
     let urls = member.peer_urls.iter().chain(&member.client_urls);
@@ -56,7 +68,7 @@ pub async fn responds(member: &MemberFacts) -> bool {
     let urls: Vec<_> = urls.collect();
     let has_remote = urls.iter().any(is_remote);
     let urls = urls.into_iter().filter(|url| !has_remote || is_remote(url));
-    join_all(urls.map(|url| accepts_connections(url, CONNECT_TIMEOUT))).await.contains(&true)
+    join_all(urls.map(|url| accepts_connections(url))).await.contains(&true)
 }
 
 /// The old members that respond although the recovery does not control their hosts.

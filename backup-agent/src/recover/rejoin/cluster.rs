@@ -3,13 +3,13 @@
 use futures::future::join_all;
 use quorate_cluster::membership::{Membership, is_majority};
 use quorate_cluster::model::MemberId;
+use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::host::MemberSurvey;
 use crate::recover::preflight::probe;
 use crate::recover::steps::member_list;
-use crate::recover::urls::moved_client_url;
 use crate::recover::{Access, MemberTarget};
 
 /// A cluster that has just confirmed its member list with a quorum.

@@ -7,6 +7,7 @@ use std::time::Duration;
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
 use quorate_cluster::model::{Collector, MemberId};
+use quorate_host::is_loopback;
 
 use super::cluster::{LiveCluster, find_cluster, known_members, split_members};
 use super::steps::Rejoin;
@@ -20,7 +21,6 @@ use crate::recover::planner::{
 use crate::recover::preflight::{
     check_certificates, check_data_space, check_peer_connection, probe,
 };
-use crate::recover::urls::is_loopback;
 use crate::recover::{MemberTarget, Operator, SurvivorFacts};
 use crate::restore::data_dir::quota_for;
 use crate::system::durable::create_private_dir;

@@ -16,6 +16,7 @@ use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::IMPORTED;
 use crate::format::timeline_name::{cluster_of, selector};
+use crate::recover::Tail;
 use crate::recover::inventory::{BackupFacts, Inventory, RecordedFacts};
 use crate::recover::options::{Options, absolute};
 use crate::resolve::find_backup;
@@ -49,62 +50,58 @@ pub async fn choose(
     (history, scratch): (Option<History<'_>>, &Path),
     pick: impl FnOnce(&Comparison) -> Result<usize>,
 ) -> Result<Choice> {
+    let (mut warnings, mut objection) = (Vec::new(), None);
     if let Some(path) = &options.from_file {
         let source = file_source(path).await?;
         let inventory = inventory_of(&source.origin, None)?;
-        let (examined, compared, objection) = (None, None, None);
         return Ok(Choice {
             source,
             inventory,
-            examined,
-            compared,
-            warnings: Vec::new(),
+            examined: None,
+            compared: None,
+            warnings,
             objection,
         });
     }
     identify_cluster(&mut candidates.survivors, history)?;
-    let mut examined = examine_best(options, &mut candidates, history, scratch).await?;
-    let Candidates { survivors, unreadable, files } = candidates;
-    let mut sources: Vec<_> =
-        survivors.iter().map(|survivor| rate(survivor, &survivors, &examined)).collect();
-    let mut warnings = Vec::new();
-    if let Some(history) = history {
-        let stored = match best(&sources, &examined) {
-            Some((source, best)) => of_timeline(history, source, best, &mut warnings)?,
-            None => as_selected(options, history.catalogue, &mut sources, &mut warnings)?,
-        };
-        sources.extend(stored);
+    let alarms = candidates.survivors.iter().flat_map(|own| own.facts.corrupt_members.clone());
+    let corrupt: Vec<_> = alarms.collect();
+    if options.from_backup.is_none() {
+        examine_best(options.tail, &mut candidates, &corrupt, history, scratch).await?;
     }
-    if options.from_backup.is_none() && sources.iter().all(|source| source.trust != Trust::Read) {
+    let Candidates { mut survivors, unreadable, files } = candidates;
+    let mut sources: Vec<_> = survivors.iter().map(|own| own.source(&corrupt)).collect();
+    let examined = survivors.iter().rev().filter(|own| own.examined.is_some());
+    let stored = match (history, examined.max_by_key(|own| own.timeline().map(|known| known.1))) {
+        (Some(history), Some(best)) => of_timeline(history, best, &mut warnings)?,
+        (Some(history), None) => as_selected(options, history, &mut sources, &mut warnings)?,
+        (None, _) => Vec::new(),
+    };
+    let is_intact = sources.iter().any(|source| source.trust == Trust::Read);
+    sources.extend(stored);
+    if options.from_backup.is_none() && !is_intact {
         sources.extend(newest_readable(&files).await);
     }
+    warnings.extend(unreadable.iter().map(Unreadable::to_string));
     let compared = Comparison::of(sources, unreadable);
     let source = select(options, &compared, pick)?.clone();
 
-    let is_chosen = |name: &String| source.log_end.is_some() && *name == source.member;
-    let survivor = survivors.into_iter().find(|survivor| is_chosen(&survivor.name));
-    let inventory = match survivor {
-        Some(survivor) => Inventory::Survivor(Box::new(survivor.facts)),
-        None => inventory_of(&source.origin, history.map(|history| history.catalogue))?,
-    };
-    let own = examined.extract_if(.., |(name, _)| is_chosen(name)).next().map(|(_, own)| own);
-    let mut objection = None;
-    for (name, Examined { exported, objection: found, .. }) in examined {
-        warnings.extend(exported.damage.iter().map(|damage| format!("{name}: {damage}")));
-        warnings.extend(
-            found.iter().map(|found| format!("{found}. To use {name} anyway, add --no-store.")),
-        );
-        if source.log_end.is_none() {
-            let n_keys = Some(exported.n_v2_keys).filter(|n_keys| *n_keys > 0);
+    let chosen = survivors.extract_if(.., |own| own.source(&corrupt) == source).next();
+    for (name, other) in survivors.into_iter().filter_map(|own| Some(own.name).zip(own.examined)) {
+        warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
+        let advice = format!("To use {name} anyway, add --no-store.");
+        warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
+        if chosen.is_none() {
+            let n_keys = Some(other.exported.n_v2_keys).filter(|n_keys| *n_keys > 0);
             warnings.extend(n_keys.map(|n| format!("only {name} has the {n} keys of the v2 API")));
-            objection = objection.or(found);
+            objection = objection.or(other.objection);
         }
     }
-    let unusable = compared.unreadable.iter();
-    warnings.extend(
-        unusable.map(|data| format!("{} cannot be used: {}", data.path.display(), data.reason)),
-    );
-    Ok(Choice { source, inventory, examined: own, compared: Some(compared), warnings, objection })
+    let (inventory, examined) = match chosen {
+        Some(own) => (Inventory::Survivor(Box::new(own.facts)), own.examined),
+        None => (inventory_of(&source.origin, history.map(|history| history.catalogue))?, None),
+    };
+    Ok(Choice { source, inventory, examined, compared: Some(compared), warnings, objection })
 }
 
 /// Only the log records the cluster's ID. If that is lost, the member IDs identify the cluster.
@@ -132,85 +129,51 @@ fn identify_cluster(survivors: &mut [Survivor], history: Option<History<'_>>) ->
 /// Exports the survivors in the order of their logs, until one is intact. Those that cannot be
 /// exported become unreadable.
 async fn examine_best(
-    options: &Options,
-    candidates: &mut Candidates,
+    tail: Tail,
+    Candidates { survivors, unreadable, .. }: &mut Candidates,
+    corrupt: &[String],
     history: Option<History<'_>>,
     scratch: &Path,
-) -> Result<Vec<(String, Examined)>> {
-    let mut examined = Vec::new();
-    let Candidates { survivors, unreadable, .. } = candidates;
-    let Some(first) = survivors.first().filter(|_| options.from_backup.is_none()) else {
-        return Ok(examined);
-    };
-    // Logs of different timelines cannot be compared, so each survivor's timeline must be known.
-    let timelines = history.map(|history| history.catalogue.timelines_of(&first.facts.cluster_id));
-    let needs_all = timelines.is_some_and(|timelines| timelines.len() > 1);
-    survivors
-        .sort_by_key(|survivor| Reverse((survivor.facts.log_end(), survivor.facts.lost.is_none())));
-    let mut index = 0;
-    while let Some(survivor) = survivors.get(index) {
-        match Box::pin(survivor.examine(options.tail, history, scratch)).await {
-            Ok(found) => examined.push((survivor.name.clone(), found)),
-            Err(AgentError::Integrity { what, .. }) => {
-                unreadable.push(Unreadable { path: survivors.remove(index).path, reason: what });
-                continue;
-            }
-            Err(error) => return Err(error),
+) -> Result<()> {
+    survivors.sort_by_key(|own| Reverse((own.facts.log_end(), own.facts.lost.is_none())));
+    let mut is_done = false;
+    for mut own in std::mem::take(survivors) {
+        // Logs of different timelines cannot be compared, so each survivor's must be known.
+        let timelines =
+            history.map(|history| history.catalogue.timelines_of(&own.facts.cluster_id));
+        if !is_done || timelines.is_some_and(|timelines| timelines.len() > 1) {
+            own.examined = match Box::pin(own.examine(tail, history, scratch)).await {
+                Err(AgentError::Integrity { what, .. }) => {
+                    unreadable.push(Unreadable { path: own.path, reason: what });
+                    continue;
+                }
+                examined => Some(examined?),
+            };
         }
-        if !needs_all
-            && matches!(rate(survivor, survivors, &examined).trust, Trust::Read | Trust::Cut)
-        {
-            break;
-        }
-        index += 1;
+        is_done |= matches!(own.source(corrupt).trust, Trust::Read | Trust::Cut);
+        survivors.push(own);
     }
-    let timelines = examined.iter().filter_map(|(_, found)| found.timeline.as_ref());
-    let names: BTreeSet<_> =
-        timelines.filter(|found| found.1).map(|found| selector(&found.0)).collect();
+    let matched = survivors.iter().filter_map(Survivor::timeline).filter(|found| found.1);
+    let names = Vec::from_iter(matched.map(|found| selector(&found.0)).collect::<BTreeSet<_>>());
     if names.len() > 1 {
         return Err(AgentError::refused(
-            format!(
-                "the survivors belong to different timelines: {}",
-                Vec::from_iter(names).join(" and ")
-            ),
+            format!("the survivors belong to different timelines: {}", names.join(" and ")),
             "Name one survivor at a time with --dry-run to see its timeline. Then name only those of \
              the timeline that you want.",
         ));
     }
-    Ok(examined)
-}
-
-/// Any survivor may have the CORRUPT alarm that names another.
-fn rate(survivor: &Survivor, all: &[Survivor], examined: &[(String, Examined)]) -> Source {
-    let found = examined.iter().find(|(name, _)| *name == survivor.name);
-    let source = survivor.source(found.map(|(_, found)| found));
-    match all.iter().any(|other| other.facts.corrupt_members.contains(&survivor.facts.member_id)) {
-        true => Source { trust: Trust::Contradicted, ..source },
-        false => source,
-    }
-}
-
-/// The examined survivor whose timeline is best known.
-fn best<'a>(
-    sources: &'a [Source],
-    examined: &'a [(String, Examined)],
-) -> Option<(&'a Source, &'a Examined)> {
-    let (name, found) = examined
-        .iter()
-        .rev()
-        .max_by_key(|(_, found)| found.timeline.as_ref().map(|known| known.1))?;
-    Some((sources.iter().find(|source| source.member == *name)?, found))
+    Ok(())
 }
 
 /// The backups of a survivor's timeline. Revisions of other timelines cannot be compared with its own.
 fn of_timeline(
     history: History<'_>,
-    survivor: &Source,
-    examined: &Examined,
+    own: &Survivor,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Source>> {
+    let survivor = &own.source(&[]);
     let n_timelines = history.catalogue.timelines_of(&survivor.cluster_id).len();
-    let Some((timeline, is_matched)) = &examined.timeline else {
+    let Some((timeline, is_matched)) = own.timeline() else {
         warnings.push(match n_timelines {
             0 => "the store has no backup of this cluster. If it should have one, check --store.".into(),
             _ => "no backup is compared: the survivor's data contradicts all of the store's timelines".into(),
@@ -234,7 +197,7 @@ fn of_timeline(
 /// The backups of the timeline that the flags select. Survivors of other clusters are dropped.
 fn as_selected(
     options: &Options,
-    catalogue: &Catalogue,
+    History { catalogue, .. }: History<'_>,
     survivors: &mut Vec<Source>,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Source>> {
@@ -279,8 +242,8 @@ fn select<'a>(
     };
     found.ok_or_else(|| match &compared.unreadable[..] {
         [] => AgentError::NotFound { what: "there is no usable backup or data directory".into() },
-        [Unreadable { path, reason }, ..] => AgentError::Integrity {
-            what: format!("nothing can be recovered from {}: {reason}", path.display()),
+        [first, ..] => AgentError::Integrity {
+            what: first.to_string(),
             hint: "Name another survivor, or pass --store or --from-file.".into(),
         },
     })

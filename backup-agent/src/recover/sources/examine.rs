@@ -22,6 +22,7 @@ pub struct Survivor {
     pub path: PathBuf,
     pub wal_dir: Option<PathBuf>,
     pub facts: SurvivorFacts,
+    pub examined: Option<Examined>,
 }
 
 pub struct Examined {
@@ -48,9 +49,12 @@ impl Examined {
 
 impl Survivor {
     /// Without an export, the revision is a range, because not every log entry creates one.
-    pub fn source(&self, examined: Option<&Examined>) -> Source {
-        let (facts, exact) = (&self.facts, examined.map(|examined| examined.exported.revision));
+    /// `corrupt` has the member IDs that any survivor's CORRUPT alarm names.
+    pub fn source(&self, corrupt: &[String]) -> Source {
+        let (facts, examined) = (&self.facts, self.examined.as_ref());
+        let exact = examined.map(|examined| examined.exported.revision);
         let trust = match examined {
+            _ if corrupt.contains(&facts.member_id) => Trust::Contradicted,
             Some(examined) if examined.objection.is_some() => Trust::Contradicted,
             Some(examined) if !examined.exported.missing.is_empty() => Trust::Salvaged,
             _ if facts.lost.is_some() => Trust::Cut,
@@ -66,6 +70,10 @@ impl Survivor {
             trust,
             log_end: Some(facts.log_end()),
         }
+    }
+
+    pub fn timeline(&self) -> Option<&(String, bool)> {
+        self.examined.as_ref()?.timeline.as_ref()
     }
 
     /// `scratch` is on the work directory's file system.

@@ -4,6 +4,7 @@
 //! committed entry of the other. Backups and deltas hold only committed changes, so they are compared by revision.
 
 use std::cmp::Reverse;
+use std::fmt;
 use std::path::PathBuf;
 
 use jiff::Timestamp;
@@ -28,6 +29,12 @@ pub struct Comparison {
 pub struct Unreadable {
     pub path: PathBuf,
     pub reason: String,
+}
+
+impl fmt::Display for Unreadable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "nothing can be recovered from {}: {}", self.path.display(), self.reason)
+    }
 }
 
 impl Comparison {

@@ -3,13 +3,13 @@
 use std::process::Stdio;
 use std::time::Duration;
 
+use quorate_host::listen_urls;
 use tokio::process::Command;
 
 use super::serving::{self, is_running};
 use super::{Step, join};
 use crate::error::{AgentError, Result};
 use crate::recover::left_running::LeftRunning;
-use crate::recover::urls::listen_urls;
 use crate::recover::{RecoverRequest, Workspace};
 use crate::system::progress::print_line;
 

@@ -9,8 +9,7 @@ use super::fence::reject_old_quorum;
 use super::{Step, StepId, join, serving, source};
 use crate::error::{AgentError, Result};
 use crate::recover::host::{Action, Managed, Operation, kept_path};
-use crate::recover::preflight::probe;
-use crate::recover::urls::accepts_connections;
+use crate::recover::preflight::{accepts_connections, probe};
 use crate::recover::{InPlace, SurvivorFacts, Workspace};
 use crate::system::durable::write_atomic;
 use crate::system::progress::print_line;
@@ -175,7 +174,7 @@ async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
         let mut condition = "it has no quorum".to_owned();
         for member in request.members.iter().chain(&request.dropped) {
             let url = member.client_url.as_deref().unwrap_or_default();
-            if !accepts_connections(url, Duration::from_secs(1)).await {
+            if !accepts_connections(url).await {
                 condition.push_str(&format!("; {} does not respond", member.name));
             }
         }

@@ -34,8 +34,9 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         let is_all = is_blind && refusing.is_empty();
         let title =
             if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
-        let is_closed_here =
-            |line: &String| is_loopback(line) && line.ends_with("connection refused");
+        let is_closed_here = |line: &String| {
+            line.split(": ").next().is_some_and(is_loopback) && line.ends_with("connection refused")
+        };
         let advice = match is_all {
             _ if silent.iter().all(is_closed_here) => {
                 "Nothing listens on that port of this host. Start the member or the tunnel, or pass the cluster's --endpoints."

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::{is_same, leads_to};
 use super::endpoint_cache::{EndpointCache, PollTime};
-use super::health::is_loopback;
+use super::is_loopback;
 use super::join::member_snapshot;
 use super::observation::{ListedMember, MemberListReply, StatusReply};
 use super::value::NO_RESPONSE_YET;

@@ -11,6 +11,7 @@
 
 use std::time::Duration;
 
+use super::is_loopback;
 use super::{Address, Contact, Failure, MemberState, Origin, PeerContact, Refusal};
 
 /// How long to wait for a peer's report before classifying the member without one.
@@ -89,13 +90,6 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
         true => MemberState::Hung { since },
         false => MemberState::Lost { since },
     }
-}
-
-/// Whether the URL's host is a loopback address.
-pub(crate) fn is_loopback(url: &str) -> bool {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let host = rest.split('/').next().unwrap_or(rest);
-    host.starts_with("127.") || host.starts_with("localhost") || host.starts_with("[::1]")
 }
 
 #[cfg(test)]

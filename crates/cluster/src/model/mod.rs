@@ -66,9 +66,9 @@ pub use value::Value;
 
 pub(crate) use access::without_user;
 pub(crate) use address::{host_and_port, is_same};
-pub(crate) use health::is_loopback;
 use histogram::{Histogram, HistogramWindow};
 use metrics::Scrape;
+pub(crate) use quorate_host::is_loopback;
 pub(crate) use snapshot::span;
 pub(crate) use tolerance::{STALL_AFTER, can_form_quorum};
 use window::RateWindow;

@@ -1,6 +1,6 @@
 //! Builds the command line that starts a new member with the settings of the existing ones.
 
-use std::net::IpAddr;
+use quorate_host::listen_urls;
 
 use super::checks::is_quorate;
 use super::command::quote;
@@ -148,21 +148,6 @@ impl NewMember<'_> {
 
 fn uses_tls(urls: &[String]) -> bool {
     urls.iter().any(|url| url.starts_with("https://"))
-}
-
-/// etcd only listens on IP addresses and `localhost`, so any other host name becomes the wildcard address.
-fn listen_urls(advertised: &[String]) -> String {
-    let can_bind =
-        |host: &str| host == "localhost" || host.trim_matches(['[', ']']).parse::<IpAddr>().is_ok();
-    let listen_url = |url: &String| match split(url) {
-        Some((scheme, host, port)) if scheme.starts_with("http") && !can_bind(host) => {
-            format!("{scheme}://0.0.0.0:{port}")
-        }
-        _ => url.clone(),
-    };
-    let mut urls: Vec<String> = advertised.iter().map(listen_url).collect();
-    urls.dedup();
-    urls.join(",")
 }
 
 /// The scheme, host and port of a URL without a path.

@@ -1,13 +1,10 @@
-//! Derives a member's listen URLs and client URL from the URLs that it advertises, and probes them.
+//! What a member's URLs say about its host, and the URLs that follow from them.
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
-use std::time::Duration;
-
-use tokio::net::TcpStream;
 
 /// Scheme, host and port. `None` for a Unix socket.
 fn split(url: &str) -> Option<(&str, &str, &str)> {
-    let (scheme, address) = url.split_once("://")?;
+    let (scheme, address) = url.trim_end_matches('/').split_once("://")?;
     let (host, port) = address.rsplit_once(':')?;
     scheme.starts_with("http").then_some((scheme, host, port))
 }
@@ -16,26 +13,21 @@ fn ip(host: &str) -> Option<IpAddr> {
     host.trim_matches(['[', ']']).parse().ok()
 }
 
-pub fn host(url: &str) -> Option<&str> {
-    split(url).map(|(_, host, _)| host)
+/// The scheme, the port and the path are optional. An IPv6 address keeps its brackets.
+pub fn host_of(url: &str) -> &str {
+    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
+    let address = rest.split('/').next().unwrap_or(rest);
+    address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(address, |(host, _)| host)
 }
 
 pub fn is_loopback(url: &str) -> bool {
-    host(url).is_some_and(|host| host == "localhost" || ip(host).is_some_and(|ip| ip.is_loopback()))
+    host_of(url) == "localhost" || ip(host_of(url)).is_some_and(|ip| ip.is_loopback())
 }
 
 /// Whether the URL names an address of this host. Only those can be bound.
 pub fn is_local(url: &str) -> bool {
-    let addresses = host(url).and_then(|host| format!("{host}:0").to_socket_addrs().ok());
+    let addresses = format!("{}:0", host_of(url)).to_socket_addrs();
     addresses.into_iter().flatten().any(|address| UdpSocket::bind(address).is_ok())
-}
-
-/// True if the URL's port accepts connections.
-pub async fn accepts_connections(url: &str, timeout: Duration) -> bool {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    let address = rest.split('/').next().unwrap_or(rest);
-    !scheme.starts_with("unix")
-        && matches!(tokio::time::timeout(timeout, TcpStream::connect(address)).await, Ok(Ok(_)))
 }
 
 /// etcd binds only to IP addresses and `localhost`. A host name may resolve differently on its own host, so it becomes `0.0.0.0`.
@@ -76,6 +68,16 @@ pub fn moved_client_url(client_url: &str, old: &[String], new: &[String]) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_loopback_is_loopback() {
+        for url in ["http://localhost:1/", "127.0.0.2:2379", "https://[::1]", "https://[::1]:1"] {
+            assert!(is_loopback(url), "{url}");
+        }
+        for url in ["http://localhost-2.example:1", "http://127.example:1", "http://[fd00::1]:1"] {
+            assert!(!is_loopback(url), "{url}");
+        }
+    }
 
     #[test]
     fn host_names_are_not_listened_on() {
