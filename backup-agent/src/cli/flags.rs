@@ -48,7 +48,7 @@ pub enum LogFormat {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct StoreFlags {
-    /// Where backups are stored: s3://bucket/prefix or file:///path. To write to several stores, repeat the flag or separate the URLs
+    /// Where backups are stored: s3://bucket/prefix or /path. To write to several stores, repeat the flag or separate the URLs
     /// with commas. Per-store options go in the query: s3://bucket?endpoint=https://host&keep-daily=30
     #[arg(long, env = "QUORATE_BACKUP_STORE", required = true, value_name = "URL")]
     store: Vec<StoreList>,
@@ -60,7 +60,7 @@ pub struct StoreFlags {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct OptionalStoreFlags {
-    /// Where backups are stored: s3://bucket/prefix or file:///path, comma-separated
+    /// Where backups are stored: s3://bucket/prefix or /path, comma-separated
     #[arg(long, env = "QUORATE_BACKUP_STORE", value_name = "URL")]
     store: Vec<StoreList>,
     #[command(flatten)]

@@ -13,7 +13,7 @@ use crate::error::{AgentError, Result};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StoreLocation {
-    /// `file:///path`: a directory.
+    /// `/path` or `file:///path`: a directory.
     Directory(PathBuf),
     /// `s3://bucket/prefix`: a bucket and the prefix of all names in it (without slashes at its ends, may be empty).
     S3 { bucket: String, prefix: String },
@@ -26,10 +26,10 @@ impl FromStr for StoreLocation {
         let wrong = |what: String| {
             AgentError::configuration(
                 what,
-                "Use --store file:///absolute/path or --store s3://bucket/prefix.",
+                "Use --store /absolute/path or --store s3://bucket/prefix.",
             )
         };
-        if let Some(path) = text.strip_prefix("file://") {
+        if let Some(path) = text.strip_prefix("file://").or(text.starts_with('/').then_some(text)) {
             let path = PathBuf::from(path);
             if !path.is_absolute() {
                 return Err(wrong(format!(
@@ -47,7 +47,7 @@ impl FromStr for StoreLocation {
             return Ok(Self::S3 { bucket: bucket.to_owned(), prefix });
         }
         Err(wrong(format!(
-            "store \"{text}\" is neither file:// nor s3://. For a directory, write file:///path"
+            "store \"{text}\" is neither an absolute path nor a file:// or s3:// URL"
         )))
     }
 }

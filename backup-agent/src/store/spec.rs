@@ -1,4 +1,4 @@
-//! Parses `--store`: comma-separated URLs, each with optional query parameters, such as
+//! Parses `--store`: comma-separated URLs or absolute paths, each with optional query parameters, such as
 //! `s3://bucket/prefix?endpoint=https://s3.example.com&keep-daily=30`.
 
 use std::path::PathBuf;
@@ -11,7 +11,8 @@ use super::s3_lock::{LockMode, ObjectLock};
 use crate::error::{AgentError, Result};
 use crate::policy::{RetentionPolicy, parse_duration};
 
-const SCHEMES: [&str; 2] = ["file://", "s3://"];
+/// How a store can begin.
+const PREFIXES: [&str; 3] = ["file://", "s3://", "/"];
 /// Every option that a URL may carry.
 const OPTIONS: [&str; 17] = [
     "endpoint",
@@ -46,12 +47,12 @@ pub struct StoreList(pub Vec<StoreSpec>);
 impl FromStr for StoreList {
     type Err = AgentError;
 
-    /// Paths may contain commas, so a comma is a separator only if another URL follows.
+    /// Paths may contain commas, so a comma is a separator only if another store follows.
     fn from_str(text: &str) -> Result<Self> {
         let (mut specs, mut rest) = (Vec::new(), text.trim());
         loop {
             let next = rest.match_indices(',').find(|(at, _)| {
-                SCHEMES.iter().any(|scheme| rest[at + 1..].trim_start().starts_with(scheme))
+                PREFIXES.iter().any(|prefix| rest[at + 1..].trim_start().starts_with(prefix))
             });
             let Some((at, _)) = next else { break };
             specs.push(rest[..at].trim_end().parse()?);
@@ -178,6 +179,8 @@ mod tests {
         let options = two[1].s3_options(&S3Options::default()).expect("options");
         assert_eq!(options.endpoint.as_deref(), Some("http://h:1"));
         assert_eq!(list("file:///a, ").expect("one"), list("file:///a").expect("one"));
+        let urls = list("file:///a?keep-last=3,s3://b,file:///c").expect("three");
+        assert_eq!(list("/a?keep-last=3,s3://b,/c").expect("three"), urls);
         assert_eq!(list("s3://b?colour=red").expect_err("refused").exit_code(), 2);
         assert_eq!(list("s3://b?keep-last=many").expect_err("refused").exit_code(), 2);
     }
