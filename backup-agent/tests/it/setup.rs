@@ -51,15 +51,16 @@ impl Host {
 
     /// Runs `setup` on a terminal, types each answer once its question is shown, and returns the exit code and the screen.
     fn dialogue(&self, answers: &[(&str, &str)]) -> (Option<i32>, String) {
-        self.dialogue_with(&[], answers)
+        self.dialogue_with("", &[], answers)
     }
 
     fn dialogue_with(
         &self,
+        flags: &str,
         variables: &[(&str, &str)],
         answers: &[(&str, &str)],
     ) -> (Option<i32>, String) {
-        let line = format!("exec {} setup", env!("CARGO_BIN_EXE_quorate-backup-agent"));
+        let line = format!("exec {} setup {flags}", env!("CARGO_BIN_EXE_quorate-backup-agent"));
         let mut script = Command::new("timeout");
         script.args(["120", "script", "--quiet", "--return", "--command", &line, "/dev/null"]);
         script.env("QUORATE_HOST_ROOT", self.root.path()).env("AWS_EC2_METADATA_DISABLED", "true");
@@ -117,11 +118,12 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
     assert_eq!(code, Some(0), "{screen}");
     assert_shows(
         &screen,
-        &["using this host's member m1", "hides /tmp", "HTTP 403", "stored and verified"],
+        &["1 of 1 members respond", "hides /tmp", "HTTP 403", "stored and verified"],
     );
-    let retention =
-        "keep-hourly 24, keep-daily 7, keep-weekly 5, keep-monthly 12. The service deletes";
-    assert_shows(&screen, &[retention, "Deltas: off"]);
+    assert_shows(
+        &screen,
+        &["keep hourly 24, daily 7, weekly 5, monthly 12, and delete", "Deltas     off"],
+    );
     assert!(!screen.contains(SECRET_KEY) && !host.read(SETTINGS).contains(SECRET_KEY), "{screen}");
     let secret = fs::metadata(host.path("etc/quorate/s3-secret-access-key")).expect("the secret");
     assert_eq!(secret.permissions().mode() & 0o777, 0o600);
@@ -143,11 +145,47 @@ async fn prompts_repeat_after_a_wrong_answer_and_hide_secrets() {
     // `none` removes the saved keys. The variables let the store check pass without an instance role.
     let keys = [("AWS_ACCESS_KEY_ID", ACCESS_KEY), ("AWS_SECRET_ACCESS_KEY", SECRET_KEY)];
     let rest = [("Access key ID", "none"), ("Encrypt", ""), ("Save the settings", "no")];
-    let (_, screen) = host.dialogue_with(&keys, &[&defaults[..3], &rest[..]].concat());
+    let (_, screen) = host.dialogue_with("-v", &keys, &[&defaults[..3], &rest[..]].concat());
     for file in ["etc/quorate/s3-access-key-id", "etc/quorate/s3-secret-access-key"] {
-        assert_shows(&screen, &[&format!("remove {}\n  (a secret)\n", text(&host.path(file)))]);
+        assert_shows(
+            &screen,
+            &[&format!("remove {}\n{:13}(a secret)\n", text(&host.path(file)), "")],
+        );
     }
     assert!(!screen.contains(SECRET_KEY), "{screen}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_first_run_fits_on_one_screen() {
+    let (host, s3) = (Host::new(), S3Server::start().await);
+    let (code, screen) = host.dialogue(&[
+        ("Store for", &format!("s3://{BUCKET}/prod")),
+        ("S3 endpoint", &s3.url),
+        ("Region", ""),
+        ("Access key ID", ACCESS_KEY),
+        ("Secret access key", SECRET_KEY),
+        ("Encrypt", ""),
+        ("Save the settings", "yes"),
+    ]);
+    assert_eq!(code, Some(0), "{screen}");
+    assert!(screen.lines().count() <= 24, "{screen}");
+    assert!(screen.starts_with("Found cluster") && !screen.contains("v2"), "{screen}");
+    assert!(screen.ends_with("enable --now quorate-backup-agent\n"), "{screen}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn v2_keys_are_mentioned_only_if_etcd_serves_them() {
+    for extra in [vec![], vec!["--enable-v2".to_owned()]] {
+        let root = tempfile::tempdir().expect("a temporary directory");
+        let program = reference(Version::V3_5_1, "etcd");
+        let plan = Plan { program: &program, members: 1, dir: root.path(), extra: &extra };
+        let cluster = Cluster::start(&plan).expect("etcd starts");
+        let agent = Agent::default().with_variable("QUORATE_HOST_ROOT", text(root.path()));
+        let agent = agent.with("--endpoints", &cluster.members[0].client_url);
+        let shown = agent.run(&["setup", "--dry-run", "--store", "/mnt/etcd"]).await.ok().stdout;
+        assert_shows(&shown, &["Store      file:///mnt/etcd\n"]);
+        assert_eq!(shown.contains("do not contain v2 keys"), !extra.is_empty(), "{shown}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -172,12 +210,13 @@ async fn a_second_run_shows_its_changes_and_keeps_the_previous_file() {
     let unchanged = host.agent().run(&["setup", "--dry-run"]).await.ok();
     assert_shows(&unchanged.stdout, &["need no changes"]);
     let changed = host.agent().with("--schedule", "@daily");
-    let planned = changed.run(&["setup", "--dry-run"]).await.ok();
-    let diff = "  - QUORATE_BACKUP_SCHEDULE=\"0 * * * *\"\n  + QUORATE_BACKUP_SCHEDULE=@daily\n\n";
-    assert_shows(&planned.stdout, &[diff]);
+    let planned = changed.run(&["setup", "--dry-run", "-v"]).await.ok();
+    let diff =
+        ["- QUORATE_BACKUP_SCHEDULE=\"0 * * * *\"\n", "+ QUORATE_BACKUP_SCHEDULE=@daily\n\n"];
+    assert_shows(&planned.stdout, &diff);
     assert_eq!(host.read(SETTINGS), before);
 
-    let applied = changed.run(&["setup", "--yes"]).await.ok().stdout;
+    let applied = changed.run(&["setup", "--yes", "-v"]).await.ok().stdout;
     let kept = applied.lines().find_map(|line| line.strip_prefix("kept the previous file as "));
     assert_eq!(host.read(kept.expect(&applied)), before);
     assert_eq!(host.read(SETTINGS), before.replace("\"0 * * * *\"", "@daily"));

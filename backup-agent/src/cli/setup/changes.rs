@@ -1,6 +1,5 @@
 //! A set of file changes that can be shown, applied and reverted.
 
-use std::fmt;
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
@@ -98,18 +97,23 @@ impl Changes {
     pub fn revert(&self) -> Result<()> {
         self.0.iter().try_for_each(|change| put(&change.path, change.old.as_deref(), change.mode))
     }
-}
 
-impl fmt::Display for Changes {
-    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.is_empty() {
-            return writeln!(formatter, "The service's files need no changes.");
+    /// One line for each file. The short form only counts the new files, and omits the diffs.
+    pub fn describe(&self, is_verbose: bool) -> Vec<String> {
+        let (counted, named): (Vec<_>, Vec<_>) =
+            self.0.iter().partition(|change| change.old.is_none() && !is_verbose);
+        let mut lines = Vec::new();
+        for change in named {
+            lines.push(format!("{} {}", change.action, change.path.display()));
+            lines.extend(change.diff.iter().filter(|_| is_verbose).map(|line| format!("  {line}")));
         }
-        for change in &self.0 {
-            writeln!(formatter, "{} {}", change.action, change.path.display())?;
-            change.diff.iter().try_for_each(|line| writeln!(formatter, "  {line}"))?;
+        match counted[..] {
+            [] if lines.is_empty() => lines.push("the service's files need no changes".to_owned()),
+            [] => {}
+            [change] => lines.push(format!("create {}", change.path.display())),
+            _ => lines.push(format!("create {} files in /etc (-v shows them)", counted.len())),
         }
-        Ok(())
+        lines
     }
 }
 

@@ -1,8 +1,11 @@
 //! Finds the cluster, and checks that the agent may back it up.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use quorate_client::{Client, Config, Credentials};
+use quorate_client::{Client, Config, Credentials, HttpEndpoint};
+use quorate_cluster::model::Collector;
+use quorate_cluster::plan::is_quorate;
 use quorate_connection::{EtcdctlVariables, Target};
 
 use super::command::Dialogue;
@@ -13,6 +16,7 @@ use crate::cli::service::on_host;
 use crate::error::{AgentError, Result};
 
 const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
+const V2_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Prompts only if detection and the current settings do not lead to a usable cluster.
 pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<()> {
@@ -58,7 +62,10 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
         true => flags.config().await?,
         false => {
             let target = Target::without_default(EtcdctlVariables::from_env()).await?;
-            target.notes.iter().for_each(|note| dialogue.report.line(note));
+            // For a detected member, the first note only says that it was chosen.
+            let (choice, doubts) = target.notes.split_at(usize::from(target.member.is_some()));
+            choice.iter().for_each(|note| dialogue.report.detail(note));
+            doubts.iter().for_each(|note| dialogue.report.line(note));
             let mounts = target.member.iter().flat_map(|member| &member.mounts);
             let image = mounts.filter(|mount| mount.container == Path::new("/"));
             temporary.extend(image.map(|mount| mount.host.clone()));
@@ -71,12 +78,18 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
     let survey = Survey::make(&client).await?;
     let (responding, all) = (survey.states.len(), survey.members.len());
     let id = survey.states.first().map_or(0, |state| state.cluster_id);
-    dialogue.report.line(format!("✓ cluster {id:x}: {responding} of {all} members respond"));
+    dialogue.report.line(format!("Found cluster {id:x}: {responding} of {all} members respond."));
     dialogue.report.cluster_id = format!("{id:x}");
     for (url, _) in survey.silent.iter().filter(|(url, _)| config.endpoints.contains(url)) {
         dialogue.report.line(format!(
             "! {url} does not respond. If its member is gone, pass the current --endpoints"
         ));
+    }
+    if let Some(state) = survey.states.first()
+        && omits_v2_keys(&config, &state.endpoint).await
+    {
+        let text = "! This etcd serves the v2 API, but its snapshots do not contain v2 keys: they are not backed up.";
+        dialogue.report.line(text);
     }
     // With all members listed, backups continue while this host's member is down.
     let endpoints = match flags.is_configured() {
@@ -85,6 +98,17 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
     };
     record(dialogue, Config { endpoints, ..config })?;
     Ok(client)
+}
+
+/// Whether the member serves v2 keys that its snapshots lack. Quorate's snapshots contain them.
+async fn omits_v2_keys(config: &Config, endpoint: &str) -> bool {
+    let Ok(http) = HttpEndpoint::new(config, endpoint) else { return false };
+    let response = http.get("/v2/keys", V2_PROBE_TIMEOUT).await;
+    // The v2 API has separate accounts, so it may deny access.
+    if !response.is_ok_and(|response| matches!(response.status, 200 | 401)) {
+        return false;
+    }
+    !Collector::poll_once(config.clone(), V2_PROBE_TIMEOUT).await.members.iter().any(is_quorate)
 }
 
 /// Rejects TLS files under `directories`, which are paths into a running container. The service would lose those files

@@ -29,6 +29,9 @@ struct SetupFlags {
     /// Write the settings and take a backup, but do not start the service
     #[arg(long)]
     no_enable: bool,
+    /// Show every file and setting that changes
+    #[arg(long, short)]
+    verbose: bool,
     #[command(flatten)]
     cluster: ClusterFlags,
     #[command(flatten)]
@@ -120,22 +123,14 @@ impl SetupCommand {
             given,
             is_interactive: !flags.yes && is_interactive(),
             is_dry_run: flags.dry_run,
-            report: Report::new(output),
+            report: Report::new(output, flags.verbose),
             scratch: Spool::open(&std::env::temp_dir())?,
         };
         Box::pin(cluster::settle(&mut dialogue)).await?;
         let directories = Box::pin(store::settle(&mut dialogue)).await?;
         let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
         report.changes = files::plan(settings, &definition(), &directories)?;
-        report.line(format!("\n{}", report.changes));
-        for directory in directories.iter().filter(|it| !systemd::is_service_directory(it)) {
-            report.line(format!(
-                "give {} to the account {}",
-                directory.display(),
-                systemd::ACCOUNT
-            ));
-        }
-        files::describe_retention()?.iter().for_each(|line| report.line(line));
+        show_plan(report, settings, &directories)?;
         if flags.dry_run {
             report.line("Dry run: nothing was changed.");
         } else {
@@ -144,26 +139,54 @@ impl SetupCommand {
             }
             install(report, &directories, settings)?;
             start_service(report, flags.no_enable).await?;
+            show_next_steps(report, settings);
         }
         report.finish();
         Ok(())
     }
 }
 
-async fn start_service(report: &mut Report, no_enable: bool) -> Result<()> {
-    if no_enable || !systemd::is_running() {
-        report.line(format!(
-            "The service was not started. To start it, run:\n  {}",
-            systemd::START_COMMAND
-        ));
-        return Ok(());
+fn show_plan(report: &Report, settings: &Settings, directories: &[PathBuf]) -> Result<()> {
+    report.line("");
+    report.item("Store", [&report.store]);
+    for (label, text) in files::describe_policy(settings)? {
+        report.item(label, [text]);
     }
-    report.line("Starting the service...");
-    systemd::enable(!report.changes.is_empty()).await?;
-    report.is_service_started = true;
-    report.line("✓ the service is enabled and running. To see its backups, run:");
-    report.line("  sudo quorate-backup-agent list");
+    let foreign = directories.iter().filter(|directory| !systemd::is_service_directory(directory));
+    let given = foreign.map(|directory| {
+        format!("give {} to the account {}", directory.display(), systemd::ACCOUNT)
+    });
+    report.item("Changes", report.changes.describe(report.is_verbose).into_iter().chain(given));
+    report.line("");
     Ok(())
+}
+
+async fn start_service(report: &mut Report, no_enable: bool) -> Result<()> {
+    if !no_enable && systemd::is_running() {
+        report.detail("  starting the service...");
+        systemd::enable(!report.changes.is_empty()).await?;
+        report.is_service_started = true;
+        report.line("  ✓ the service is enabled and running");
+    }
+    Ok(())
+}
+
+fn show_next_steps(report: &Report, settings: &Settings) {
+    report.line(match report.is_service_started {
+        true => "\nBackups are scheduled. To list them: sudo quorate-backup-agent list".to_owned(),
+        false => {
+            format!("\nBackups are not scheduled until you run:\n  {}", systemd::START_COMMAND)
+        }
+    });
+    if !can_decrypt(settings) {
+        report.line(
+            "To test your private key: sudo quorate-backup-agent verify latest --identity-file FILE",
+        );
+    }
+}
+
+fn can_decrypt(settings: &Settings) -> bool {
+    settings.get("encrypt-to").is_none() || settings.get("identity-file").is_some()
 }
 
 impl SetupFlags {
@@ -204,7 +227,7 @@ fn confirm(no_enable: bool) -> Result<()> {
 fn install(report: &mut Report, directories: &[PathBuf], settings: &Settings) -> Result<()> {
     let installed = report.changes.apply().and_then(|copies| {
         for copy in &copies {
-            report.line(format!("kept the previous file as {}", copy.display()));
+            report.detail(format!("kept the previous file as {}", copy.display()));
         }
         report.previous_files = copies;
         directories.iter().try_for_each(|directory| systemd::give_to_service(directory))?;
@@ -220,17 +243,14 @@ fn install(report: &mut Report, directories: &[PathBuf], settings: &Settings) ->
 
 /// Returns the backup's ID.
 fn first_backup(report: &Report, settings: &Settings) -> Result<String> {
-    report.line("Taking a backup...");
+    report.detail("  taking a backup...");
     let manifest = run_with_saved_settings(&["backup", "now"])?;
     let id = manifest["id"].as_str().unwrap_or("latest");
-    if settings.get("encrypt-to").is_some() && settings.get("identity-file").is_none() {
-        report.line(format!("✓ backup {id} is stored, and was read back"));
-        report.line(format!(
-            "  To test your private key, run: sudo quorate-backup-agent verify {id} --identity-file FILE"
-        ));
-    } else {
+    if can_decrypt(settings) {
         run_with_saved_settings(&["verify", id])?;
-        report.line(format!("✓ backup {id} is stored and verified"));
+        report.line(format!("  ✓ backup {id} is stored and verified"));
+    } else {
+        report.line(format!("  ✓ backup {id} is stored, and was read back"));
     }
     Ok(id.to_owned())
 }

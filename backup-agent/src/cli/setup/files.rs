@@ -73,8 +73,8 @@ pub(super) fn plan(
     Ok(changes)
 }
 
-/// Tells the operator which backups the service will delete, and whether it records deltas.
-pub(super) fn describe_retention() -> Result<[String; 2]> {
+/// When the service takes backups, which ones it deletes, and whether it records deltas, each with its label.
+pub(super) fn describe_policy(settings: &Settings) -> Result<[(&'static str, String); 3]> {
     let mut variables = service::variables(&service::read().unwrap_or_default())?;
     if !on_host(SETTINGS_FILE).exists() {
         let defaults = parse_environment_file(SETTINGS_TEMPLATE).into_iter();
@@ -82,18 +82,23 @@ pub(super) fn describe_retention() -> Result<[String; 2]> {
     }
     let rules = RETENTION_RULES.iter().filter_map(|rule| {
         let value = variables.get(&variable(&format!("keep-{rule}"))).filter(|it| *it != "0")?;
-        Some(format!("keep-{rule} {value}"))
+        Some(format!("{rule} {value}"))
     });
     let (rules, deltas) = (Vec::from_iter(rules).join(", "), variable("delta-every"));
     let retention = match rules.as_str() {
-        "" => "Retention: no rule is set, so the service keeps all backups.".to_owned(),
-        _ => format!("Retention: {rules}. The service deletes other backups in the store."),
+        "" => "keep all backups".to_owned(),
+        _ => format!("keep {rules}, and delete the store's other backups"),
     };
     let deltas = match variables.get(&deltas) {
-        Some(interval) => format!("Deltas: every {interval}."),
-        None => format!("Deltas: off. For point-in-time restore, set {deltas} in {SETTINGS_FILE}."),
+        Some(interval) => format!("every {interval}"),
+        None => format!("off (for point-in-time restore, set {deltas})"),
     };
-    Ok([retention, deltas])
+    let saved = variables.get(&variable("schedule")).map(String::as_str);
+    let schedule = match settings.get("schedule").or(saved).unwrap_or("none") {
+        "0 * * * *" => "every hour",
+        expression => expression,
+    };
+    Ok([("Schedule", schedule.to_owned()), ("Retention", retention), ("Deltas", deltas)])
 }
 
 fn with_settings(mut text: String, settings: &Settings, command: &Command) -> String {

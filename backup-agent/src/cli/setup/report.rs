@@ -13,6 +13,8 @@ use crate::cli::print;
 pub(super) struct Report {
     #[serde(skip)]
     output: Output,
+    #[serde(skip)]
+    pub is_verbose: bool,
     /// Hexadecimal.
     pub cluster_id: String,
     pub endpoints: Vec<String>,
@@ -27,8 +29,8 @@ pub(super) struct Report {
 }
 
 impl Report {
-    pub fn new(output: Output) -> Self {
-        Self { output, ..Self::default() }
+    pub fn new(output: Output, is_verbose: bool) -> Self {
+        Self { output, is_verbose, ..Self::default() }
     }
 
     /// With JSON output, the text goes to standard error.
@@ -37,6 +39,19 @@ impl Report {
             Output::Table => println!("{text}"),
             Output::Json => eprintln!("{text}"),
         }
+    }
+
+    /// A line that only `--verbose` prints.
+    pub fn detail(&self, text: impl Display) {
+        if self.is_verbose {
+            self.line(text);
+        }
+    }
+
+    /// Prints one item of the plan. The label stands before its first line.
+    pub fn item(&self, label: &str, lines: impl IntoIterator<Item = impl Display>) {
+        let labels = std::iter::once(label).chain(std::iter::repeat(""));
+        labels.zip(lines).for_each(|(label, line)| self.line(format!("{label:<11}{line}")));
     }
 
     pub fn warn(&mut self, text: String) {

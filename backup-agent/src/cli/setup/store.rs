@@ -59,10 +59,11 @@ fn adopt_aws_keys(dialogue: &mut Dialogue) -> Result<()> {
 }
 
 async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
-    dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX or a directory)", None)?;
+    dialogue.ask("store", "Store for the backups (s3://BUCKET/PREFIX or /DIRECTORY)", None)?;
     let Some(mut urls) = dialogue.settings.get("store").map(str::to_owned) else {
         return Err(AgentError::configuration("no store is set", "Pass --store URL."));
     };
+    // Earlier releases read only URLs.
     if urls.starts_with('/') {
         urls = format!("file://{urls}");
     }
@@ -88,7 +89,6 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
         check_buckets(dialogue, directories.is_empty()).await?;
     }
     dialogue.report.store = dialogue.settings.parse::<StoreFlags>()?.describe();
-    dialogue.report.line(format!("✓ store {} is usable", dialogue.report.store));
     Ok(directories)
 }
 
