@@ -2,12 +2,18 @@
 //! quorum. [`quorate_etcd_files::rescue::Salvage`] does the work; this module takes the locks and
 //! stages Quorate's state for it.
 
-use super::generation::{LOCK, catch_panic, make_current, sole_generation};
+use super::generation::{
+    CURRENT_NEW, LOCK, VALUES, catch_panic, database_path, make_current, sole_generation,
+};
+use super::overlay_disk::OverlayDisk;
 use super::salvage::Salvage as SkippingView;
 use super::stopped_member::{Outline, STATE, stage_view};
-use super::{BackendOptions, EngineError, Exported, StoppedError, StoppedMember, View, engine_of};
+use super::{
+    Backend, BackendOptions, EngineError, Exported, StoppedError, StoppedMember, View, engine_of,
+};
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::{Access, DataDir, FileLock, TailPolicy};
+use quorate_etcd_files::disk::Disk;
 use quorate_etcd_files::rescue::{Salvage, SalvageOptions, Staged};
 use quorate_files::OwnerOnly;
 use std::path::{Path, PathBuf};
@@ -17,6 +23,8 @@ use std::{fs, io};
 
 /// How often an export is tried while the database keeps changing.
 const ATTEMPTS: u32 = 3;
+/// The most that a truncated value log is extended by, in bytes. This happens only in memory.
+const LOST_VALUES_MAX: u64 = 64 << 30;
 
 /// A member's recoverable data. Its temporary files are removed on drop.
 #[derive(Debug)]
@@ -160,14 +168,31 @@ impl StoppedMember {
                 return Ok((Staged { damage, ..Staged::default() }, 0));
             }
         };
-        let backend = self.open_unchanged(&mirror, engine, &stage.root().join(STATE))?;
+        let backend = match self.open_unchanged(&mirror, engine, &stage.root().join(STATE)) {
+            Ok(backend) => backend,
+            Err(error) => {
+                let Some(backend) = self.open_extended(&mirror) else { return Err(error) };
+                damage = Some(format!("the value log in {} is truncated", self.state().display()));
+                backend
+            }
+        };
         let skipping = Arc::new(SkippingView::new(backend.view()?));
         let view: Arc<dyn View> = skipping.clone();
         stage_view(if is_outline { Outline::of(view)? } else { view }, stage)?;
         let mut staged = skipping.skipped();
         let in_state = |what: String| format!("{} is damaged: {what}", self.state().display());
-        staged.damage = staged.damage.map(in_state).or(damage);
+        staged.damage = damage.or(staged.damage.map(in_state));
         Ok((staged, backend.sizes().in_use_bytes))
+    }
+
+    /// Opens a state whose value log is truncated. The lost values read as zeros, and so as damaged.
+    fn open_extended(&self, state: &Path) -> Option<Arc<Backend>> {
+        let (disk, (engine, number)) = (OverlayDisk::default(), sole_generation(state)?);
+        let values =
+            disk.open(&database_path(state, engine, number).with_extension(VALUES)).ok()?;
+        let length = values.len().ok().filter(|length| *length > 0)?;
+        values.set_len(length + LOST_VALUES_MAX).ok()?;
+        self.open_state(state, engine, Arc::new(disk)).ok()
     }
 }
 
@@ -183,7 +208,7 @@ fn link_without_lock(from: &Path, to: &Path) -> io::Result<()> {
         let link = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
             link_without_lock(&entry.path(), &link)?;
-        } else if entry.file_name() != LOCK && entry.file_name() != super::generation::CURRENT_NEW {
+        } else if entry.file_name() != LOCK && entry.file_name() != CURRENT_NEW {
             #[cfg(unix)]
             std::os::unix::fs::symlink(entry.path(), link)?;
             #[cfg(not(unix))]

@@ -31,7 +31,7 @@ const CURRENT: &str = "CURRENT";
 pub(super) const CURRENT_NEW: &str = "CURRENT.new";
 pub(super) const LOCK: &str = "LOCK";
 /// The extension of a value log.
-const VALUES: &str = "values";
+pub(super) const VALUES: &str = "values";
 /// How long an open waits for the lock, and how often it retries. The holder may be a process that is just exiting, or
 /// a forked child that has not called `exec` yet.
 const LOCK_TIMEOUT: Duration = Duration::from_secs(1);
@@ -387,7 +387,7 @@ fn database_of(path: &Path, engine: EngineKind) -> Option<PathBuf> {
     (has_suffix && is_numbered).then(|| path.with_extension(engine.name()))
 }
 
-fn database_path(directory: &Path, engine: EngineKind, number: u64) -> PathBuf {
+pub(super) fn database_path(directory: &Path, engine: EngineKind, number: u64) -> PathBuf {
     directory.join(format!("{number:06}.{engine}"))
 }
 

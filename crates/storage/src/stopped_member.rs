@@ -252,7 +252,7 @@ impl StoppedMember {
     }
 
     /// Opens a state exclusively.
-    fn open_state(
+    pub(super) fn open_state(
         &self,
         path: &Path,
         engine: EngineKind,

@@ -141,18 +141,13 @@ fn a_lock_does_not_outlive_its_lease() {
     assert_eq!(n_keys, 0);
 }
 
-/// The procedure of the troubleshooting guide.
 #[test]
-fn a_truncated_value_log_is_salvaged_after_it_is_extended() {
+fn a_truncated_value_log_is_salvaged() {
     let mut member = Member::start();
     member.run(&["put", "intact", "1"]);
     member.run(&["put", "victim", "cut off"]);
     member.commit();
     member.lose("cut off", Vec::truncate);
-    let (_, refusal) = member.export(&["--skip-damaged"]);
-    let needed = refusal.split_once("but needs ").unwrap().1.split(['.', ';']).next().unwrap();
-    let file = fs::OpenOptions::new().write(true).open(member.values()).unwrap();
-    file.set_len(needed.parse().unwrap()).unwrap();
     let (messages, saved) = member.salvage();
     assert!(messages.contains("victim"), "{messages}");
     assert_eq!(saved, (2, 1));

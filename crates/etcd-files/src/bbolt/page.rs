@@ -153,6 +153,25 @@ impl Page {
         })
     }
 
+    /// Whether zeros begin exactly at an overflow page and fill it. Values have no checksum, so
+    /// nothing else reveals such a page. Values that are padded with zeros rarely align this way.
+    pub(super) fn has_zeroed_overflow(&self, page_size: usize) -> bool {
+        const ZEROS_MIN: usize = 16;
+        let Some(last) = self.count.checked_sub(1).filter(|_| self.is_leaf) else { return false };
+        let used = &self.bytes[..self.element_end(last).unwrap_or(0)];
+        (page_size..used.len()).step_by(page_size).any(|start| {
+            let end = (start + page_size).min(used.len());
+            let is_bounded = match used.get(end) {
+                Some(next) => *next != 0,
+                None => last > 0 && (0..last).all(|index| !self.value(index).ends_with(&[0])),
+            };
+            used[start - 1] != 0
+                && end - start >= ZEROS_MIN
+                && used[start..end].iter().all(|byte| *byte == 0)
+                && is_bounded
+        })
+    }
+
     /// An empty leaf, in place of page `id`.
     pub(super) fn empty(id: u64) -> Page {
         Page { id, is_leaf: true, count: 0, bytes: Bytes::new() }

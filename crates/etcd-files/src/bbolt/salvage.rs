@@ -82,12 +82,16 @@ impl Database {
         Ok(Readable { database, gaps, damage })
     }
 
+    fn is_plausible(&self, page: &Page) -> bool {
+        page.is_packed() && !page.has_zeroed_overflow(self.meta.page_size as usize)
+    }
+
     /// The rows of every leaf in the file, in no order. This finds the leaves below a damaged
     /// branch, but also freed pages with rows that have since been removed.
     pub(crate) fn scavenge(&self) -> impl Iterator<Item = (Bytes, Bytes)> + '_ {
         let pages = (2..self.meta.high_water).filter_map(|id| self.page(id).ok());
         pages
-            .filter(|page| page.is_leaf && page.is_packed())
+            .filter(|page| page.is_leaf && self.is_plausible(page))
             .flat_map(|page| (0..page.count).map(move |index| (page.key(index), page.value(index))))
     }
 }
@@ -104,7 +108,7 @@ impl Walk<'_> {
     fn visit(&mut self, page: &Page, range: &Gap, depth: usize) -> Result<()> {
         let is_sorted = (1..page.count).all(|at| page.key_slice(at - 1) < page.key_slice(at));
         let is_empty = page.count == 0 && (depth > 0 || !page.is_leaf);
-        if !is_sorted || is_empty || !page.is_packed() || depth >= DEPTH_MAX {
+        if !is_sorted || is_empty || !self.database.is_plausible(page) || depth >= DEPTH_MAX {
             return Err(self
                 .database
                 .damaged(page.id, format!("page {} is inconsistent", page.id)));

@@ -190,7 +190,7 @@ impl Filler<'_> {
             let covered = start_of(lacks_up_to + 1)..start_of(state.revision + 1);
             self.gaps = subtract(&self.gaps, &covered);
         }
-        for (key, value) in self.salvage.survivor.database().scavenge() {
+        for (key, value) in self.salvage.file.iter().flat_map(Database::scavenge) {
             let is_valid = || check_row(database.path(), bucket::KEY, &key, &value).is_ok();
             if let Some(row) = self.in_gap(&key).filter(|_| is_valid()) {
                 found.entry(row).or_insert((Bytes::copy_from_slice(&value), false));
@@ -254,7 +254,8 @@ impl Filler<'_> {
         let skipped = self.salvage.options.staged.iter().flat_map(|staged| &staged.skipped);
         let keys = skipped.filter(|(row, _)| self.in_gap(row).is_some());
         let keys: BTreeSet<_> = keys.filter_map(|(_, key)| key.as_ref()).collect();
-        for gap in &self.gaps {
+        let whole = |gap: &Range<Revision>| start_of(gap.start.main)..start_of(last_main(gap) + 1);
+        for gap in &merge(self.gaps.iter().map(whole)) {
             let (first, last) = (gap.start.main, last_main(gap));
             let (revisions, count) = match last - first {
                 _ if gap.end == OPEN => (format!("revisions {first} and later"), 1),

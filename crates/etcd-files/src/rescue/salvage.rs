@@ -51,6 +51,8 @@ pub struct Staged {
 pub struct Salvage {
     pub(super) survivor: Survivor,
     pub(super) log: SalvagedLog,
+    /// The damaged file, for its unreferenced pages.
+    pub(super) file: Option<Database>,
     pub(super) gaps: BTreeMap<String, Vec<Gap>>,
     pub(super) options: SalvageOptions,
     damage: Vec<String>,
@@ -85,11 +87,22 @@ impl Salvage {
         let whole = versions.iter().enumerate().position(|(age, (version, index))| {
             version.gaps.is_empty() && (age == 0 || log.covers(*index, applied))
         });
+        let file = match versions.first() {
+            Some((version, _)) => Some(version.database.clone()),
+            None => {
+                Database::transactions(&data_dir.database()).unwrap_or_default().into_iter().next()
+            }
+        };
+        let has_keys = || {
+            file.iter()
+                .flat_map(Database::scavenge)
+                .any(|(key, _)| RevisionKey::decode(&key).is_some())
+        };
         let (Readable { database, gaps, .. }, index) = match whole {
             Some(age) => versions.swap_remove(age),
             None if log.is_complete(applied) => (empty_database(&options.scratch, &[])?, 0),
             None if !versions.is_empty() => versions.swap_remove(0),
-            None if options.backup.is_some() => {
+            None if options.backup.is_some() || has_keys() => {
                 let commit = log.replay_after(u64::MAX).hard_state.commit();
                 (empty_database(&options.scratch, &bucket::ALL)?, commit)
             }
@@ -106,7 +119,7 @@ impl Salvage {
         replay.hard_state.commit = Some(commit);
         let survivor = Survivor::of_parts(data_dir, database, index, replay, log.entries.clone());
         damage.extend(log.damage.iter().map(|(path, what)| damaged(path, what)));
-        Ok(Salvage { survivor, log, gaps, options, damage })
+        Ok(Salvage { survivor, log, file, gaps, options, damage })
     }
 
     /// The usable database and log. The database may be empty or lack rows.
@@ -118,7 +131,7 @@ impl Salvage {
     pub fn size_bytes(&self) -> u64 {
         let is_rebuilt = self.survivor.consistent_index() == 0;
         let entries = self.survivor.replay().entries.iter().filter(|_| is_rebuilt);
-        self.survivor.database().size()
+        self.file.as_ref().map_or(0, Database::size)
             + entries.map(|entry| u64::from(entry.position.length)).sum::<u64>()
     }
 

@@ -95,7 +95,7 @@ impl SalvagedLog {
             may_be_restored: false,
         };
         if segments.is_empty() {
-            log.note(dir, "it has no log segment", UNBOUNDED);
+            log.note(dir, "it has no segment (was --wal-dir set?)", UNBOUNDED);
         } else {
             log.read_records(&mut Reader::of_segments(&disk, segments))?;
         }
