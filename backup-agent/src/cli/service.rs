@@ -153,7 +153,10 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     }
     let source = service.files.last().map(|file| format!(" ({})", file.display()));
     let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
-    eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
+    let log_level = matches.try_get_one::<String>("log_level").ok().flatten();
+    if !log_level.is_some_and(|level| level == "warn" || level == "error") {
+        eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
+    }
     let program = own_program()?;
     let error = std::process::Command::new(&program).args(&arguments[1..]).envs(variables).exec();
     Err(AgentError::io("restart", &program)(error))

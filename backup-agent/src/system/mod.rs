@@ -3,6 +3,7 @@
 #[macro_use]
 pub mod stdout;
 
+pub mod config_file;
 pub mod durable;
 pub mod file_hash;
 pub mod http;

@@ -169,6 +169,10 @@ async fn a_first_run_fits_on_one_screen() {
     ]);
     assert_eq!(code, Some(0), "{screen}");
     assert!(screen.lines().count() <= 24, "{screen}");
+    // Progress bars erase themselves with escape sequences.
+    let mut lines = screen.lines().filter(|line| !line.contains('\x1b'));
+    assert!(lines.all(|line| line.chars().count() <= 100), "{screen}");
+    assert!(!screen.contains("using the settings"), "{screen}");
     assert!(screen.starts_with("Found cluster") && !screen.contains("v2"), "{screen}");
     assert!(screen.ends_with("enable --now quorate-backup-agent\n"), "{screen}");
 }

@@ -73,6 +73,12 @@ const UNBOUNDED: &str = "use a bounded queue with a named limit";
 const RESTRICTIONS: &[Restriction] = &[
     Restriction { word: "openraft", within: SERVER, except: &["crates/raft/src/"], why: RAFT_ONLY },
     Restriction {
+        word: "clap",
+        within: &["backup-agent/src/recover/"],
+        except: &[],
+        why: "recovery is a library; its flags belong in cli/recover",
+    },
+    Restriction {
         word: "tonic",
         within: SERVER,
         except: &[

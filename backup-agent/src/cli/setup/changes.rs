@@ -1,12 +1,13 @@
 //! A set of file changes that can be shown, applied and reverted.
 
-use std::fs::{self, Permissions};
+use std::fs;
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
+use crate::system::config_file;
 use crate::system::durable::write_atomic;
 use crate::system::secret::read_text;
 
@@ -129,13 +130,10 @@ fn diff(old: &str, new: &str) -> Vec<String> {
 }
 
 fn put(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
-    let Some(text) = text else {
-        let removed = if path.exists() { fs::remove_file(path) } else { Ok(()) };
-        return removed.map_err(AgentError::io("remove", path));
-    };
+    let Some(text) = text else { return config_file::remove(path) };
     let dir = path.parent().unwrap_or(path);
     let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);
     created.map_err(AgentError::io("create", dir))?;
     write_atomic(path, text.as_bytes())?;
-    fs::set_permissions(path, Permissions::from_mode(mode)).map_err(AgentError::io("chmod", path))
+    config_file::set_mode(path, mode)
 }

@@ -4,9 +4,10 @@
 //! and a new one takes its name.
 
 use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{ContainerSpec, MemberSetup, files, state};
+use super::{ContainerSpec, MemberSetup, state};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Draft, edit_container};
+use crate::system::config_file;
 use crate::system::durable::write_atomic;
 use crate::system::program;
 
@@ -151,7 +152,7 @@ impl Container<'_> {
         ];
         arguments.extend(spec.options.iter().chain([&spec.image]).chain(&spec.arguments).cloned());
         let created = program::run(self.runtime, &arguments);
-        files::remove(&variables)?;
+        config_file::remove(&variables)?;
         created.map(drop)
     }
 }

@@ -8,10 +8,10 @@ use std::path::PathBuf;
 
 use quorate_etcd_files::datadir::DataDir;
 
-use super::files::{Attributes, create_parent, remove, rename, with_suffix};
 use super::setup::MemberSetup;
 use crate::error::{AgentError, Result};
 use crate::recover::survivor::read_stopped;
+use crate::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use crate::system::durable::{create_private_dir, write_atomic};
 
 /// The file that is written after the old data has been moved. If it exists, the move is complete and `member` holds new data.
@@ -238,7 +238,7 @@ mod tests {
             member.installation.wal_dir = has_separate_wal.then(|| root.path().join("wal"));
             let data_dir = member.data_dir();
             fill(&data_dir, "old");
-            super::super::files::set_mode(&data_dir.member(), 0o750).expect("a mode");
+            crate::system::config_file::set_mode(&data_dir.member(), 0o750).expect("a mode");
 
             set_aside("1", &member, None).expect("moved");
             assert_eq!(kept_path("1", &member).starts_with(data_dir.root()), is_mount_point);

@@ -16,7 +16,6 @@ mod container;
 mod container_spec;
 mod data;
 mod embedded;
-mod files;
 mod kubernetes;
 mod managed;
 mod operation;

@@ -2,15 +2,16 @@
 
 use std::path::PathBuf;
 
-use super::{MemberSetup, detect_members, files, state};
+use super::{MemberSetup, detect_members, state};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, FileEdit, Reconfiguration};
+use crate::system::config_file;
 use crate::system::durable::{create_private_dir, write_atomic};
 
 pub fn configure(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> Result<String> {
     for edit in &changes.files {
         let (path, backup) = (member.supervisor().location(&edit.path), backup_path(id, edit));
-        let current = files::read(&path)?;
+        let current = config_file::read(&path)?;
         if !backup.exists() {
             if current != edit.before {
                 return Err(AgentError::refused(
@@ -24,7 +25,7 @@ pub fn configure(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> R
             // Already edited. The operator may have corrected it since.
             continue;
         }
-        files::write(&path, &edit.after)?;
+        config_file::write(&path, &edit.after)?;
     }
     changes.container.iter().try_for_each(|new| member.supervisor().recreate(id, new))?;
     Ok(format!("{} is configured", member.installation.name))
@@ -37,12 +38,14 @@ pub fn revert(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> Resu
             continue;
         }
         // Save the file before overwriting it, because the operator may have edited the file since.
-        if let Some(current) = files::read(&path)?.filter(|it| Some(it) != edit.before.as_ref()) {
-            write_atomic(&files::with_suffix(&backup, ".undone"), current.as_bytes())?;
+        if let Some(current) =
+            config_file::read(&path)?.filter(|it| Some(it) != edit.before.as_ref())
+        {
+            write_atomic(&config_file::with_suffix(&backup, ".undone"), current.as_bytes())?;
         }
         match &edit.before {
-            Some(before) => files::write(&path, before)?,
-            None => files::remove(&path)?,
+            Some(before) => config_file::write(&path, before)?,
+            None => config_file::remove(&path)?,
         }
     }
     member.supervisor().revert(id)

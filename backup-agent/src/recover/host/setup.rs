@@ -9,10 +9,11 @@ use quorate_installation::{Control, Installation, SettingSource};
 use serde::{Deserialize, Serialize};
 
 use super::container_spec::ContainerSpec;
-use super::{files, static_pod};
+use super::static_pod;
 use crate::error::Result;
 use crate::format::manifest::MemberFacts;
 use crate::recover::inventory::SurvivorFacts;
+use crate::system::config_file;
 use crate::system::mount_point::is_mount_point;
 
 /// Journaled, because detection may not find the member once it is stopped.
@@ -44,14 +45,14 @@ impl MemberSetup {
         (setup.was_started, setup.container) = (observed.was_started, observed.container);
         let sources = setup.installation.settings.values().map(|setting| &setting.source);
         for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
-            let text = files::read(&setup.supervisor().location(&path))?;
+            let text = config_file::read(&setup.supervisor().location(&path))?;
             setup.files.extend(text.map(|text| (path, text)));
         }
         // A script is only shown, so it need not be readable.
         let script = setup.installation.start_script.clone();
         setup
             .files
-            .extend(script.and_then(|path| Some(path.clone()).zip(files::read(&path).ok()?)));
+            .extend(script.and_then(|path| Some(path.clone()).zip(config_file::read(&path).ok()?)));
         Ok(setup)
     }
 

@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 
 use quorate_installation::Installation;
 
-use super::files::remove;
 use crate::error::{AgentError, Result};
+use crate::system::config_file::remove;
 use crate::system::durable::{create_private_dir, write_atomic};
 
 /// Only root can read it. The path is fixed, so that `recover` finds its journal from any working directory.

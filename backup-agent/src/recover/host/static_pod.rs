@@ -7,9 +7,10 @@ use std::time::{Duration, Instant};
 use rustix::process::{Pid, Signal, kill_process};
 
 use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{MemberSetup, files, systemd};
+use super::{MemberSetup, systemd};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Draft, Pod, edit_manifest};
+use crate::system::config_file;
 
 pub const KUBELET: &str = "kubelet.service";
 /// The directory for the manifests of stopped pods. It is outside the manifests directory, where the kubelet runs every file.
@@ -50,7 +51,7 @@ impl Supervisor for StaticPod<'_> {
     fn stop(&self, _id: &str) -> Result<()> {
         let current = self.location(self.manifest);
         if current != location(self.manifest) {
-            files::move_file(&current, &parked(self.manifest))?;
+            config_file::move_file(&current, &parked(self.manifest))?;
         }
         let manifests = [self.manifest.to_owned()];
         stop(&manifests)?;
@@ -117,7 +118,9 @@ pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     if active.is_empty() && processes(&commands(manifests)?).is_empty() {
         return Ok(());
     }
-    active.into_iter().try_for_each(|manifest| files::move_file(manifest, &parked(manifest)))?;
+    active
+        .into_iter()
+        .try_for_each(|manifest| config_file::move_file(manifest, &parked(manifest)))?;
     end_processes(manifests)
 }
 
@@ -128,7 +131,7 @@ pub fn start(manifest: &Path) -> Result<()> {
 fn unpark(manifest: &Path, target: &Path) -> Result<()> {
     let parked = parked(manifest);
     if parked.exists() {
-        files::move_file(&parked, target)?;
+        config_file::move_file(&parked, target)?;
     }
     // Fails while other manifests are still parked.
     let _ = parked.parent().map(fs::remove_dir);

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 
+use super::MemberSetup;
 use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{MemberSetup, files};
 use crate::error::Result;
 use crate::recover::edit::{Change, Draft, edit_unit};
+use crate::system::config_file;
 use crate::system::program;
 
 /// The drop-in that keeps the unit stopped. Drop-ins are applied in name order, so the `zz-` prefix puts it last.
@@ -66,14 +67,14 @@ impl Supervisor for Unit<'_> {
              [Unit]\nConditionPathExists=!{}\n",
             path.display()
         );
-        files::write(&path, &text)?;
+        config_file::write(&path, &text)?;
         reload()?;
         systemctl(&["stop"], self.unit).map(drop)
     }
 
     fn release(&self, should_start: bool) -> Result<()> {
         let path = drop_in(self.unit, HOLD);
-        files::remove(&path)?;
+        config_file::remove(&path)?;
         // Fails if there are other drop-ins.
         let _ = path.parent().map(std::fs::remove_dir);
         reload()?;

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use quorate_cluster::membership::{Membership, is_majority};
-use quorate_cluster::model::MemberId;
+use quorate_cluster::model::{MemberId, MemberState};
 use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
@@ -105,18 +105,19 @@ pub async fn split_members(
         let is_replaced =
             is_here || member.name == own.name || named.iter().any(|name| is_named(member, name));
         // This host's member is stopped first, and its removal checks its state again.
-        let list = match (is_here || state.is_some_and(|state| state.is_removable()), is_replaced) {
+        let is_own = is_here && (survey.is_running || !state.is_some_and(MemberState::is_reached));
+        let list = match (is_own || state.is_some_and(MemberState::is_removable), is_replaced) {
             (true, true) => &mut removed,
             (true, false) => &mut failed,
-            (false, false) if state.is_some_and(|state| state.is_alive()) => &mut remaining,
-            (false, true) if state.is_some_and(|state| state.is_running()) => {
+            (false, false) if state.is_some_and(MemberState::is_alive) => &mut remaining,
+            (false, true) if state.is_some_and(MemberState::is_running) => {
                 return Err(AgentError::refused(
                     format!("cannot replace member {}: it is running", describe(member)),
                     "Stop it first. To add this host as a further member, give it a unique name and address.",
                 ));
             }
             (false, _) => {
-                let state = state.map_or("unknown", |state| state.word());
+                let state = state.map_or("unknown", MemberState::word);
                 return Err(AgentError::refused(
                     format!("cannot tell whether member {} works: it is {state}", describe(member)),
                     "Run `quoratectl doctor`, and run this command again when that member is up or down.",

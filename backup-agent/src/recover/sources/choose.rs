@@ -85,6 +85,9 @@ pub async fn choose(
     warnings.extend(unreadable.iter().map(Unreadable::to_string));
     let compared = Comparison::of(sources, unreadable);
     let source = select(options, &compared, pick)?.clone();
+    if !source.trust.is_sound() {
+        warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
+    }
 
     let chosen = survivors.extract_if(.., |own| own.source(&corrupt) == source).next();
     for (name, other) in survivors.into_iter().filter_map(|own| Some(own.name).zip(own.examined)) {

@@ -11,6 +11,7 @@ use crate::recover::host::{Host, MemberSetup, Operation, word};
 use crate::recover::{BackupFacts, Exported, HostPlan, Inventory, SourceRequest, Tail, Workspace};
 use crate::resolve::{Request, Target, materialize};
 use crate::snapshot::{SnapshotContent, compare};
+use crate::system::config_file::remove;
 use crate::system::durable::seal_file;
 use crate::system::progress::print_line;
 use crate::system::spool::Spool;
@@ -178,9 +179,6 @@ async fn reject_growth(workspace: &Workspace, path: &Path) -> Result<()> {
 }
 
 pub async fn discard(workspace: &Workspace) -> Result<String> {
-    let path = workspace.snapshot();
-    if path.exists() {
-        std::fs::remove_file(&path).map_err(AgentError::io("remove", &path))?;
-    }
+    remove(&workspace.snapshot())?;
     Ok("the snapshot in the work directory is deleted".into())
 }
