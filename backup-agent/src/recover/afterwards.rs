@@ -1,5 +1,7 @@
 //! What is left for the operator to do. Further lines of an entry are commands or settings to copy.
 
+use quorate_installation::LocalClient;
+
 use super::host::{MemberSetup, kept_path, word};
 use super::k3s::reset_procedure;
 use super::steps::prepared_snapshot;
@@ -7,6 +9,13 @@ use super::summary::list;
 use super::{InPlace, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
+
+const KUBERNETES: &str = "Restart the kubelet on every worker, and the control plane on every host \
+    that was not reached. Remove the nodes that are gone with `kubectl delete node`.";
+const RETURNING: &str = "If the lost hosts return, boot one at a time and run `rejoin` on each.";
+const REJOIN: &str = "sudo quorate-backup-agent rejoin";
+const UNIT_FILES: &str = "Set --initial-cluster-state=existing and remove --force-new-cluster in \
+    every unit file. Otherwise a member that loses its data could form a new, empty cluster.";
 
 pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(match workspace.request.mode() {
@@ -20,31 +29,21 @@ pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
 
 fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>> {
     let (first, lost) = (hosts.first(), hosts.unreached());
-    let lost_urls: Vec<_> = lost.iter().flat_map(|old| &old.client_urls).collect();
+    let is_lost = |url: &&String| lost.iter().any(|old| old.client_urls.contains(url));
     let mut lines = Vec::new();
-    for (host, client) in
-        hosts.hosts.iter().flat_map(|host| host.clients.iter().map(move |it| (host, it)))
-    {
-        let stale = client.endpoints.iter().filter(|url| lost_urls.contains(url));
-        let stale = list(&stale.map(String::as_str).collect::<Vec<_>>());
-        let (name, file) = (&client.name, client.file.display());
-        let edit = if stale.is_empty() {
-            "R".into()
-        } else {
-            format!("Remove {stale} from {file}, and r")
-        };
-        let unit = word(client.unit.trim_end_matches(".service"));
-        let restart =
-            host.command(&format!("sudo systemctl daemon-reload && sudo systemctl restart {unit}"));
-        lines.push(format!("{edit}estart {name}:\n{restart}"));
+    for host in &hosts.hosts {
+        for LocalClient { name, unit, endpoints, file } in &host.clients {
+            let stale: Vec<_> = endpoints.iter().filter(is_lost).map(String::as_str).collect();
+            let task = match stale[..] {
+                [] => format!("Restart {name}"),
+                _ => format!("Remove {} from {}, and restart {name}", list(&stale), file.display()),
+            };
+            let unit = word(unit.trim_end_matches(".service"));
+            let restart = format!("sudo systemctl daemon-reload && sudo systemctl restart {unit}");
+            lines.push(format!("{task}:\n{}", host.command(&restart)));
+        }
     }
-    if hosts.control_planes().next().is_some() {
-        lines.push(
-            "Restart the kubelet on every worker, and the control plane on every host that was not \
-             reached. Remove the nodes that are gone with `kubectl delete node`."
-                .to_owned(),
-        );
-    }
+    lines.extend(hosts.control_planes().next().map(|_| KUBERNETES.to_owned()));
     if !hosts.hosts.iter().any(|host| host.has_backup_service) {
         lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
     }
@@ -57,16 +56,10 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
             edits.instructions(first).join("\n")
         ));
     }
-    if hosts.is_majority(lost.iter().copied()) {
-        lines.push(
-            "If the lost hosts return, boot one at a time and run `rejoin` on each.".to_owned(),
-        );
-    }
+    lines.extend(hosts.is_majority(lost).then(|| RETURNING.to_owned()));
     if hosts.members().count() < hosts.inventory.members().len() {
-        let endpoint = first.client_url().map_or("URL", String::as_str);
-        lines.push(format!(
-            "On each replacement host:\nsudo quorate-backup-agent rejoin --endpoints {endpoint}"
-        ));
+        let url = first.client_url().map_or("URL", String::as_str);
+        lines.push(format!("On each replacement host:\n{REJOIN} --endpoints {url}"));
     }
     Ok(lines)
 }
@@ -101,20 +94,14 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
             unknown.join(",")
         ));
     }
-    lines.push(
-        "Set --initial-cluster-state=existing and remove --force-new-cluster in every unit file. \
-         Otherwise a member that loses its data could form a new, empty cluster."
-            .to_owned(),
-    );
+    lines.push(UNIT_FILES.to_owned());
     lines
 }
 
 /// What can wait until a fresh backup has passed a drill.
 pub fn leftovers(workspace: &Workspace) -> Vec<String> {
     match workspace.request.mode() {
-        Mode::Manual => {
-            vec!["Keep the old data directories until a fresh backup has passed a drill.".into()]
-        }
+        Mode::Manual => vec!["Keep the old data until a fresh backup has passed a drill.".into()],
         Mode::InPlace(hosts) => {
             hosts.members().map(|(_, member)| leftovers_of(&hosts.id, member)).collect()
         }

@@ -9,9 +9,9 @@ use serde::Serialize;
 use super::afterwards::{leftovers, next_steps};
 use super::steps::{PlannedStep, steps_of};
 use super::summary::Summary;
-use super::{Inventory, Recovery, SourceRequest, Tail, Workspace};
+use super::{Inventory, Recovery, Workspace};
 use crate::error::Result;
-use crate::format::manifest::Verdict;
+use crate::format::manifest::{SnapshotFacts, Verdict};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct Plan {
@@ -97,10 +97,9 @@ fn found(workspace: &Workspace) -> Vec<String> {
             lines.push(format!("log committed up to entry {committed}, last {last}"));
         }
         Inventory::Backup(backup) => {
-            let (manifest, snapshot) = (&backup.manifest, &backup.manifest.snapshot);
-            let (revision, n_keys, at) =
-                (snapshot.revision, snapshot.total_keys, time(manifest.started_at));
-            let content = format!("of revision {revision}, {n_keys} keys, taken at {at}");
+            let (manifest, at) = (&backup.manifest, time(backup.manifest.started_at));
+            let SnapshotFacts { revision, total_keys, .. } = manifest.snapshot;
+            let content = format!("of revision {revision}, {total_keys} keys, taken at {at}");
             lines.push(match (&manifest.import, manifest.proof.verdict) {
                 (Some(import), _) => {
                     let (file, dated_by) = (&manifest.source.endpoint, import.dated_by.describe());
@@ -115,20 +114,13 @@ fn found(workspace: &Workspace) -> Vec<String> {
                     format!("backup {} {content}; {others}", manifest.id)
                 }
             });
-            lines.extend(
-                backup.recorded.map(|deltas| format!("deltas up to revision {}", deltas.revision)),
-            );
-            lines.push(
-                "members that were added after the backup are not known: make sure that none runs"
-                    .into(),
-            );
+            let last = backup.recorded.map(|deltas| deltas.revision);
+            lines.extend(last.map(|revision| format!("deltas up to revision {revision}")));
+            lines.push("make sure that no member runs that was added after the backup".into());
         }
     }
-    if inventory.has_nospace_alarm() {
-        lines.push(
-            "alarm NOSPACE: it is cleared if --quota-backend-bytes leaves enough room".into(),
-        );
-    }
+    let alarm = "alarm NOSPACE: it is cleared if --quota-backend-bytes leaves enough room";
+    lines.extend(inventory.has_nospace_alarm().then(|| alarm.to_owned()));
     for member in inventory.members() {
         let learner = if member.is_learner { " (learner)" } else { "" };
         let (peers, clients) = (member.peer_urls.join(","), member.client_urls.join(","));
@@ -147,23 +139,16 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
     match &workspace.inventory {
         Inventory::Backup(backup) => {
             let (until, age) = (time(backup.as_of()), ago(backup.as_of(), Timestamp::now()));
-            lines.push(format!(
-                "from revision {} on: all writes after {until} ({age})",
-                revision + 1
-            ));
+            let next = revision + 1;
+            lines.push(format!("from revision {next} on: all writes after {until} ({age})"));
             lines.extend(backup.manifest.import_warning());
         }
         Inventory::Survivor(survivor) => {
-            lines.extend(
-                survivor.lost.iter().map(|lost| format!("what this disk has lost: {lost}")),
-            );
-            let drops_tail =
-                matches!(request.source, SourceRequest::DataDir { tail: Tail::CommittedOnly, .. });
-            let n_dropped =
-                Some(survivor.n_tail()).filter(|n_entries| drops_tail && *n_entries > 0);
-            lines.extend(
-                n_dropped.map(|n| format!("{n} log entries, left out by --tail committed-only")),
-            );
+            let (lost, n_tail) = (survivor.lost.iter(), survivor.n_tail());
+            lines.extend(lost.map(|lost| format!("what this disk has lost: {lost}")));
+            if n_tail > 0 && !request.keeps_tail() {
+                lines.push(format!("{n_tail} log entries, left out by --tail committed-only"));
+            }
         }
     }
     if request.known_revision > revision {
@@ -194,13 +179,9 @@ fn side_effects(workspace: &Workspace) -> Vec<String> {
     if let Inventory::Survivor(survivor) = &workspace.inventory
         && survivor.n_tail() > 0
     {
-        let n_tail = survivor.n_tail();
-        lines.push(format!(
-            "the last {n_tail} log entries may or may not have been acknowledged; see --tail"
-        ));
-        lines.extend(
-            survivor.tail.iter().map(|entry| format!("  entry {}: {}", entry.index, entry.what)),
-        );
+        let (n_tail, shown) = (survivor.n_tail(), survivor.tail.iter());
+        lines.push(format!("{n_tail} log entries may not have been acknowledged; see --tail"));
+        lines.extend(shown.map(|entry| format!("  entry {}: {}", entry.index, entry.what)));
     }
     lines.push(revision_change(workspace));
     lines.push("cluster and member IDs change, so a member with old data cannot join".to_owned());

@@ -164,6 +164,10 @@ impl RecoverRequest {
         }
     }
 
+    pub fn keeps_tail(&self) -> bool {
+        matches!(self.source, SourceRequest::DataDir { tail: Tail::Keep, .. })
+    }
+
     /// The member that is restored.
     pub fn first(&self) -> &MemberTarget {
         &self.members[0]

@@ -29,28 +29,21 @@ impl Summary {
         let (request, id) = (&workspace.request, cluster_of(workspace.inventory.cluster_id()));
         let cluster =
             if is_imported(id) { "The cluster".into() } else { format!("Cluster {id:.8}") };
-        let (verdict, precaution, mut changes) = match request.mode() {
+        let ((verdict, precaution), mut changes) = match request.mode() {
             Mode::Manual => {
                 let (name, path) = (&request.first().name, request.data_dir.display());
-                (
-                    format!(
-                        "{cluster} is recovered manually: you or the start hook start its members."
-                    ),
-                    Some(
-                        "Make sure that all old members are stopped, and cannot restart."
-                            .to_owned(),
-                    ),
-                    vec![format!("create {path} for {name}, as a one-member cluster")],
-                )
+                let create = format!("create {path} for {name}, as a one-member cluster");
+                let verdict = format!("{cluster} will be recovered manually.");
+                let precaution = "Make sure that all old members are stopped, and cannot restart.";
+                ((verdict, Some(precaution.to_owned())), vec![create])
             }
             Mode::InPlace(hosts) | Mode::Embedded(hosts) => {
-                let (verdict, precaution) = verdict(&cluster, hosts);
-                (verdict, precaution, changes(workspace, hosts)?)
+                (verdict(&cluster, hosts), changes(workspace, hosts)?)
             }
         };
         let others: Vec<_> = request.members[1..].iter().map(|member| &*member.name).collect();
-        if !others.is_empty() && request.is_online() && !matches!(request.mode(), Mode::Embedded(_))
-        {
+        let joins = request.is_online() && !matches!(request.mode(), Mode::Embedded(_));
+        if joins && !others.is_empty() {
             changes.push(format!("add {} without their old data", list(&others)));
         }
         let damage = request.exported.iter().flat_map(|exported| &exported.damage);
@@ -112,9 +105,7 @@ fn source(workspace: &Workspace, compared: Option<&Comparison>) -> String {
     let stored = sources.iter().find(|source| source.log_end.is_none());
     let is_recommended = sources.first().is_some_and(|best| best.revision == revision);
     let remark = match (&workspace.inventory, compared, stored) {
-        (Inventory::Survivor(_), _, _) if !request.has_store => {
-            "; no backup store to compare".into()
-        }
+        (Inventory::Survivor(_), ..) if !request.has_store => "; no backup store".into(),
         (Inventory::Survivor(_), _, Some(stored)) if stored.revision <= revision => {
             let relation = if stored.revision < revision { "newer than" } else { "as new as" };
             let at = stored.as_of.map(|at| format!(" of {}", time(at))).unwrap_or_default();

@@ -10,7 +10,7 @@ use crate::format::manifest::Source;
 use crate::format::packing::Packing;
 use crate::format::timeline_name::cluster_of;
 use crate::recover::sources::{History, USE_THE_STORE, stored_revision};
-use crate::recover::{Inventory, SourceRequest, SurvivorFacts, Tail, Workspace};
+use crate::recover::{Inventory, SurvivorFacts, Workspace};
 use crate::store::SnapshotStore;
 use crate::system::progress::print_line;
 
@@ -92,9 +92,8 @@ impl<'a> Rescued<'a> {
         let Some(timeline) = workspace.source_timeline(&catalogue).await? else {
             return Ok("not compared: it matches none of the cluster's timelines".into());
         };
-        let keeps_tail = matches!(request.source, SourceRequest::DataDir { tail: Tail::Keep, .. });
         let stored = stored_revision(&catalogue, &timeline);
-        if keeps_tail && stored > content.revision.max(request.known_revision) {
+        if request.keeps_tail() && stored > content.revision.max(request.known_revision) {
             let (own, hint) = (content.revision, format!("Roll back with --undo. {USE_THE_STORE}"));
             let what =
                 format!("the survivor ends at revision {own}, but the store reaches {stored}");
@@ -104,7 +103,7 @@ impl<'a> Rescued<'a> {
             return Ok("not compared: the survivor's database is damaged".into());
         }
         let history = History { store, catalogue: &catalogue, keys: &workspace.keys };
-        let has_tail = keeps_tail && survivor.n_tail() > 0;
+        let has_tail = request.keeps_tail() && survivor.n_tail() > 0;
         history.compare(&timeline, &workspace.snapshot(), content, has_tail).await
     }
 
