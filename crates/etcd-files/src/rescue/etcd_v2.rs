@@ -82,6 +82,9 @@ fn read_store(salvage: &Salvage, policy: TailPolicy) -> Result<(Machine, bool)> 
     let mut machine = Machine::default();
     let store: Value = serde_json::from_slice(&json).unwrap_or_default();
     let mut rows = vec![index_row(store["CurrentIndex"].as_u64().unwrap_or(0))];
+    // A new store has this directory, at index 0.
+    let root = Node { is_directory: true, ..Node::default() };
+    rows.push(key_row(&Path::new(KEYS.as_bytes()), Some(&root)));
     for directory in [KEYS, AUTH] {
         from_json(&store["Root"]["Children"][&directory[1..]], &mut rows);
     }
