@@ -19,6 +19,7 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::IMPORTED;
 use crate::format::manifest::{Manifest, Verdict};
+use crate::format::origin::Cause;
 use crate::format::packing::Packing;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
@@ -224,7 +225,12 @@ async fn finish(
         return Err(error);
     }
     if let Some(origin) = manifest.new_timeline() {
-        tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
+        let timeline = selector(&manifest.cluster_id);
+        match origin.cause {
+            // Every recovery creates a new cluster.
+            Cause::NewCluster => tracing::info!(timeline, %origin, "started a new timeline"),
+            _ => tracing::warn!(timeline, %origin, "started a new timeline"),
+        }
     }
     if let Some(last_good) = protect.first() {
         tracing::error!(

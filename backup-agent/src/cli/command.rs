@@ -63,6 +63,8 @@ Secrets are never passed as flags. S3 credentials come from one of:
   - the systemd credentials s3-access-key-id and s3-secret-access-key
   - the AWS provider chain (environment, profile files, instance roles)";
 
+const LOG_LEVEL: &str = "info,aws_config=warn";
+
 /// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
 #[command(name = "quorate-backup-agent", version, after_help = AFTER_HELP)]
@@ -80,12 +82,7 @@ pub struct CommandLine {
     #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_FORMAT", value_enum, default_value_t)]
     log_format: LogFormat,
     /// Log level (error, warn, info, debug), or a filter such as quorate_backup_agent=debug
-    #[arg(
-        long,
-        global = true,
-        env = "QUORATE_BACKUP_LOG_LEVEL",
-        default_value = "info,aws_config=warn"
-    )]
+    #[arg(long, global = true, env = "QUORATE_BACKUP_LOG_LEVEL", default_value = LOG_LEVEL)]
     log_level: String,
     #[command(subcommand)]
     command: Command,
@@ -278,7 +275,11 @@ pub fn read_command_line() -> Result<CommandLine> {
 
 /// Initializes logging from the command-line flags. Call once.
 pub fn init_logs(line: &CommandLine) {
-    let filter = EnvFilter::try_new(&line.log_level).unwrap_or_else(|_| EnvFilter::new("info"));
+    // These commands print their own progress, which log lines would push off the screen.
+    let is_brief = matches!(line.command, Command::Recover(_) | Command::Rejoin(_))
+        && matches!(line.log_format, LogFormat::Text);
+    let level = if is_brief && line.log_level == LOG_LEVEL { "warn" } else { &line.log_level };
+    let filter = EnvFilter::try_new(level).unwrap_or_else(|_| EnvFilter::new("info"));
     let logs = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_ansi(std::io::stderr().is_terminal())

@@ -10,8 +10,8 @@ use crate::error::{AgentError, Result};
 
 /// The polling interval.
 const PAUSE: Duration = Duration::from_millis(200);
-/// A shorter wait prints nothing.
-const QUIET_PERIOD: Duration = Duration::from_secs(5);
+/// A shorter wait prints nothing. A healthy learner can take more than 5 s to join.
+const QUIET_PERIOD: Duration = Duration::from_secs(10);
 /// How often a status is printed while it keeps changing.
 const CHANGE_EVERY: Duration = Duration::from_secs(10);
 /// How often an unchanged status is repeated.

@@ -239,7 +239,7 @@ async fn read_all(directories: &[Directory]) -> Result<Candidates> {
         let read = Operation::Read { path: path.clone(), wal_dir: wal_dir.clone() };
         match Host::Local.run::<SurvivorFacts>(read).await {
             Ok(facts) => {
-                let name = facts.own().map_or(&facts.member_id, |own| &own.name).clone();
+                let name = facts.own().map_or("this member", |own| &own.name).to_owned();
                 let (host, examined) = (Host::Local, None);
                 found.survivors.push(Survivor { name, host, path, wal_dir, facts, examined });
             }

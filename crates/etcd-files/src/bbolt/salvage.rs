@@ -51,7 +51,7 @@ impl Database {
     pub(crate) fn readable(
         &self,
         unchecked: Option<&str>,
-        check_row: &dyn Fn(&str, &[u8], &Bytes) -> Result<()>,
+        check_row: impl Fn(&str, &[u8], &Bytes) -> Result<()>,
     ) -> Result<Readable> {
         let (mut gaps, mut omitted, mut damage) = (BTreeMap::new(), BTreeSet::new(), None);
         for (name, page, index) in self.bucket_elements()? {
