@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
+use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
 
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, Running, client, free_ports, get_all, put_many, server_binary,
@@ -117,6 +118,11 @@ async fn a_survivor_with_a_damaged_value_is_not_chosen() {
     agent.run(&["recover", "--undo", "--yes"]).await.ok();
 }
 
+fn copy(from: &Path, to: &Path) {
+    let copied = std::process::Command::new("cp").arg("-r").args([from, to]).status();
+    assert!(copied.expect("cp runs").success());
+}
+
 /// The store has more data than the given directory, so it is chosen. An explicitly chosen older backup is used, with a warning about the
 /// data loss.
 #[tokio::test(flavor = "multi_thread")]
@@ -130,11 +136,16 @@ async fn choosing_an_older_source_shows_the_data_loss() {
     let take = store.clone().with("--endpoints", &cluster.endpoints());
     take.run(&["backup", "now"]).await.ok();
     cluster.kill(0);
-    let copied = std::process::Command::new("cp")
-        .arg("-r")
-        .args([&cluster.members[0].data_dir, &old])
-        .status();
-    assert!(copied.expect("cp runs").success());
+    copy(&cluster.members[0].data_dir, &old);
+    // The copy's log gets more entries than the store has revisions, but they change nothing.
+    cluster.restart(0).await;
+    let writer = client(&cluster.endpoints()).await;
+    for _ in 0..60 {
+        let absent = DeleteRangeRequest { key: "absent".into(), ..DeleteRangeRequest::default() };
+        writer.kv().delete(absent).await.expect("a deletion");
+    }
+    cluster.kill(0);
+    copy(&cluster.members[0].data_dir.join("member/wal"), &old.join("member"));
     cluster.restart(0).await;
     let writer = client(&cluster.endpoints()).await;
     let revision = put_many(&writer, "k", 40, 10).await;

@@ -100,7 +100,8 @@ impl Supervisor for Container<'_> {
     }
 
     fn leftover(&self, id: &str) -> Option<String> {
-        Some(format!("the container {}, if it exists; never start it", self.old_name(id)))
+        let (old, is_edited) = (self.old_name(id), self.member.installation.start_script.is_none());
+        is_edited.then(|| format!("the container {old}, if it exists; never start it"))
     }
 }
 

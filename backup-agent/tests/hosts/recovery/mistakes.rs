@@ -1,8 +1,10 @@
 //! Situations in which the obvious next command would lose data: a member that came back empty, a partition, and a second disaster.
 
+use std::io::Write;
+use std::process::Stdio;
 use std::time::Duration;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use testbed::hosts::{Lab, Layout};
 use testbed::wait_for;
 
@@ -49,6 +51,37 @@ fn a_replacements_own_cluster_is_not_mistaken_for_the_lost_one() -> Result<()> {
     host.run("systemctl stop etcd")?;
     fails(host, &recover, 7, "cannot tell which cluster to recover")?;
     run(host, &format!("{recover} --in-place --from-backup latest"))?;
+    assert_eq!(lab.missing_keys(fourth, &keys)?, NONE);
+    Ok(())
+}
+
+#[test]
+fn a_store_that_was_typed_at_the_prompt_is_used_on_resume() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    let keys = replicated_keys(&lab, 3)?;
+    let json = format!("{STORE} --output json");
+    let backup = lab.hosts[0].run(&format!("{AGENT} backup now {json}"))?;
+    let backup: serde_json::Value = serde_json::from_str(&backup)?;
+    let cluster_id = backup["cluster_id"].as_str().context("no cluster ID")?;
+    power_off(&mut lab, &[0, 1, 2])?;
+    let fourth = lab.add_replacement()?;
+
+    // The first run fails when it starts the member.
+    let host = &lab.hosts[fourth];
+    let drop_in = "/etc/systemd/system/etcd.service.d/broken.conf";
+    host.run(&format!(
+        "printf '[Service]\\nExecStartPre=/bin/false\\n' | install -D -m 644 /dev/stdin {drop_in}"
+    ))?;
+    let mut terminal = host.terminal(&format!("{AGENT} recover --wait 5"));
+    let mut child = terminal.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+    let mut keyboard = child.stdin.take().context("no keyboard")?;
+    writeln!(keyboard, "/mnt/shared\n{cluster_id}")?;
+    let first = child.wait_with_output()?;
+    let shown = String::from_utf8_lossy(&first.stdout);
+    ensure!(!first.status.success() && shown.contains("stopped node4"), "{shown}");
+
+    host.run(&format!("rm {drop_in}; systemctl daemon-reload; systemctl reset-failed"))?;
+    ensure!(run(host, &format!("recover --yes {WAIT}"))?.contains("took a new backup"));
     assert_eq!(lab.missing_keys(fourth, &keys)?, NONE);
     Ok(())
 }

@@ -39,11 +39,13 @@ if [ -n "$snapshot" ]; then
   cp $server/db/etcd-old/config $server/db/etcd/
   exit 0
 fi
+# The real product is a binary, so detection must not be able to read this as a start script.
+etcd=$(type -P etcd)
 if [ $product = k3s ]; then
-  /usr/bin/etcd --config-file=$server/db/etcd/config
+  $etcd --config-file=$server/db/etcd/config
 else
   # RKE2 runs etcd as a static pod, which keeps running when the service stops.
-  systemd-run --collect --scope --slice=kubepods /usr/bin/etcd --config-file=$server/db/etcd/config &
+  systemd-run --collect --scope --slice=kubepods $etcd --config-file=$server/db/etcd/config &
   exec sleep infinity
 fi
 END
