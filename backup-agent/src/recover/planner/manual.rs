@@ -51,10 +51,8 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
         }
     };
     journal.lock()?;
-    print_line(&format!(
-        "The recovery of {:.0} {state}: starting a new one.",
-        journal.started_at()
-    ));
+    let started_at = journal.started_at();
+    print_line(&format!("The recovery of {started_at:.0} {state}: starting a new one."));
     plan(planner, Some(journal)).await
 }
 
@@ -168,20 +166,16 @@ async fn serves(planner: &Planner<'_>, request: &RecoverRequest) -> Result<bool>
 /// The source of an earlier recovery stays on disk and is easy to pick again.
 fn reject_old_source(options: &Options, earlier: &RecoverRequest) -> Result<()> {
     let SourceRequest::DataDir { path, .. } = &earlier.source else { return Ok(()) };
-    if !options.from_data_dir.iter().any(|named| absolute(named).is_ok_and(|named| named == *path))
-    {
+    let is_source = |named: &PathBuf| absolute(named).is_ok_and(|named| named == *path);
+    if !options.from_data_dir.iter().any(is_source) {
         return Ok(());
     }
+    let (old, name, new) = (path.display(), &earlier.first().name, earlier.data_dir.display());
     Err(AgentError::refused(
+        format!("{old} was the source of an earlier recovery and lacks all writes since then"),
         format!(
-            "{} was the source of an earlier recovery and lacks all writes since then",
-            path.display()
-        ),
-        format!(
-            "Specify a member's most recent data directory: for {} that is {}. To return to the old \
-             state anyway, use another --work-dir.",
-            earlier.first().name,
-            earlier.data_dir.display()
+            "Specify a member's most recent data directory: for {name} that is {new}. To return to \
+             the old state anyway, use another --work-dir."
         ),
     ))
 }
@@ -286,12 +280,9 @@ fn check_data_dir(options: &Options, path: PathBuf) -> Result<PathBuf> {
     }
     for source in &options.from_data_dir {
         if path.starts_with(absolute(source)?) {
+            let (path, source) = (path.display(), source.display());
             return Err(AgentError::refused(
-                format!(
-                    "{} is inside {}, which must not be modified",
-                    path.display(),
-                    source.display()
-                ),
+                format!("{path} is inside {source}, which must not be modified"),
                 "Set --data-dir to a path outside the survivor's directory.",
             ));
         }
