@@ -14,8 +14,12 @@ const KUBERNETES: &str = "Restart the kubelet on every worker, and the control p
     that was not reached. Remove the nodes that are gone with `kubectl delete node`.";
 const RETURNING: &str = "If the lost hosts return, boot one at a time and run `rejoin` on each.";
 const REJOIN: &str = "sudo quorate-backup-agent rejoin";
-const UNIT_FILES: &str = "Set --initial-cluster-state=existing and remove --force-new-cluster in \
-    every unit file. Otherwise a member that loses its data could form a new, empty cluster.";
+pub const BY_HAND: &str = "To add a member that you start by hand, run `quoratectl member add \
+    --learner --guarded`, start it with no data, and run `quoratectl member promote`.";
+const RECREATED: &str =
+    "Make the report's edits in the script or Compose file of the container too.";
+const SETTINGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
+    Use --initial-cluster-state=existing, so that it cannot found a new cluster without its data.";
 
 pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(match workspace.request.mode() {
@@ -48,7 +52,8 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
         lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
     }
     let edits = hosts.reconfiguration(&workspace.request, 0)?;
-    if !edits.by_hand.is_empty() && first.is_managed() {
+    lines.extend(edits.container.as_ref().map(|_| RECREATED.to_owned()));
+    if !edits.by_hand.is_empty() {
         lines.push(format!(
             "So that {} cannot found a new cluster if it loses its data, change these settings. It \
              needs no restart.\n{}",
@@ -59,7 +64,10 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
     lines.extend(hosts.is_majority(lost).then(|| RETURNING.to_owned()));
     if hosts.members().count() < hosts.inventory.members().len() {
         let url = first.client_url().map_or("URL", String::as_str);
-        lines.push(format!("On each replacement host:\n{REJOIN} --endpoints {url}"));
+        lines.push(match first.is_managed() {
+            true => format!("On each replacement host:\n{REJOIN} --endpoints {url}"),
+            false => BY_HAND.to_owned(),
+        });
     }
     Ok(lines)
 }
@@ -94,7 +102,7 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
             unknown.join(",")
         ));
     }
-    lines.push(UNIT_FILES.to_owned());
+    lines.push(SETTINGS.to_owned());
     lines
 }
 
@@ -110,12 +118,10 @@ pub fn leftovers(workspace: &Workspace) -> Vec<String> {
 }
 
 pub fn leftovers_of(id: &str, member: &MemberSetup) -> String {
-    let other = member.supervisor().leftover(id).map(|other| format!(", and {other}"));
+    let (name, kept) = (member.name(), kept_path(id, member).display().to_string());
+    let other = member.supervisor().leftover(id).map_or(String::new(), |it| format!(", and {it}"));
     format!(
-        "Once a fresh backup has passed a drill, remove the old data of {} in {}{}. If a tool generates \
-         its settings, make the same edits there.",
-        member.name(),
-        kept_path(id, member).display(),
-        other.unwrap_or_default()
+        "Once a fresh backup has passed a drill, remove the old data of {name} in {kept}{other}. If a \
+         tool generates its settings, make the same edits there."
     )
 }

@@ -174,10 +174,7 @@ impl Journal {
     pub fn lock(&self) -> Result<()> {
         match self.file.try_lock() {
             Err(std::fs::TryLockError::WouldBlock) => Err(AgentError::refused(
-                format!(
-                    "this recovery is already running: another process holds {}",
-                    self.path.display()
-                ),
+                format!("this recovery is already running: {} is locked", self.path.display()),
                 "Wait for it to finish or stop it, then run this command again.",
             )),
             Ok(()) | Err(std::fs::TryLockError::Error(_)) => Ok(()),

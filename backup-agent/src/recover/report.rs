@@ -82,15 +82,13 @@ impl RecoveryReport {
             (_, None, _) => {
                 format!("Created {}, but started no member.", request.data_dir.display())
             }
-            (_, Some(seconds), 1) => {
-                format!(
-                    "Recovered in {seconds:.0} s. The cluster accepts writes, but has only one member."
-                )
-            }
             (_, Some(seconds), n) => {
-                format!(
-                    "Recovered in {seconds:.0} s. The cluster accepts writes, and has {n} members."
-                )
+                let size = if n == 1 {
+                    "but has only one member"
+                } else {
+                    &format!("and has {n} members")
+                };
+                format!("Recovered in {seconds:.0} s. The cluster accepts writes, {size}.")
             }
         };
         Ok(Self {

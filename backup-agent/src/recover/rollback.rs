@@ -9,9 +9,12 @@ use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery};
 use crate::error::{AgentError, Result};
 use crate::system::progress::print_line;
 
+const UNDONE: &str = "The recovery is rolled back. The old cluster is as it was, so it probably has \
+    no quorum: start its other members, or recover it again.";
+
 impl Recovery {
-    /// Returns the closing lines.
-    pub async fn undo(&self) -> Result<Vec<String>> {
+    /// Calls `confirm` once the checks have passed. Returns the closing lines.
+    pub async fn undo(&self, confirm: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
         let workspace = &self.workspace;
         let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
         let was_done = journal.phase() == Phase::RolledBack;
@@ -23,18 +26,15 @@ impl Recovery {
                     check_kept(workspace, in_place, &journal).await?;
                 }
                 reject_later_members(workspace, in_place, &journal).await?;
-                journal.note(&StepId::Rollback, Progress::Begun, "")?;
             }
         }
+        confirm()?;
+        if !was_done && workspace.request.in_place.is_some() {
+            journal.note(&StepId::Rollback, Progress::Begun, "")?;
+        }
         undo(steps_of(workspace), &mut journal).await?;
-        let mut lines = vec![match was_done {
-            true => "The recovery has been rolled back already.".to_owned(),
-            false => {
-                "The recovery is rolled back. The old cluster is as it was, so it probably has no \
-                      quorum: start its other members, or recover it again."
-                    .to_owned()
-            }
-        }];
+        let verdict = if was_done { "The recovery has been rolled back already." } else { UNDONE };
+        let mut lines = vec![verdict.to_owned()];
         let has_begun = |step| journal.record(step).is_some();
         match workspace.store.as_deref() {
             Some(store) if has_begun(&StepId::Restore) => note_undone(workspace, store).await,
@@ -100,10 +100,10 @@ async fn reject_later_members(
                 let is_own = |member: &MemberTarget| member.shares_peer_url(&voter.peer_urls);
                 let is_given_up = request.is_fenced || request.dropped.iter().any(is_own);
                 if !request.members.iter().any(is_own) && (!is_given_up || responds(voter).await) {
+                    let name = &voter.name;
                     return Err(AgentError::refused(
                         format!(
-                            "{} is a voter of the recovered cluster, and this recovery cannot stop it",
-                            voter.name
+                            "{name} is a voter of the recovered cluster, and this recovery cannot stop it"
                         ),
                         "Stop it, and make sure that it cannot start again. Then run --undo with --others-are-off.",
                     ));

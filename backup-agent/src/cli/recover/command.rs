@@ -170,12 +170,13 @@ impl RecoverCommand {
             Printed { sources: sources.as_ref(), plan: &plan, done: None, report: None };
         let outcome;
         if !self.dry_run {
-            terminal.confirm(&plan.summary.cluster_id)?;
+            let confirm = || terminal.confirm(&plan.summary.cluster_id);
             if self.undo {
-                let closing = Box::pin(recovery.undo()).await?;
+                let closing = Box::pin(recovery.undo(confirm)).await?;
                 eprint!("{}", closing.iter().map(|line| print::wrap("", line)).collect::<String>());
                 return Ok(());
             }
+            confirm()?;
             eprintln!();
             outcome = Box::pin(recovery.run(&plan, self.verbose)).await?;
             (printed.done, printed.report) = (Some(&outcome.done[..]), Some(&outcome.report));

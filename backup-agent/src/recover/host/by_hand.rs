@@ -4,8 +4,6 @@
 use std::path::Path;
 use std::time::Duration;
 
-use quorate_installation::Server;
-
 use super::MemberSetup;
 use super::supervisor::{Commands, Observed, Supervisor, word};
 use crate::error::Result;
@@ -21,7 +19,7 @@ impl Supervisor for ByHand<'_> {
 
     fn commands(&self) -> Commands {
         let own = &self.0.installation;
-        let program = if own.server == Server::Quorate { "quorate-server" } else { "etcd" };
+        let launcher = self.0.launcher.as_deref().unwrap_or("nohup SERVER");
         let has_file = own.settings.contains_key("config-file");
         let names = own.settings.keys().filter(|name| !has_file || *name == "config-file");
         let flags = names.map(|name| word(format!("--{name}={}", own.settings[name].value)));
@@ -29,13 +27,20 @@ impl Supervisor for ByHand<'_> {
         let pid = own.pid.filter(is_alive).map_or("PID".to_owned(), |pid| pid.to_string());
         Commands {
             stop: format!("kill {pid}"),
-            start: format!("nohup {program} {} &", flags.collect::<Vec<_>>().join(" ")),
+            start: format!("{launcher} {} &", flags.collect::<Vec<_>>().join(" ")),
             log: "tail nohup.out".to_owned(),
         }
     }
 
     fn observe(&self) -> Result<Observed> {
-        Ok(Observed { was_started: true, ..Observed::default() })
+        // Its flags may have relative paths, and its binary need not be on the PATH.
+        let link = |name| {
+            let target = std::fs::read_link(format!("/proc/{}/{name}", self.0.installation.pid?));
+            Some(word(target.ok()?.to_string_lossy().trim_end_matches(" (deleted)")))
+        };
+        let launcher =
+            link("cwd").zip(link("exe")).map(|(dir, exe)| format!("cd {dir} && nohup {exe}"));
+        Ok(Observed { was_started: true, launcher, ..Observed::default() })
     }
 
     fn stop(&self, _id: &str) -> Result<()> {
@@ -49,10 +54,7 @@ impl Supervisor for ByHand<'_> {
     fn release(&self, should_start: bool) -> Result<()> {
         if should_start {
             let (name, start) = (self.0.name(), self.commands().start);
-            print_line(&format!(
-                "  Start {name} now, as the same user and in the same directory as before:"
-            ));
-            print_line(&format!("    {start}"));
+            print_line(&format!("  Start {name} now, as the same user as before:\n    {start}"));
         }
         Ok(())
     }

@@ -46,7 +46,8 @@ impl Supervisor for Container<'_> {
             },
             _ => ContainerSpec::read(self.runtime, self.name)?,
         };
-        Ok(Observed { was_started: spec.is_running, file: None, container: Some(Box::new(spec)) })
+        let (was_started, container) = (spec.is_running, Some(Box::new(spec)));
+        Ok(Observed { was_started, container, ..Observed::default() })
     }
 
     fn stop(&self, id: &str) -> Result<()> {

@@ -57,9 +57,7 @@ impl ContainerSpec {
         let found = serde_json::from_str::<Value>(&inspected).unwrap_or_default()[0].take();
         if found["HostConfig"]["AutoRemove"] == true {
             return Err(AgentError::refused(
-                format!(
-                    "the container {name} was started with --rm, so stopping it would delete it"
-                ),
+                format!("the container {name} has --rm, so stopping it would delete it"),
                 "Recover with --from-data-dir and --data-dir, and start the members yourself.",
             ));
         }
@@ -128,8 +126,14 @@ fn copied_options(found: &Value) -> Vec<String> {
         let name = text(&limit["Name"]).trim_start_matches("RLIMIT_").to_lowercase();
         options.push(format!("--ulimit={name}={}:{}", limit["Soft"], limit["Hard"]));
     }
-    let labels = entries(&found["Config"]["Labels"]);
-    options.extend(labels.map(|(name, value)| format!("--label={name}={}", text(value))));
+    let maps = [
+        ("--label", &found["Config"]["Labels"]),
+        ("--log-opt", &host["LogConfig"]["Config"]),
+        ("--sysctl", &host["Sysctls"]),
+    ];
+    for (option, map) in maps {
+        options.extend(entries(map).map(|(name, it)| format!("{option}={name}={}", text(it))));
+    }
     options
 }
 
@@ -186,6 +190,7 @@ mod tests {
             "Config": {"Image": "etcd:v3.5", "Hostname": "m1", "Env": ["A=b"], "Labels": {"app": "db"}},
             "HostConfig": {
                 "NetworkMode": "db", "RestartPolicy": {"Name": "always"}, "Memory": 1024, "CapAdd": null,
+                "LogConfig": {"Config": {"max-size": "10m"}},
                 "PortBindings": {"2379/tcp": [{"HostIp": "10.0.0.1", "HostPort": "12379"}]},
             },
             "NetworkSettings": {"Networks": {"db": {"Aliases": ["etcd1"], "IPAMConfig": null}}},
@@ -197,8 +202,8 @@ mod tests {
         let spec = ContainerSpec::parse(&found);
         assert_eq!(
             spec.options.join(" "),
-            "--memory=1024 --entrypoint=etcd --label=app=db --volume=data:/data --volume=/pki:/tls:ro --network=db --hostname=m1 \
-             --network-alias=etcd1 --publish=10.0.0.1:12379:2379/tcp"
+            "--memory=1024 --entrypoint=etcd --label=app=db --log-opt=max-size=10m --volume=data:/data --volume=/pki:/tls:ro \
+             --network=db --hostname=m1 --network-alias=etcd1 --publish=10.0.0.1:12379:2379/tcp"
         );
         assert_eq!((spec.restart_policy.as_str(), spec.is_running), ("always", true));
         found["NetworkSettings"]["Networks"]["second"] = json!({});

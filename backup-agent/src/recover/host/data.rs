@@ -147,13 +147,7 @@ pub fn put_back(id: &str, member: &MemberSetup) -> Result<String> {
     move_all(moved.into_iter().map(|(from, to)| (to, from)))?;
     // Ignore errors: the directory may not exist, or may contain the operator's own files.
     let _ = fs::remove_dir(&kept);
-    Ok(match undone.exists() {
-        true => format!(
-            "the old data and settings are back; writes made since the recovery are in {}",
-            undone.display()
-        ),
-        false => "the old data and settings are back".to_owned(),
-    })
+    Ok(format!("{} has its old data and settings again", member.name()))
 }
 
 /// Restored data that is built next to its final location, and moved there once it has the right owner.

@@ -26,6 +26,9 @@ pub struct MemberSetup {
     /// The text of the files that hold its settings.
     pub files: BTreeMap<PathBuf, String>,
     pub container: Option<Box<ContainerSpec>>,
+    /// For a member without a supervisor, the shell command that precedes its flags.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub launcher: Option<String>,
     /// Its supervisor was running it, or trying to.
     pub was_started: bool,
 }
@@ -39,10 +42,12 @@ impl MemberSetup {
             installation: Box::new(installation),
             files: BTreeMap::new(),
             container: None,
+            launcher: None,
             was_started: true,
         };
         let observed = setup.supervisor().observe()?;
         (setup.was_started, setup.container) = (observed.was_started, observed.container);
+        setup.launcher = observed.launcher;
         let sources = setup.installation.settings.values().map(|setting| &setting.source);
         for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
             let text = config_file::read(&setup.supervisor().location(&path))?;
@@ -167,6 +172,7 @@ impl MemberSetup {
             is_mount_point: false,
             files: BTreeMap::new(),
             container: None,
+            launcher: None,
             was_started: true,
         }
     }

@@ -42,7 +42,7 @@ impl Supervisor for StaticPod<'_> {
 
     fn observe(&self) -> Result<Observed> {
         let was_started = self.manifest.exists() && systemd::is_started(KUBELET).unwrap_or(true);
-        Ok(Observed { was_started, file: Some(self.manifest.to_owned()), container: None })
+        Ok(Observed { was_started, file: Some(self.manifest.to_owned()), ..Observed::default() })
     }
 
     /// Also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API

@@ -73,6 +73,7 @@ pub struct Observed {
     /// A file that [`Supervisor::edit`] may change, although it may hold no setting yet.
     pub file: Option<PathBuf>,
     pub container: Option<Box<ContainerSpec>>,
+    pub launcher: Option<String>,
 }
 
 impl MemberSetup {

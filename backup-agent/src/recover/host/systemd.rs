@@ -57,7 +57,7 @@ impl Supervisor for Unit<'_> {
 
     fn observe(&self) -> Result<Observed> {
         let file = Some(settings_drop_in(self.unit));
-        Ok(Observed { was_started: is_started(self.unit)?, file, container: None })
+        Ok(Observed { was_started: is_started(self.unit)?, file, ..Observed::default() })
     }
 
     fn stop(&self, _id: &str) -> Result<()> {

@@ -7,6 +7,7 @@ use quorate_installation::{Kind, ProblemKind};
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
+use crate::recover::afterwards::BY_HAND;
 use crate::recover::host::{
     ControlPlane, Data, Destination, HELD_BY, Hosts, MemberSurvey, Operation, STATE_DIR, Survey,
 };
@@ -108,8 +109,11 @@ fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a M
         let problems: String = survey.problems.iter().map(|it| format!("; {it}")).collect();
         AgentError::refused(
             format!("{label} has no member that runs as a static pod, a systemd unit or a container{problems}"),
-            "Install the member there first, with its own name, addresses and certificates. If you have moved its manifest away, move \
-             it back. `quoratectl detect` shows what is found.",
+            match &survey.member {
+                Some(member) if !member.setup.is_managed() => BY_HAND,
+                _ => "Install the member there first, with its own name, addresses and certificates. If you have \
+                      moved its manifest away, move it back. `quoratectl detect` shows what is found.",
+            },
         )
     })
 }

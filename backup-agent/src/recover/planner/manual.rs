@@ -198,7 +198,7 @@ fn directories(planner: &Planner<'_>) -> Result<Vec<Directory>> {
     let own = <[Installation; 1]>::try_from(detected).ok().map(|[own]| (own.data_dir, own.wal_dir));
     if !operator.is_present() {
         return own.map(|own| vec![own]).ok_or_else(|| {
-            let hint = "Pass --from-data-dir DIR, --from-backup ID or --from-file FILE.";
+            let hint = "Pass --data-dir, and --from-data-dir, --from-backup or --from-file.";
             AgentError::configuration("no recovery source was specified", hint)
         });
     }

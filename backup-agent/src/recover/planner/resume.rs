@@ -107,9 +107,7 @@ fn leave_out(options: &Options, request: &mut RecoverRequest, has_source: bool) 
         if !has_source && in_place.source().is_some_and(|(host, _)| is_left(&host.ssh)) {
             return Err(AgentError::refused(
                 format!("{left} holds the source, which has not been copied yet"),
-                format!(
-                    "Run this command with --undo --leave-out {left}, then start a new recovery."
-                ),
+                format!("Run this command with --undo --leave-out {left}, then start over."),
             ));
         }
         for host in in_place.hosts.extract_if(.., |host| is_left(&host.ssh)) {

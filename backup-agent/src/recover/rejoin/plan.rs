@@ -94,9 +94,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
     let names: Vec<_> = cluster.members.iter().map(|member| member.name.as_str()).collect();
     let (id, endpoint, names) = (cluster.id, &cluster.endpoint, names.join(", "));
     findings.found = vec![
-        format!(
-            "cluster {id:x} at {endpoint} has a quorum; its members, running or not, are {names}"
-        ),
+        format!("cluster {id:x} at {endpoint} has a quorum, and the members {names}"),
         describe_member(None, member),
     ];
     findings.warnings = warnings(None, &survey);

@@ -170,10 +170,7 @@ impl Rejoin {
         match member_list(&access.connect([&self.endpoint]).await?).await? {
             (id, members) if id == self.cluster_id => Ok(members),
             _ => Err(AgentError::refused(
-                format!(
-                    "{} does not belong to cluster {:x} any more",
-                    self.endpoint, self.cluster_id
-                ),
+                format!("{} has left cluster {:x}", self.endpoint, self.cluster_id),
                 "Run `quorate-backup-agent rejoin` again, to make a new plan.",
             )),
         }

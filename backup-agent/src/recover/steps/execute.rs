@@ -60,7 +60,7 @@ pub async fn undo(steps: Vec<Step<'_>>, journal: &mut Journal) -> Result<()> {
         let Some(undo) = step.undo.filter(|_| is_open) else { continue };
         let done = undo.await?;
         journal.note(id, Progress::Undone, &done)?;
-        print_line(&format!("undone {id}: {done}"));
+        print_line(&format!("  ✓ {done}"));
     }
     Ok(())
 }

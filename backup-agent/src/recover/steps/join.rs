@@ -127,10 +127,7 @@ pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
         }
         if responds(voter).await {
             return Err(AgentError::refused(
-                format!(
-                    "cannot leave out {}: it is a running voter of the new cluster",
-                    voter.name
-                ),
+                format!("cannot leave out {}: it is a running voter", voter.name),
                 "Run this command without --leave-out, or stop that member first.",
             ));
         }

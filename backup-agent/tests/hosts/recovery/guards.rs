@@ -132,7 +132,12 @@ fn undo(mut lab: Lab) -> Result<Lab> {
     let later = lab.write_keys(fourth, 1)?;
     assert_ne!(lab.hosts[0].run(settings)?, before);
 
-    ensure!(kill_at(&lab.hosts[0], "recover --undo --yes", "undone join-", Duration::ZERO)?);
+    ensure!(kill_at(
+        &lab.hosts[0],
+        "recover --undo --yes",
+        "node4 has its old data",
+        Duration::ZERO
+    )?);
     fails(&lab.hosts[0], "recover --yes", 7, "partly rolled back")?;
     ensure!(run(&lab.hosts[0], "recover --undo --yes")?.contains("are only in"));
     assert_eq!(lab.hosts[0].run(settings)?, before);

@@ -263,7 +263,8 @@ impl Filler<'_> {
                 more => (format!("revisions {first} to {last}"), more.unsigned_abs() + 1),
             };
             self.filled.n_missing_revisions += count;
-            let effect = "keys changed there may be missing, outdated or undeleted";
+            let effect =
+                "keys changed there may be missing or outdated, and deleted ones may be back";
             self.filled.missing.push(format!("{revisions}: {effect}"));
         }
         let line = |key: &Bytes| {
