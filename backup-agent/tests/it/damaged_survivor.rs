@@ -222,9 +222,14 @@ impl Survivor {
         let is_cut =
             losses.iter().any(|line| revisions_in(line).is_none() && !line.starts_with("key \""));
         assert!(*revision == self.revision || !losses.is_empty(), "{case}: revision {revision}");
-        for (key, changed) in
-            self.changed.iter().filter(|(key, _)| keys.get(*key) != self.keys.get(*key))
-        {
+        // A replayed write that changes nothing lowers the revisions of all later ones.
+        let is_shifted = losses.iter().any(|line| line.contains("a recent write changed nothing"));
+        let pair_in = |keys: &Keys, key: &[u8]| {
+            keys.get(key)
+                .map(|(value, revision)| (value.clone(), (!is_shifted).then_some(*revision)))
+        };
+        let differs = |key: &[u8]| pair_in(keys, key) != pair_in(&self.keys, key);
+        for (key, changed) in self.changed.iter().filter(|(key, _)| differs(key)) {
             let name = format!("{:?}", String::from_utf8_lossy(key));
             let covers = |line: &String| {
                 line.contains(&name)

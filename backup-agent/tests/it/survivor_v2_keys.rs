@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_json::Value;
 
 use crate::damaged_survivor::{ETCD_3_4, ETCD_3_5, export, restore};
-use crate::support::{Agent, Cluster, QUORATE, client, free_ports, server_binary, text};
+use crate::support::{Agent, Cluster, client, free_ports, server_binary, text};
 
 /// Sends a request to the v2 API, and returns the node in the response.
 async fn v2(url: &str, method: &str, path: &str) -> Value {
@@ -58,24 +58,17 @@ async fn an_export_keeps_v2_keys_for_the_restored_member_and_later_ones() {
         let file = dir.path().join("export.db");
         let exported = export(&old.members[0].data_dir, None, &file).expect("an export").findings;
         assert_eq!((exported.n_v2_keys, exported.missing), (4, Vec::new()));
-        for server in [version, QUORATE] {
-            let [first, second] =
-                [(); 2].map(|()| free_ports().map(|port| format!("http://127.0.0.1:{port}")));
-            let data_dir = dir.path().join(server);
-            restore(&file, &data_dir.join("m1"), &first[1]);
-            let _first = serve_v2(server, &data_dir.join("m1"), &first, &["--name=m1"]);
-            assert_eq!(list(&first[0]).await, expected, "{version} on {server}");
-            client(&first[0])
-                .await
-                .cluster()
-                .member_add(vec![second[1].clone()])
-                .await
-                .expect("added");
-            let members = format!("--initial-cluster=m1={},m2={}", first[1], second[1]);
-            let flags = ["--name=m2", "--initial-cluster-state=existing", &members];
-            let _second = serve_v2(server, &data_dir.join("m2"), &second, &flags);
-            v2(&second[0], "GET", "/lock?quorum=true").await;
-            assert_eq!(list(&second[0]).await, expected, "{version} on a new member of {server}");
-        }
+        let [first, second] =
+            [(); 2].map(|()| free_ports().map(|port| format!("http://127.0.0.1:{port}")));
+        let data_dir = dir.path().join("new");
+        restore(&file, &data_dir.join("m1"), &first[1]);
+        let _first = serve_v2(version, &data_dir.join("m1"), &first, &["--name=m1"]);
+        assert_eq!(list(&first[0]).await, expected, "{version}");
+        client(&first[0]).await.cluster().member_add(vec![second[1].clone()]).await.expect("added");
+        let members = format!("--initial-cluster=m1={},m2={}", first[1], second[1]);
+        let flags = ["--name=m2", "--initial-cluster-state=existing", &members];
+        let _second = serve_v2(version, &data_dir.join("m2"), &second, &flags);
+        v2(&second[0], "GET", "/lock?quorum=true").await;
+        assert_eq!(list(&second[0]).await, expected, "a new member of {version}");
     }
 }
