@@ -163,7 +163,7 @@ fn the_backup_manual_works() {
          {undo}\nquoratectl get some20\n\
          kill $(cat /tmp/agent.pid)\nput_keys\nsleep 1\nfor n in 1 2 3; do kill_member m$n; done\n\
          in_terminal '{recover}'\n\
-         answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another data directory' ''\n\
+         answer 'Data directory of a stopped' /var/lib/quorate/data\nanswer 'Another one' ''\n\
          answer 'a number or a backup ID' ''\n\
          confirm\n\
          for n in 1 2 3; do start_as_shown m$n; done\n\
@@ -179,5 +179,5 @@ fn the_backup_manual_works() {
         printed.split("BEFORE THE SLIP").nth(1).and_then(|rest| rest.split("AFTER IT").next());
     assert_eq!(before.unwrap().matches("  keys      20\n").count(), 2, "{printed}");
     assert!(printed.contains("AFTER IT\n") && printed.contains("some20\n20\n"), "{printed}");
-    assert!(printed.contains("on: writes that reached only the other members"), "{printed}");
+    assert!(printed.contains("writes that reached only the lost members"), "{printed}");
 }

@@ -42,12 +42,12 @@ fn terminal_is_restored_after_running_the_agent() {
     // Switch screens, to check later that the dashboard returns to the same one.
     terminal.press("9");
     terminal.wait_for("trial › events");
-    terminal.type_line(":recover --work-dir recovery");
+    terminal.type_line(":recover --work-dir recovery --data-dir recovered");
     terminal.wait_for("type trial to confirm");
     terminal.type_line("trial");
-    terminal.wait_for("Data directory of a stopped surviving member");
-    terminal.press("Enter");
-    let screen = terminal.wait_for("New data directory for n1");
+    terminal.wait_for("Data directory of a stopped survivor");
+    terminal.type_line("none");
+    let screen = terminal.wait_for("to continue");
     assert!(screen.contains(" backup 20"), "the wizard does not know the store:\n{screen}");
     terminal.press("C-c");
     terminal.wait_for("Press Enter to return");

@@ -77,7 +77,7 @@ answer() {
 
 # Types the cluster ID shown by the final prompt.
 confirm() {
-    shows 'to continue, or anything else'
+    shows 'to continue, or no'
     # The prompt has no trailing newline, so sed's output would have none either.
     printf '%s\n' "$(sed -n 's/.*Type \([0-9a-f]*\) to continue.*/\1/p' /tmp/shown | head -n 1)" >&3
 }
@@ -85,7 +85,7 @@ confirm() {
 # Starts a member with the command that the wizard shows, keeping its TLS settings.
 start_as_shown() {
     local line
-    shows "start $1 now:"
+    shows "Start $1 now."
     sleep 0.5
     line=$(tr -d '\r' < /tmp/shown | grep -F "quorate-server --name $1 " | tail -n 1)
     line=${line/EMPTY-DATA-DIR//var/lib/quorate/$1.new}
