@@ -30,6 +30,11 @@ pub fn open(cluster: &Cluster, home: &Path) -> Terminal {
     terminal
 }
 
+/// Waits until the action in the dialog has ended. Its effect can show earlier, while `q` still asks for confirmation.
+pub fn wait_for_end(terminal: &Terminal) {
+    terminal.wait_for("│ done");
+}
+
 pub fn quit(terminal: &Terminal) {
     terminal.press("Escape");
     terminal.press("q");
@@ -79,6 +84,7 @@ fn a_dead_member_is_replaced() {
         let initial = initial.split([' ', '\'']).next().unwrap_or_default().to_owned();
         cluster.join(&server, "n4", &peer, &initial);
         terminal.wait_for("5 of 5 steps");
+        wait_for_end(&terminal);
         terminal.press("Escape");
         terminal.wait_for("3 of 3 alive, can lose 1");
         quit(&terminal);
@@ -163,6 +169,7 @@ fn writes_continue_during_defragmentation() {
             !is_asking
         });
         terminal.wait_for(if is_etcd { "4 of 4 steps" } else { "3 of 3 steps" });
+        wait_for_end(&terminal);
         is_over.store(true, Ordering::SeqCst);
         let mut errors = runtime.block_on(load).expect("the load ends");
         // During a leadership transfer, etcd rejects proposals, and silently drops the one that a follower has just forwarded.

@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use actions::servers;
+use actions::{quit, servers, wait_for_end};
 use cluster::{Cluster, Setup};
 use tmux::Terminal;
 
@@ -148,9 +148,8 @@ fn move_the_leader(cluster: &Cluster) {
     terminal.wait_for("y confirm");
     terminal.press("y");
     terminal.wait_until("the new leader", |screen| leader(screen) == Some(other));
-    terminal.press("Escape");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    wait_for_end(&terminal);
+    quit(&terminal);
     let audit = home.path().join(".local/state/quorate/audit.jsonl");
     let audit = std::fs::read_to_string(audit).expect("the audit file is there");
     let states: Vec<String> = audit
