@@ -62,8 +62,7 @@ impl Process {
         if server.is_none() && !matches!(program.as_str(), "k3s" | "k3s-server") {
             return None;
         }
-        // A zombie process has no command line.
-        let words = null_separated(&dir.join("cmdline")).filter(|words| !words.is_empty())?;
+        let words = command_line(dir)?;
         let is_k3s_server = || words.iter().flat_map(|it| it.split(' ')).nth(1) == Some("server");
         if !is_member(&words[1..]) || (server.is_none() && !is_k3s_server()) {
             return None;
@@ -82,7 +81,7 @@ impl Process {
             mounts.push(Mount { host: dir.join("root"), container: "/".into() });
         }
         let network = |dir: &Path| dir.join("ns/net").read_link().ok();
-        Some(Process {
+        let process = Process {
             pid,
             lineage: ancestry::lineage(host, pid),
             server,
@@ -100,7 +99,9 @@ impl Process {
             uids,
             dir: dir.to_owned(),
             cgroups: fs::read_to_string(dir.join("cgroup")).unwrap_or_default(),
-        })
+        };
+        // If it has exited meanwhile, as in a crash loop, its missing files would look like missing permissions.
+        command_line(dir).map(|_| process)
     }
 
     pub fn is_trusted(&self, host: &Host, service: Option<Owner>) -> bool {
@@ -217,6 +218,11 @@ pub(super) fn program_name(dir: &Path) -> Option<String> {
     // Ignore setuid programs: a user could hard-link `sudo` under a server's name and run it with any arguments.
     let is_setuid = || fs::metadata(&link).is_ok_and(|it| ownership(&it).1 & 0o4000 != 0);
     (server_named(name).is_none() || !is_setuid()).then(|| name.to_owned())
+}
+
+/// `None` once the process has begun to exit.
+fn command_line(dir: &Path) -> Option<Vec<String>> {
+    null_separated(&dir.join("cmdline")).filter(|words| !words.is_empty())
 }
 
 pub(super) fn null_separated(file: &Path) -> Option<Vec<String>> {

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant, SystemTime};
 
-use quorate_installation::{Control, Kind, Problem, detect_in};
+use quorate_installation::{Control, Detection, Kind, Problem, detect_in};
 use testbed::{Version, free_ports, reference};
 
 use crate::fixture::{Fixture, HOST_MOUNTS, Running, assert_contains};
@@ -102,4 +102,20 @@ fn a_process_with_unknown_settings_needs_more_permissions() {
         &host.error(),
         "cannot read process 500: permission denied\nhint: run the command with sudo",
     );
+}
+
+#[test]
+fn a_process_that_exits_while_it_is_read_is_not_a_problem() {
+    let host = Fixture::new();
+    host.run(Running::default());
+    // A pipe makes the reader wait until the process is gone.
+    let pipe = host.path("/proc/500/environ");
+    fs::remove_file(&pipe).unwrap();
+    assert!(Command::new("mkfifo").arg(&pipe).status().unwrap().success());
+    let exit = std::thread::spawn(move || {
+        let _open = fs::File::options().write(true).open(&pipe).unwrap();
+        fs::remove_dir_all(pipe.parent().unwrap()).unwrap();
+    });
+    assert_eq!(host.detect(), Detection::default());
+    exit.join().unwrap();
 }
