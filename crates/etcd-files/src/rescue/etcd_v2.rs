@@ -1,8 +1,7 @@
 //! Adds etcd's v2 store to an export. Up to 3.5, etcd keeps it in the newest `.snap` file and the
 //! later log entries, never in the database.
 //!
-//! The export gets it twice: as rows for Quorate, and as JSON that a restore moves into the new
-//! `.snap` file.
+//! The export holds it as JSON, which a restore moves into the new `.snap` file.
 
 use bytes::Bytes;
 use jiff::Timestamp;
@@ -13,7 +12,6 @@ use serde_json::{Map, Value, json};
 use super::describe::request_of;
 use super::salvage::Salvage;
 use super::state::State;
-use crate::bbolt::BucketPlan;
 use crate::datadir::{Membership, TailPolicy};
 use crate::error::Result;
 use crate::request::v2_request;
@@ -49,16 +47,6 @@ pub(super) fn add(
         .iter()
         .any(|(path, node)| path.is_below(&Path::new(AUTH.as_bytes())) && !node.is_directory);
     let is_used = has_auth || !user_keys.is_empty();
-    // The database may have rows from an earlier restore, which etcd has not kept up to date.
-    if is_used || !state.v2.tree().is_empty() {
-        let rows = user_keys.iter().map(|(path, node)| key_row(path, Some(node)));
-        let rows = rows.chain([index_row(tree.index())]);
-        let changes = rows.map(|(key, value)| (key.to_vec(), value.map(|value| value.to_vec())));
-        state.plan.insert(
-            bucket::V2.to_owned(),
-            BucketPlan { drops_rows: true, changes: changes.collect() },
-        );
-    }
     if is_used {
         state.change(bucket::ETCD_V2, meta::V2_STORE, Some(to_json(tree).to_string().into_bytes()));
     }
