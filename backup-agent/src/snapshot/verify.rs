@@ -37,14 +37,25 @@ pub struct SnapshotContent {
     pub database_sha256: String,
 }
 
-/// Reads and checks a snapshot file, on a blocking thread.
+/// Reads and checks a snapshot file.
 ///
 /// # Errors
 /// [`AgentError::Integrity`] for a missing or wrong digest, a damaged page or a malformed row.
 pub async fn inspect(path: &Path) -> Result<SnapshotContent> {
-    let path = path.to_owned();
-    let inspected = tokio::task::spawn_blocking(move || inspect_blocking(&path));
-    inspected.await.map_err(|_| AgentError::Cancelled)?.map_err(file_error)
+    let _progress = Progress::work("checking every page and row");
+    // Without SHA instructions, the digest takes longer than everything else together.
+    let (digest, content) = tokio::join!(verify_digest(path), inspect_database(path));
+    let database_sha256 = digest?;
+    Ok(SnapshotContent { database_sha256, ..content? })
+}
+
+/// Checks the digest at the end of a snapshot file, and returns it.
+pub async fn verify_digest(path: &Path) -> Result<String> {
+    read_blocking(path, |file| {
+        file.verify_digest()?;
+        Ok(file.digest().map(|digest| hex(&digest)).unwrap_or_default())
+    })
+    .await
 }
 
 /// Inspects a file and compares its content with the manifest.
@@ -98,27 +109,25 @@ fn hash_compacted(path: &Path, revision: i64, compact_revision: i64) -> FileResu
     Ok(hasher.finish().hash)
 }
 
-/// Reads the content of a database file without a digest, such as the one in a restored data directory.
+/// Like [`inspect`], but ignores the digest. The database in a restored data directory has none.
 pub async fn inspect_database(path: &Path) -> Result<SnapshotContent> {
-    let path = path.to_owned();
-    let inspected = tokio::task::spawn_blocking(move || {
-        let file = SnapshotFile::open(&path)?;
+    read_blocking(path, |file| {
         file.check()?;
-        read_content(&file.database()?, String::new())
-    });
-    inspected.await.map_err(|_| AgentError::Cancelled)?.map_err(file_error)
+        read_content(&file.database()?)
+    })
+    .await
 }
 
-fn inspect_blocking(path: &Path) -> FileResult<SnapshotContent> {
-    let _progress = Progress::work("checking every page and row");
-    let file = SnapshotFile::open(path)?;
-    file.verify_digest()?;
-    file.check()?;
-    let digest = file.digest().map(|digest| hex(&digest)).unwrap_or_default();
-    read_content(&file.database()?, digest)
+async fn read_blocking<T: Send + 'static>(
+    path: &Path,
+    read: fn(SnapshotFile) -> FileResult<T>,
+) -> Result<T> {
+    let path = path.to_owned();
+    let task = tokio::task::spawn_blocking(move || read(SnapshotFile::open(&path)?));
+    task.await.map_err(|_| AgentError::Cancelled)?.map_err(file_error)
 }
 
-fn read_content(database: &Database, database_sha256: String) -> FileResult<SnapshotContent> {
+fn read_content(database: &Database) -> FileResult<SnapshotContent> {
     let status = snapfile::status(database)?;
     let kv = snapfile::hash_kv(database, 0)?;
     Ok(SnapshotContent {
@@ -129,7 +138,7 @@ fn read_content(database: &Database, database_sha256: String) -> FileResult<Snap
         hash_kv: kv.hash,
         cluster_version: cluster_version(database)?,
         storage_version: status.version,
-        database_sha256,
+        database_sha256: String::new(),
     })
 }
 
