@@ -19,7 +19,6 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::IMPORTED;
 use crate::format::manifest::{Manifest, Verdict};
-use crate::format::origin::Cause;
 use crate::format::packing::Packing;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
@@ -37,6 +36,8 @@ pub struct BackupOptions {
     pub packing: Packing,
     /// Files and directories to store with the snapshot.
     pub include: Vec<PathBuf>,
+    /// Suppresses the warning about a new timeline, which every recovery starts.
+    pub expects_new_timeline: bool,
 }
 
 /// Takes one backup and returns its manifest, which is in the store by then.
@@ -224,13 +225,8 @@ async fn finish(
     if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
         return Err(error);
     }
-    if let Some(origin) = manifest.new_timeline() {
-        let timeline = selector(&manifest.cluster_id);
-        match origin.cause {
-            // Every recovery creates a new cluster.
-            Cause::NewCluster => tracing::info!(timeline, %origin, "started a new timeline"),
-            _ => tracing::warn!(timeline, %origin, "started a new timeline"),
-        }
+    if let Some(origin) = manifest.new_timeline().filter(|_| !options.expects_new_timeline) {
+        tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
     }
     if let Some(last_good) = protect.first() {
         tracing::error!(

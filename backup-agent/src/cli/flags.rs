@@ -302,6 +302,7 @@ impl BackupFlags {
             read_back: self.verify,
             packing: Packing { compression: self.compression, keys },
             include: self.include.clone(),
+            expects_new_timeline: false,
         }
     }
 }

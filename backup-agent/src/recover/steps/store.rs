@@ -153,7 +153,7 @@ fn suggest_no_store(mut error: AgentError) -> AgentError {
 fn options(workspace: &Workspace, read_back: ReadBack) -> BackupOptions {
     let spool_dir = workspace.directory.clone();
     let packing = Packing { keys: workspace.keys.clone(), ..Packing::default() };
-    BackupOptions { spool_dir, read_back, packing, include: Vec::new() }
+    BackupOptions { spool_dir, read_back, packing, include: Vec::new(), expects_new_timeline: true }
 }
 
 /// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
