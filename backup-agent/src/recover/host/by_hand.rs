@@ -4,6 +4,8 @@
 use std::path::Path;
 use std::time::Duration;
 
+use quorate_installation::Server;
+
 use super::MemberSetup;
 use super::supervisor::{Commands, Observed, Supervisor, word};
 use crate::error::Result;
@@ -19,7 +21,8 @@ impl Supervisor for ByHand<'_> {
 
     fn commands(&self) -> Commands {
         let own = &self.0.installation;
-        let launcher = self.0.launcher.as_deref().unwrap_or("nohup SERVER");
+        let on_path = if own.server == Server::Quorate { "quorate-server" } else { "etcd" };
+        let launcher = self.0.launcher.clone().unwrap_or_else(|| format!("nohup {on_path}"));
         let has_file = own.settings.contains_key("config-file");
         let names = own.settings.keys().filter(|name| !has_file || *name == "config-file");
         let flags = names.map(|name| word(format!("--{name}={}", own.settings[name].value)));

@@ -289,19 +289,55 @@ fn a_stopped_container_is_recovered() -> Result<()> {
     check_lengths(&shown, &[])
 }
 
+/// Runs a command as if it was typed in a login session. The hosts have no logind, which would create that scope.
+fn run_in_session(host: &Host, number: usize, command: &str) -> Result<()> {
+    fs::write(host.path("root/typed"), command)?;
+    let scope = format!("systemd-run --scope --slice user-0.slice --unit session-{number}.scope");
+    let name = &host.name;
+    host.run(&format!("ssh {name} '{scope} sh /root/typed >> nohup.out 2>&1 < /dev/null'"))
+        .map(drop)
+}
+
+/// Removes the member's unit, and starts the member with `nohup`.
+fn restart_by_hand(host: &Host) -> Result<()> {
+    let member = host.run("ps -ww -o args= -C etcd")?;
+    host.run(
+        "systemctl disable --now etcd
+        rm /etc/systemd/system/etcd.service /etc/etcd.env
+        systemctl daemon-reload",
+    )?;
+    run_in_session(host, 1, &format!("nohup {} &", member.trim()))
+}
+
+/// `recover` never stops or starts such a member itself, so the operator pastes the commands that it prints.
+#[test]
+#[ignore = "runs with --full"]
+fn a_member_under_nohup_is_recovered() -> Result<()> {
+    let mut site = Site::start(Layout::CfsslUnit, etcd(Version::V3_5_1))?;
+    restart_by_hand(site.survivor())?;
+    site.check_data(SURVIVOR)?;
+    site.lose(&LOST)?;
+
+    let (host, log) = (site.survivor(), site.lab.dir().join("recover.log"));
+    let mut recover = host.command(&format!("exec {TIMEOUT} {AGENT} recover --yes 2>&1"));
+    let mut child = recover.stdin(Stdio::null()).stdout(File::create(&log)?).spawn()?;
+    for (session, request) in (2..).zip(["whatever would restart it: ", "as before:\n"]) {
+        let command = wait_for(request, || {
+            let printed = fs::read_to_string(&log)?;
+            let line = printed.split_once(request).and_then(|(_, rest)| rest.split_once('\n'));
+            line.map(|(command, _)| command.to_owned()).context(printed.clone())
+        })?;
+        run_in_session(host, session, &command)?;
+    }
+    ensure!(child.wait()?.success(), "{}", fs::read_to_string(&log)?);
+    site.check_voters(&[SURVIVOR])
+}
+
 #[test]
 fn a_member_under_nohup_is_backed_up() -> Result<()> {
     let plan = Plan::new(Layout::CfsslUnit, etcd(Version::V3_5_1));
     let lab = Lab::start(Plan { members: 1, api_servers: 0, ..plan })?;
-    // The hosts have no logind, which would create the scope of a login session.
-    lab.hosts[0].run(
-        r#"member=$(ps -ww -o args= -C etcd)
-        systemctl disable --now etcd
-        rm -r /etc/systemd/system/etcd.service /etc/etcd.env /var/lib/etcd
-        systemctl daemon-reload
-        login='systemd-run --scope --slice user-0.slice --unit session-1.scope'
-        ssh node1 "$login nohup $member > nohup.out 2>&1 < /dev/null &""#,
-    )?;
+    restart_by_hand(&lab.hosts[0])?;
     let mut keys = lab.write_keys(0, 1)?;
     let _s3 = lab.start_s3()?;
     set_up_backups(&lab, 0, &keys)?;
