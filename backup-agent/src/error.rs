@@ -112,6 +112,11 @@ impl AgentError {
         Self::Host { what: what.into(), hint: hint.into() }
     }
 
+    /// A recovery needs a backup, but has no store.
+    pub fn no_store() -> Self {
+        Self::configuration("no store was specified", "Pass --store.")
+    }
+
     pub fn configuration(what: impl Into<String>, hint: impl Into<String>) -> Self {
         Self::Configuration { what: what.into(), hint: hint.into() }
     }

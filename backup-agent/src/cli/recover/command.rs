@@ -38,7 +38,6 @@ pub struct RecoverCommand {
     /// When resuming or undoing, continue without these hosts, which were named in --ssh
     #[arg(long, value_delimiter = ',', value_name = "HOST", conflicts_with_all = MANUAL, help_heading = "In place")]
     leave_out: Vec<Destination>,
-
     /// Abandon the unfinished recovery without rolling it back, and plan a new one from the data as it is now
     #[arg(long, conflicts_with_all = MANUAL, conflicts_with_all = ["undo", "leave_out"], help_heading = "In place")]
     abandon: bool,

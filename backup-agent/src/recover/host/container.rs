@@ -84,7 +84,7 @@ impl Supervisor for Container<'_> {
         self.create(self.name, new, &new.restart_policy)
     }
 
-    /// Removes the new container, which has no data of its own, and gives the old one its name back.
+    /// Removes the new container, which has no data of its own, and restores the old one's name.
     fn revert(&self, id: &str) -> Result<()> {
         let (old, spec) = (self.old_name(id), self.spec());
         if !self.exists(&old)? {

@@ -102,7 +102,7 @@ async fn usable_store(planner: &Planner<'_>, need: Option<String>) -> Result<Ope
     loop {
         let error = match (read_store(planner, typed, need.is_some()).await, &need) {
             (Ok(OpenStore { store: None, .. }), Some(_)) if options.from_backup.is_some() => {
-                AgentError::configuration("no store was specified", "Pass --store.")
+                AgentError::no_store()
             }
             (Ok(OpenStore { store: None, .. }), Some(damage)) => AgentError::refused(
                 format!("no host has usable data{damage}, and no backup store is configured"),

@@ -69,9 +69,7 @@ async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recover
             }
             read => Some(read?),
         },
-        None if options.from_backup.is_some() => {
-            return Err(AgentError::configuration("no store was specified", "Pass --store."));
-        }
+        None if options.from_backup.is_some() => return Err(AgentError::no_store()),
         None => None,
     };
     let history = store.as_deref().zip(catalogue.as_ref());

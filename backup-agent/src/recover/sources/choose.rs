@@ -286,7 +286,7 @@ pub fn inventory_of(origin: &Origin, catalogue: Option<&Catalogue>) -> Result<In
             let until = until.unwrap_or(manifest.started_at);
             (manifest, Some(RecordedFacts { revision: *revision, until }))
         }
-        _ => return Err(AgentError::configuration("no store was specified", "Pass --store.")),
+        _ => return Err(AgentError::no_store()),
     };
     let mut facts = BackupFacts { manifest, recorded, age_seconds: 0 };
     facts.age_seconds = Timestamp::now().duration_since(facts.as_of()).as_secs().max(0);

@@ -62,7 +62,7 @@ impl Membership {
     }
 
     /// Where the members serve their metrics, if their client ports do not. Without metrics, a
-    /// member whose host is off cannot be told from one that is only unreachable from here.
+    /// member whose host is off looks the same as one that is only unreachable from here.
     pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
         Self { metrics_urls, ..self }
     }
