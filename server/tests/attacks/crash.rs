@@ -54,6 +54,8 @@ async fn permissions_arrive_with_a_snapshot() {
     ];
     let mut fixture = Fixture::start(&ours(), 3, &flags);
     fixture.cluster.members[2].process.kill().unwrap();
+    // A write that is relayed to a killed leader times out. A linearizable read waits for the next leader.
+    fixture.anonymous().get("any").await.unwrap();
     let (root, _) = fixture.with_alice(&[permission(Readwrite, "a", "")]).await;
     // Until the leader has purged its log, the member would catch up from it.
     let deadline = Instant::now() + TIMEOUT;

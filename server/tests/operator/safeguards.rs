@@ -36,6 +36,13 @@ fn flip(state: &Path, key: &str) {
     backend.close().unwrap();
 }
 
+/// Waits until the member has applied every acknowledged write, and returns its ID.
+async fn id_once_caught_up(url: &str) -> u64 {
+    let read = pb::RangeRequest { key: "any".into(), ..Default::default() };
+    let response = Caller::to(url).await.kv().range(read).await.unwrap();
+    response.into_inner().header.unwrap().member_id
+}
+
 /// A member that was corrupted while stopped does not start next to two healthy ones. With the startup check disabled, the
 /// leader detects it and raises CORRUPT for that member only, and writes are rejected.
 #[tokio::test]
@@ -47,7 +54,7 @@ async fn damaged_data_is_found() {
     for n in 0..20 {
         caller.put(&format!("k{n}"), "sound").await.unwrap();
     }
-    let damaged = Caller::to(&urls[2]).await.status().await.header.unwrap().member_id;
+    let damaged = id_once_caught_up(&urls[2]).await;
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
     flip(&dir.path().join("m3/member/snap/state"), "k7");
 
@@ -89,7 +96,7 @@ async fn damaged_data_is_found_by_compactions() {
     for n in 0..20 {
         caller.put(&format!("k{n}"), "sound").await.unwrap();
     }
-    let damaged = Caller::to(&urls[2]).await.status().await.header.unwrap().member_id;
+    let damaged = id_once_caught_up(&urls[2]).await;
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
     flip(&dir.path().join("m3/member/snap/state"), "k7");
     cluster.members[2].process.start().unwrap();

@@ -106,6 +106,8 @@ fn the_first_use_needs_all_members() {
     }
     assert_eq!(answer.status, 201, "{}", answer.body);
     cluster.members[2].process.kill().unwrap();
+    // A write that is relayed to a killed leader times out. A quorum read waits for the next leader.
+    assert_eq!(ask(&url, "GET /a?quorum=true").status, 200);
     assert_eq!(ask(&url, "PUT /a < value=2").status, 200);
 }
 
