@@ -10,21 +10,6 @@ use super::*;
 const QUOTA: u64 = 8 << 20;
 const DISARM: Operation = Operation::Disarm { member: None };
 
-async fn until(client: &Client, holds: impl Fn(&ClusterSnapshot) -> bool) -> Arc<ClusterSnapshot> {
-    for _ in 0..600 {
-        let snapshot = poll(client).await;
-        if holds(&snapshot) {
-            return snapshot;
-        }
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
-    panic!("the condition never holds: {:#?}", poll(client).await);
-}
-
-async fn until_allowed(client: &Client, act: &Operation) -> Arc<ClusterSnapshot> {
-    until(client, |snapshot| !plan(snapshot, act).is_blocked()).await
-}
-
 fn has_alarm(snapshot: &ClusterSnapshot) -> bool {
     snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
 }

@@ -93,8 +93,8 @@ async fn corrupt_member_is_replaced() {
         shell(&first_command(odd));
         shell(&format!("! {}", first_command(innocent)));
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
-        let snapshot = poll(&client).await;
-        assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
+        // The disarm is the last step, and each member reports the alarm until it has applied that step.
+        let snapshot = until(&client, |it| it.alarms.known().is_some_and(Vec::is_empty)).await;
         assert!(snapshot.member(odd).is_none());
         put(&client, "after", vec![1]).await.expect("writes succeed again");
     }
@@ -141,6 +141,8 @@ async fn repair_needs_a_majority_and_handles_the_leader() {
             done(&all, &Operation::MoveLeader { to: odd }).await;
         }
         let only = Client::connect(Config::new([cluster.endpoint(0)])).await.expect("an endpoint");
+        // The transfer can end before the third member knows the new leader.
+        until_allowed(&only, &repair).await;
         let record = run_with_start(&mut cluster, &only, server, &repair).await;
         assert!(record.steps[1].what.starts_with("transfer leadership"), "{record:#?}");
         let replacement = all.at(&cluster.endpoint(3)).expect("an endpoint");

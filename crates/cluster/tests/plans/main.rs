@@ -78,6 +78,21 @@ async fn poll(client: &Client) -> Arc<ClusterSnapshot> {
     Collector::poll_once(client.config().clone(), SNAPSHOT_TIMEOUT).await
 }
 
+async fn until(client: &Client, holds: impl Fn(&ClusterSnapshot) -> bool) -> Arc<ClusterSnapshot> {
+    for _ in 0..600 {
+        let snapshot = poll(client).await;
+        if holds(&snapshot) {
+            return snapshot;
+        }
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
+    panic!("the condition never holds: {:#?}", poll(client).await);
+}
+
+async fn until_allowed(client: &Client, act: &Operation) -> Arc<ClusterSnapshot> {
+    until(client, |snapshot| !plan(snapshot, act).is_blocked()).await
+}
+
 /// Plans the action on a fresh snapshot and runs it.
 async fn run(client: &Client, act: &Operation) -> (AuditRecord, Result<(), PlanError>) {
     run_on(client, &*poll(client).await, act).await

@@ -74,6 +74,8 @@ async fn a_dead_member_is_replaced() {
         );
         cluster.kill(2);
         let act = Operation::Replace { member: gone, name: Some("n4".into()), peer_urls: vec![] };
+        // If the killed member was the leader, the plan is blocked until the election is over.
+        until_allowed(&client, &act).await;
         let record = run_with_start(&mut cluster, &client, &server, &act).await;
         assert_eq!(record.steps.len(), 5);
         let snapshot = poll(&client).await;
