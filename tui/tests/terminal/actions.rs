@@ -62,6 +62,12 @@ async fn put(
     client.kv().put(request).await.map(drop)
 }
 
+/// Whether the row of n1 or n2 shows this role.
+fn has_survivor(screen: &str, role: &str) -> bool {
+    let words: Vec<&str> = screen.split_whitespace().collect();
+    words.windows(2).any(|pair| matches!(pair[0], "n1" | "n2") && pair[1] == role)
+}
+
 /// A dead member is removed, and its replacement is added, started when the dashboard asks, and promoted.
 #[test]
 fn a_dead_member_is_replaced() {
@@ -73,6 +79,10 @@ fn a_dead_member_is_replaced() {
         terminal.wait_for("3 of 3 alive");
         cluster.kill(2);
         terminal.wait_for("n3 is dead");
+        // If n3 was the leader, the election changes the plan's checks, which clears a partly typed name.
+        terminal.wait_until("a leader and a follower among the survivors", |screen| {
+            has_survivor(screen, "leader") && has_survivor(screen, "follower")
+        });
         let peer = format!("http://127.0.0.1:{}", free_port());
         terminal.type_line(&format!(":member-replace n3 n4 {peer}"));
         type_the_name(&terminal);

@@ -6,6 +6,7 @@ use testbed::{Version, reference};
 
 use crate::actions::{open, quit, type_the_name};
 use crate::cluster::{Cluster, Setup};
+use crate::keys::etcdctl;
 
 const INTACT_VALUE: &str = "a-sound-value-that-is-nowhere-else";
 
@@ -34,6 +35,9 @@ fn corrupt_alarm_recovery() {
         command.output().expect("etcdctl runs").status.success()
     };
     assert!(put("marked", INTACT_VALUE));
+    // The write does not wait for n3. A linearizable read on n3 does.
+    let value_on_n3 = etcdctl(&cluster.endpoint(2), &["get", "--print-value-only", "marked"]);
+    assert_eq!(value_on_n3.trim(), INTACT_VALUE);
     cluster.stop(2);
     damage(&cluster.dir().join("n3"));
     cluster.restart(2);

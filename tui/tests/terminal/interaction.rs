@@ -14,12 +14,11 @@ fn mouse_capture_is_enabled_and_released() {
     let terminal = Terminal::open(120, 40);
     let settings = terminal.line_settings();
     start_in(&terminal, home.path(), &format!("--endpoints {}", cluster.endpoints().join(",")));
-    let screen = terminal.wait_for("3 of 3 alive");
+    terminal.wait_for("3 of 3 alive");
+    let is_n3 = |line: &str| line.contains(" n3 ") && line.contains("3.7.4");
+    let screen = terminal.wait_until("the row of n3", |screen| screen.lines().any(is_n3));
     assert!(!terminal.has_mouse(), "the mouse is captured at startup");
-    let line = screen
-        .lines()
-        .position(|line| line.contains(" n3 ") && line.contains("3.7.4"))
-        .expect("the row of n3");
+    let line = screen.lines().position(is_n3).expect("the row of n3");
     terminal.press("m");
     terminal.wait_for("mouse on: click to select rows");
     assert!(terminal.has_mouse());
@@ -57,8 +56,7 @@ fn a_cluster_is_chosen() {
     let terminal = Terminal::open(100, 30);
     let settings = terminal.line_settings();
     start_in(&terminal, home.path(), "");
-    let screen = terminal.wait_for("ENDPOINTS");
-    assert!(screen.contains("broken") && screen.contains("protected"), "{screen}");
+    terminal.wait_for_all(&["ENDPOINTS", "broken", "protected"]);
     terminal.press("Enter");
     terminal.wait_for("/nowhere/ca.pem");
     terminal.press("j");

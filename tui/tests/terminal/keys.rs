@@ -189,8 +189,8 @@ fn latest_deleted_value_is_restored() {
         let terminal = open(&cluster, home.path());
         terminal.wait_for("1 of 1 alive");
         terminal.type_line(":key /twice");
-        let screen = terminal.wait_for("last value:");
-        assert!(screen.contains("newer") && !screen.contains("or later"), "{screen}");
+        let screen = terminal.wait_for_all(&["last value:", "newer"]);
+        assert!(!screen.contains("or later"), "{screen}");
         let revision = etcdctl(&endpoint, &["get", "/twice", "-w", "fields"]);
         assert!(!revision.contains("\"Value\""), "{revision}");
         terminal.press("a");
@@ -298,8 +298,7 @@ fn space_is_exact_and_can_be_navigated() {
     }
     terminal.wait_for("/registry/configmaps/   401 KiB in 29 keys");
     terminal.press("Enter");
-    let screen = terminal.wait_for("/registry/configmaps/shop/   400 KiB in 4 keys");
-    assert!(screen.contains("big3") && screen.contains("100 KiB"), "{screen}");
+    terminal.wait_for_all(&["/registry/configmaps/shop/   400 KiB in 4 keys", "big3", "100 KiB"]);
     terminal.press("Left");
     terminal.wait_for("[largest keys]");
     terminal.press("G");

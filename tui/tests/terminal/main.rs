@@ -55,11 +55,18 @@ fn member_failure_is_shown_live() {
     let settings = terminal.line_settings();
     start(&terminal, "", &cluster);
     terminal.wait_for("3 of 3 alive, can lose 1");
-    let screen = terminal.wait_for("healthy");
-    for text in ["members", "n1", "n2", "n3", "leader", "follower", "3.7.4", "read-only", "? help"]
-    {
-        assert!(screen.contains(text), "{text:?} is missing on:\n{screen}");
-    }
+    terminal.wait_for_all(&[
+        "healthy",
+        "members",
+        "n1",
+        "n2",
+        "n3",
+        "leader",
+        "follower",
+        "3.7.4",
+        "read-only",
+        "? help",
+    ]);
     cluster.kill(2);
     terminal.wait_for("2 of 3 alive, can lose 0");
     terminal.wait_for("n3 is dead");

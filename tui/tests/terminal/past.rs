@@ -139,8 +139,8 @@ fn browse(scene: &Scene, path: &Path) {
     assert_eq!(scene.n_temporary_files(), 0, "a killed dashboard would leave data behind");
     scene.press("Enter", "▸ b/");
     scene.press("j Enter", "VALUE at revision 3");
-    let screen = scene.press("Tab", "- one");
-    assert!(screen.contains("+ two"), "{screen}");
+    scene.terminal.press("Tab");
+    scene.terminal.wait_for_all(&["- one", "+ two"]);
     assert!(scene.enter(":key /gone", "DELETED at revision 6").contains("last"));
     scene.enter(":put /app/a three", "this is a read-only file");
     scene.press("4 Tab Enter", "18 B in 2 keys");
@@ -177,8 +177,8 @@ fn a_deleted_prefix_is_restored_beside_a_concurrent_writer() {
         let (_agent, before) = record_a_mistake(&scene);
         scene.agent(&format!("drill --server-binary {}", server.display()));
         scene.connect("");
-        let screen = scene.enter(&format!(":backups {}", scene.store()), "any time");
-        assert!(screen.contains("current") && screen.contains("drilled"), "{screen}");
+        scene.terminal.type_line(&format!(":backups {}", scene.store()));
+        scene.terminal.wait_for_all(&["any time", "current", "drilled"]);
         // The start of the window is the full backup, which has no users yet.
         scene.press("Enter", "Pick a time");
         scene.press("g Enter", "all keys   1 key");
@@ -186,7 +186,8 @@ fn a_deleted_prefix_is_restored_beside_a_concurrent_writer() {
         assert!(screen.contains("PAST, not live") && screen.contains("revision 5"), "{screen}");
         assert_eq!(scene.n_temporary_files(), 0);
         scene.press("w", "3 deleted, 1 changed, 0 added");
-        assert!(scene.press("Enter j Enter", "- old").contains("+ new"));
+        scene.press("Enter j Enter", "- old");
+        scene.terminal.wait_for_all(&["- old", "+ new"]);
         scene.press("Escape", "CHANGES SINCE THEN");
         scene.press("g Space Space a", "1 prefix and 1 key");
         let screen = scene.press("Enter", "read-only: type :write");
@@ -249,8 +250,10 @@ fn a_stopped_restore_is_resumed() {
     for line in ["put /other 1", "put /other 2", "compact 5"] {
         scene.etcdctl(line);
     }
-    let screen = scene.enter(":restore-keys --resume my.undo", "Plan: resume a restore");
-    assert!(screen.contains("warning  the history has been compacted"), "{screen}");
+    scene.terminal.type_line(":restore-keys --resume my.undo");
+    scene
+        .terminal
+        .wait_for_all(&["Plan: resume a restore", "warning  the history has been compacted"]);
     type_the_name(&scene.terminal);
     scene.terminal.wait_for("wrote 1 key");
     assert_eq!(scene.app_keys(), "/app/a one");
@@ -288,8 +291,10 @@ fn a_terminating_namespace_is_reported() {
     scene.etcdctl("del --prefix /registry/");
     scene.connect("--write");
     scene.enter(":open --from-file etcd.db", "all keys   2 keys");
-    let screen = scene.enter(":restore-keys /registry/", "Creates 2 keys");
-    assert!(screen.contains("this writes 1 key of a terminating namespace"), "{screen}");
+    scene.terminal.type_line(":restore-keys /registry/");
+    scene
+        .terminal
+        .wait_for_all(&["Creates 2 keys", "this writes 1 key of a terminating namespace"]);
 }
 
 /// A store that accepts connections and never responds.

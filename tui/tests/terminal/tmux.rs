@@ -109,6 +109,14 @@ impl Terminal {
         self.wait_until(&format!("{text:?}"), |screen| screen.contains(text))
     }
 
+    /// Waits until the screen shows all of these texts at once. A frame arrives in several writes, so one text does not
+    /// prove that the rows below it have been drawn.
+    pub fn wait_for_all(&self, texts: &[&str]) -> String {
+        self.wait_until(&format!("{texts:?}"), |screen| {
+            texts.iter().all(|text| screen.contains(text))
+        })
+    }
+
     /// Waits until the screen satisfies `fits`.
     pub fn wait_until(&self, what: &str, fits: impl Fn(&str) -> bool) -> String {
         let deadline = Instant::now() + LIMIT;
