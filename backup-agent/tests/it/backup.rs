@@ -3,7 +3,7 @@
 use quorate_backup_agent::format::backup_id::BackupId;
 use quorate_backup_agent::format::manifest::Manifest;
 
-use crate::support::{Agent, Cluster, Fault, S3Server, client, key_files, put_many, tool};
+use crate::support::{Agent, Cluster, Fault, S3Server, client, get_all, key_files, put_many, tool};
 
 /// The backup verifies, and etcdutl reads the same hash and revision from the stored file.
 #[tokio::test(flavor = "multi_thread")]
@@ -215,7 +215,10 @@ async fn one_corrupt_member_does_not_stop_backups() {
     let writer = client(&cluster.endpoints()).await;
     put_many(&writer, "k", 20, 100).await;
     let corrupt = (cluster.leader().await + 1) % 3;
-    tokio::time::sleep(std::time::Duration::from_millis(500)).await;
+    // The read waits until the follower has applied every write, and defragmenting commits them to its file.
+    let follower = client(&cluster.members[corrupt].client_url).await;
+    get_all(&follower).await;
+    follower.maintenance().defragment().await.expect("defragmented");
     cluster.kill(corrupt);
     let database = cluster.members[corrupt].data_dir.join("member/snap/db");
     let mut bytes = std::fs::read(&database).expect("a database");

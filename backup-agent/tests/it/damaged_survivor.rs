@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use prost::Message;
 use quorate_backup_agent::snapshot::inspect;
@@ -61,6 +61,11 @@ impl Damage {
             _ if used == 0 => {}
             Damage::Emptied => length = 0,
             Damage::Truncated => length = middle.max(used / 2 % PAGE),
+            // A log record's padding has no checksum, so skip zeros.
+            Damage::FlippedByte if is_log(path) => {
+                let offset = (middle + 10..used).step_by(8).find(|offset| bytes[*offset] != 0);
+                bytes[offset.expect("a record")] ^= 1;
+            }
             // A value in bbolt has no checksum, so there it is a page's number of rows.
             Damage::FlippedByte => {
                 let has_header =
@@ -110,6 +115,8 @@ impl Survivor {
             Survivor { version, cluster, dir, keys, revision: 0, changed, backup_revision: 0 };
         survivor.write(0..50).await;
         if is_restored {
+            // etcd 3.5.1 can acknowledge a write before it logs it. A linearizable read waits for that.
+            get_all(&client(&survivor.cluster.endpoints()).await).await;
             survivor.cluster.kill(0);
             let (file, restored) = (survivor.path("first.db"), survivor.path("restored"));
             export(survivor.data_dir(), None, &file).expect("an export");
@@ -120,7 +127,11 @@ impl Survivor {
         let (endpoints, backup) = (survivor.cluster.endpoints(), survivor.path("backup.db"));
         let store = Agent::with_directory(&survivor.path("store"));
         store.with("--endpoints", &endpoints).run(&["backup", "now"]).await.ok();
-        export(survivor.data_dir(), None, &backup).expect("a live export");
+        // The export is rejected while the member commits the last writes to its database.
+        let deadline = Instant::now() + Duration::from_secs(30);
+        while let Err(error) = export(survivor.data_dir(), None, &backup) {
+            assert!(error.is_in_use() && Instant::now() < deadline, "a live export: {error}");
+        }
         survivor.backup_revision = survivor.revision;
         survivor.write(70..90).await;
         let client = client(&endpoints).await;

@@ -24,6 +24,8 @@ async fn a_nospace_alarm_is_shown_and_cleared() {
         let large = pb::PutRequest { key: "large".into(), value, ..Default::default() };
         let error = writer.kv().put(large).await.expect_err("over the quota");
         assert!(error.to_string().contains("space exceeded"), "{error}");
+        // etcd 3.5.1 can apply the alarm before it logs it. A linearizable read waits for that.
+        get_all(&writer).await;
         cluster.kill(0);
 
         let (work, hook) = (tempfile::tempdir().expect("a directory"), Hook::new(version));
@@ -77,7 +79,10 @@ async fn the_source_can_change_until_the_data_directory_is_written() {
 #[tokio::test(flavor = "multi_thread")]
 async fn members_that_have_not_joined_can_be_changed_or_left_out() {
     let mut cluster = Cluster::start("3.5.1", 3).await;
-    put_many(&client(&cluster.members[0].client_url).await, "k", 3, 10).await;
+    let writer = client(&cluster.members[0].client_url).await;
+    put_many(&writer, "k", 3, 10).await;
+    // A follower can acknowledge a write before it logs it. A linearizable read waits for that.
+    get_all(&writer).await;
     (0..3).for_each(|index| cluster.kill(index));
     let (work, hook) = (tempfile::tempdir().expect("a directory"), Hook::new("3.5.1"));
     let [m1, m2, _] = &cluster.members[..] else { panic!("three members") };
