@@ -59,7 +59,7 @@ fn first_write() -> Result<()> {
 
     let (host, began) = (&lab.hosts[0], Instant::now());
     std::thread::scope(|scope| {
-        let recovery = scope.spawn(|| run(host, &format!("recover --yes {store}")));
+        let recovery = scope.spawn(|| run(host, &format!("recover --yes -v {store}")));
         // A new client for each attempt, so that no reconnection backoff is measured.
         while let Err(error) =
             put(&connect(Duration::from_millis(500))?, "first".into(), Vec::new())
