@@ -123,15 +123,20 @@ async fn write_until(stop: Arc<AtomicBool>, client: Client, writer: usize) -> Ve
     acknowledged
 }
 
+/// Index of the leader. Waits if an election is in progress.
 async fn leader(cluster: &testbed::Cluster, access: &Access) -> usize {
-    for (index, member) in cluster.members.iter().enumerate() {
-        let client = access.connect(&member.client_url, false).await;
-        let status = client.maintenance().status().await.expect("a status");
-        if status.header.expect("a header").member_id == status.leader {
-            return index;
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        for (index, member) in cluster.members.iter().enumerate() {
+            let client = access.connect(&member.client_url, false).await;
+            let status = client.maintenance().status().await.expect("a status");
+            if status.header.expect("a header").member_id == status.leader {
+                return index;
+            }
         }
+        assert!(Instant::now() < deadline, "no leader");
+        tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    panic!("no leader");
 }
 
 /// HashKV at one revision, from every member that accepts our token. etcd 3.5.1 rejects tokens after joining, until it is restarted.
@@ -153,6 +158,13 @@ async fn hashes(urls: &[String], access: &Access, revision: i64) -> Vec<u32> {
         }
     }
     hashes
+}
+
+/// Like `systemctl start`, this hook does nothing if the member is running. A resumed recovery runs the hook again if the
+/// member does not listen yet. The member inherits the lock.
+fn idempotent(hook: &Hook) -> String {
+    let lock = format!("{}.$QUORATE_RECOVER_NAME.lock", hook.script().display());
+    format!("flock --nonblock --conflict-exit-code 0 {lock} {}", hook.command())
 }
 
 async fn round(version: &str, seed: u64) {
@@ -206,7 +218,7 @@ async fn round(version: &str, seed: u64) {
         .with("--data-dir", text(&work.path().join("new")))
         .with("--work-dir", text(&work.path().join("work")))
         .with("--server-binary", text(&program))
-        .with("--start-hook", &hook.command())
+        .with("--start-hook", &idempotent(&hook))
         .with("--wait", "90");
     for index in &survivors {
         agent = agent.with("--from-data-dir", text(&plan.dir.join(format!("m{}", *index + 1))));

@@ -33,8 +33,11 @@ async fn a_standby_takes_over_from_a_frozen_agent() {
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let first = recorder(&agent, "8s");
     first.until_healthy("active").await;
+    // A standby is unhealthy only until it sees a renewal, so hold the renewals back.
+    first.signal(Signal::STOP);
     let second = recorder(&agent, "8s");
     assert_eq!(second.until(|it| it["role"] == "standby").await["healthy"], false);
+    first.signal(Signal::CONT);
     let standby = second.until_healthy("standby").await;
     assert_eq!(standby["last_success_at"], first.status()["last_success_at"]);
     second.assert_metrics(&["active 0", "healthy 1", "failures 0", "last_success_timestamp"]).await;

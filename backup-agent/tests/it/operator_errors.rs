@@ -3,6 +3,8 @@
 
 use std::time::{Duration, Instant};
 
+use rustix::process::Signal;
+
 use crate::support::{Agent, Cluster, Hook, QUORATE, Running, client, put_many, text};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -68,11 +70,24 @@ async fn an_unmounted_disk_is_detected() {
     let (disk, status) = (dir.path().join("disk"), dir.path().join("status.json"));
     let store = Agent::with_directory(&disk);
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
-    let _running =
+    let running =
         Running::start(&agent, &["--schedule", "*/2 * * * * *", "--status-file", text(&status)]);
-    store.wait_for_backups(1).await;
+    // Freeze the agent between two backups. A backup that loses its files halfway fails with another error.
+    let deadline = Instant::now() + WAIT_TIMEOUT;
+    loop {
+        running.signal(Signal::STOP);
+        let bytes = std::fs::read(&status).unwrap_or_default();
+        let now: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
+        if now["state"] == "waiting" && now["last_backup_id"].is_string() {
+            break;
+        }
+        running.signal(Signal::CONT);
+        assert!(Instant::now() < deadline, "{now}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
     std::fs::rename(&disk, dir.path().join("taken-off")).expect("renamed");
     std::fs::create_dir(&disk).expect("empty mount point");
+    running.signal(Signal::CONT);
     let deadline = Instant::now() + WAIT_TIMEOUT;
     while !std::fs::read_to_string(&status).unwrap_or_default().contains("is its disk mounted?") {
         assert!(Instant::now() < deadline, "the status file never reports the missing disk");

@@ -155,9 +155,12 @@ async fn changes_during_a_store_outage_keep_their_times() {
     std::fs::rename(&root, &away).expect("moved");
     std::fs::write(&root, "").expect("written");
     let mut points = Vec::new();
-    for _ in 0..8 {
+    let checked: [usize; 3] = [1, 4, 7];
+    for index in 0..8 {
         let revision = put_many(&member, "meanwhile", 1, 10).await;
-        tokio::time::sleep(Duration::from_millis(300)).await;
+        // A change's time is when the agent receives it, which can take a while on a busy host.
+        let pause = if checked.contains(&index) { 2000 } else { 300 };
+        tokio::time::sleep(Duration::from_millis(pause)).await;
         points.push((jiff::Timestamp::now(), revision));
         tokio::time::sleep(Duration::from_millis(300)).await;
     }
@@ -167,7 +170,7 @@ async fn changes_during_a_store_outage_keep_their_times() {
     store.wait_recorded(last).await;
     drop(recorder);
 
-    for (at, revision) in [points[1], points[4], points[7]] {
+    for (at, revision) in checked.map(|index| points[index]) {
         let data_dir = dir.path().join(format!("data-{revision}"));
         let restore = store.clone().with("--time", &at.to_string());
         let restore = restore.with("--data-dir", text(&data_dir));

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use quorate_client::proto::etcdserverpb as pb;
 
@@ -25,12 +26,29 @@ fn tree(path: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     files
 }
 
+/// Shared by the writers.
+#[derive(Default)]
+struct Load {
+    is_stopped: AtomicBool,
+    n_acknowledged: AtomicUsize,
+}
+
+impl Load {
+    async fn wait_for_more_than(&self, n_writes: usize) {
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while self.n_acknowledged.load(Ordering::SeqCst) <= n_writes {
+            assert!(Instant::now() < deadline, "only {:?} writes", self.n_acknowledged);
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    }
+}
+
 /// Writes until stopped. Returns the acknowledged writes with their revisions.
-async fn write_until(stop: Arc<AtomicBool>, endpoint: String) -> Vec<(String, i64)> {
+async fn write_until(load: Arc<Load>, endpoint: String) -> Vec<(String, i64)> {
     let client = client(&endpoint).await;
     let mut acknowledged = Vec::new();
     for index in 0.. {
-        if stop.load(Ordering::SeqCst) {
+        if load.is_stopped.load(Ordering::SeqCst) {
             break;
         }
         let key = format!("under-load/{index:06}");
@@ -39,9 +57,10 @@ async fn write_until(stop: Arc<AtomicBool>, endpoint: String) -> Vec<(String, i6
             value: key.clone().into(),
             ..Default::default()
         };
-        match client.kv().put(request).await {
-            Ok(answer) => acknowledged.push((key, answer.header.expect("a header").revision)),
-            Err(_) => break,
+        // An election can fail a write.
+        if let Ok(answer) = client.kv().put(request).await {
+            acknowledged.push((key, answer.header.expect("a header").revision));
+            load.n_acknowledged.fetch_add(1, Ordering::SeqCst);
         }
     }
     acknowledged
@@ -67,14 +86,15 @@ async fn survivor_recovers_every_acknowledged_write(version: &str, n_back: usize
     let (lost, survivor) = ((leader + 1) % 3, (leader + 2) % 3);
     // With one member down, every acknowledged write is on both remaining members.
     cluster.kill(lost);
-    let stop = Arc::new(AtomicBool::new(false));
+    let load = Arc::new(Load::default());
     let endpoint = cluster.members[leader].client_url.clone();
     let writers: Vec<_> =
-        (0..4).map(|_| tokio::spawn(write_until(Arc::clone(&stop), endpoint.clone()))).collect();
-    tokio::time::sleep(std::time::Duration::from_millis(2000)).await;
+        (0..4).map(|_| tokio::spawn(write_until(Arc::clone(&load), endpoint.clone()))).collect();
+    tokio::time::sleep(Duration::from_millis(2000)).await;
+    load.wait_for_more_than(50).await;
     cluster.kill(leader);
     cluster.kill(survivor);
-    stop.store(true, Ordering::SeqCst);
+    load.is_stopped.store(true, Ordering::SeqCst);
     let mut acknowledged = Vec::new();
     for writer in writers {
         acknowledged.extend(writer.await.expect("a writer"));

@@ -69,12 +69,20 @@ async fn recovers_etcd_with_password_auth() {
     recovers_with_password_auth("3.7.4").await;
 }
 
+async fn root_client(url: &str) -> Client {
+    let mut config = Config::new([url]);
+    config.credentials =
+        Some(Credentials::Password { user: "root".into(), password: PASSWORD.into() });
+    Client::connect(config).await.expect("a client")
+}
+
 async fn recovers_with_password_auth(version: &str) {
     let mut cluster = Cluster::start(version, 3).await;
     put_many(&client(&cluster.endpoints()).await, "k", 20, 10).await;
     cluster.enable_auth(PASSWORD).await;
-    // Every acknowledged write is on two of the three members, but the first member may not be one of them. Give it
-    // time to catch up.
+    // Every acknowledged write is on two of the three members, but the first member may not be one of them. The read
+    // waits until it has caught up, and the pause lets it log the writes.
+    get_all(&root_client(&cluster.members[0].client_url).await).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");
@@ -99,10 +107,7 @@ async fn recovers_with_password_auth(version: &str) {
     let snapshot = work.path().join("work/snapshot.db");
     let drilled = drill.run(&["drill", "--from-file", text(&snapshot), "--output", "json"]).await;
     assert!(drilled.ok().json()["hash_kv"].is_u64(), "only root may request a hash");
-    let mut config = Config::new([cluster.members[1].client_url.as_str()]);
-    config.credentials =
-        Some(Credentials::Password { user: "root".into(), password: PASSWORD.into() });
-    let recovered = Client::connect(config).await.expect("a client");
+    let recovered = root_client(&cluster.members[1].client_url).await;
     assert_eq!(get_all(&recovered).await.0.len(), 20);
     let members = recovered.cluster().member_list().await.expect("a list").members;
     assert_eq!(members.iter().filter(|member| !member.is_learner).count(), 3);

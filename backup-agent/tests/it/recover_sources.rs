@@ -35,13 +35,15 @@ async fn the_more_up_to_date_survivor_is_chosen() {
     put_many(&writer, "early", 20, 10).await;
     let work = tempfile::tempdir().expect("a temporary directory");
     let store = Agent::with_directory(&work.path().join("store"));
-    store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
     let leader = cluster.leader().await;
     let (behind, ahead) = ((leader + 1) % 5, (leader + 2) % 5);
+    // The backup and this member have the same revision, so the newer one ranks higher. Stop its WAL writes first.
     cluster.kill(behind);
+    store.clone().with("--endpoints", &cluster.endpoints()).run(&["backup", "now"]).await.ok();
     let writer = client(&cluster.members[leader].client_url).await;
     let revision = put_many(&writer, "late", 30, 10).await;
-    // Give the last writes time to reach all four running members.
+    // The writes can commit without the survivor. The read waits until it has them, and the pause lets it log them.
+    get_all(&client(&cluster.members[ahead].client_url).await).await;
     tokio::time::sleep(Duration::from_millis(500)).await;
     (0..5).for_each(|index| cluster.kill(index));
 

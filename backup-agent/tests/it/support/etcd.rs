@@ -184,16 +184,20 @@ impl Cluster {
         }
     }
 
-    /// Index of the leader.
+    /// Index of the leader. Waits if an election is in progress.
     pub async fn leader(&self) -> usize {
-        for (index, member) in self.members.iter().enumerate() {
-            let status = client(&member.client_url).await.maintenance().status().await;
-            let status = status.expect("a status");
-            if status.header.expect("a header").member_id == status.leader {
-                return index;
+        let deadline = Instant::now() + START_TIMEOUT;
+        loop {
+            for (index, member) in self.members.iter().enumerate() {
+                let status = client(&member.client_url).await.maintenance().status().await;
+                let status = status.expect("a status");
+                if status.header.expect("a header").member_id == status.leader {
+                    return index;
+                }
             }
+            assert!(Instant::now() < deadline, "no leader");
+            tokio::time::sleep(Duration::from_millis(100)).await;
         }
-        panic!("no leader");
     }
 }
 

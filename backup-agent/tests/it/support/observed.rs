@@ -5,11 +5,12 @@ use std::process::Child;
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+use super::running::send_signal;
 use super::{Agent, free_ports, text};
 
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
@@ -75,7 +76,7 @@ impl Observed {
     }
 
     pub fn signal(&self, signal: Signal) {
-        kill_process(Pid::from_child(&self.process), signal).expect("signalled");
+        send_signal(&self.process, signal);
     }
 }
 

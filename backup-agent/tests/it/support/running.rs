@@ -3,18 +3,28 @@
 use std::process::Child;
 use std::time::{Duration, Instant};
 
+use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+
 use super::Agent;
 
 /// Generous, because tests share the host.
 const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
+/// Sends a signal. For SIGSTOP, also waits until every thread has stopped, so the process must not be stopped already.
+pub(super) fn send_signal(process: &Child, signal: Signal) {
+    let pid = Pid::from_child(process);
+    kill_process(pid, signal).expect("signalled");
+    if signal == Signal::STOP {
+        waitpid(Some(pid), WaitOptions::UNTRACED).expect("stopped");
+    }
+}
+
 /// Killed on drop.
 pub struct Running(Child);
 
 impl Running {
-    pub fn signal(&self, signal: rustix::process::Signal) {
-        let pid = rustix::process::Pid::from_child(&self.0);
-        rustix::process::kill_process(pid, signal).expect("a signal");
+    pub fn signal(&self, signal: Signal) {
+        send_signal(&self.0, signal);
     }
 
     pub fn start(agent: &Agent, arguments: &[&str]) -> Self {
@@ -28,8 +38,7 @@ impl Running {
 
     /// Sends SIGTERM and waits for a clean exit.
     pub fn terminate(&mut self) {
-        let pid = rustix::process::Pid::from_child(&self.0);
-        rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("a signal");
+        self.signal(Signal::TERM);
         assert!(self.0.wait().expect("ended").success());
     }
 }
