@@ -194,8 +194,8 @@ async fn snapshot_is_verified() {
     let member = Member::start();
     let client = connect([member.endpoint()]).await;
     client.kv().put(put("a", "1")).await.unwrap();
-    // The storage version is written shortly after startup.
-    let deadline = std::time::Instant::now() + Duration::from_secs(10);
+    // The storage version is written after the cluster version, and each can wait for a 4 s timer.
+    let deadline = std::time::Instant::now() + Duration::from_secs(60);
     loop {
         let mut snapshot = client.maintenance().snapshot().await.unwrap();
         let mut bytes = 0;

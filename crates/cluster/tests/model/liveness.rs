@@ -172,8 +172,13 @@ async fn the_second_address() {
     (0..3).for_each(|at| cluster.start_member(at));
     (0..3).for_each(|at| cluster.wait_until_serving(at));
     let collector = watch(vec![cluster.endpoint(0)]);
-    let snapshot = wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
+    // Once n2 responds, the other address is dropped. That can happen before n3 responds.
+    let snapshot = wait_for(&collector, "the addresses of n2", |snapshot| {
+        snapshot.members.iter().any(|member| member.name == "n2" && !member.addresses.is_empty())
+    })
+    .await;
     assert_eq!(named(&snapshot, "n2").addresses.len(), 2, "{:?}", named(&snapshot, "n2").addresses);
+    wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
 }
 
 /// A voter that never started produces a finding instead of staying undecided.
@@ -186,7 +191,10 @@ async fn voter_that_never_started() {
         (0..2).for_each(|at| cluster.wait_until_serving(at));
         let collector = watch(vec![cluster.endpoint(0), cluster.endpoint(1)]);
         let snapshot = wait_for(&collector, "the missing voter", |snapshot| {
-            snapshot.members.iter().any(|member| member.state == MemberState::NeverStarted)
+            // The first snapshot can precede the response of the second member.
+            let healthy = snapshot.members.iter().filter(|it| it.state == MemberState::Healthy);
+            healthy.count() == 2
+                && snapshot.members.iter().any(|member| member.state == MemberState::NeverStarted)
         })
         .await;
         let found = report(&snapshot);

@@ -93,6 +93,8 @@ async fn healthy_cluster_snapshot_is_complete() {
             && snapshot.puts_per_second.known().is_some_and(|puts| *puts > 1.0)
             && snapshot.members.iter().all(|m| m.fsync_p99.known().is_some())
             && snapshot.members.iter().all(|m| m.load.known().is_some())
+            // If the reads are slow, this takes several of them.
+            && snapshot.members.iter().all(|m| m.consensus_delay.known().is_some())
     })
     .await;
     writing.abort();
@@ -239,9 +241,8 @@ async fn authentication() {
     client.auth().user_grant_role("guest", "nothing").await.expect("a grant");
     client.auth().enable().await.expect("authentication on");
     let anonymous = watch(cluster.endpoints());
-    let snapshot = wait_for(&anonymous, "an answer", |snapshot| snapshot.round > 3).await;
-    let text = format!("{snapshot:?}");
-    assert!(text.contains("user name is empty"), "{text}");
+    let error = "user name is empty";
+    wait_for(&anonymous, error, |snapshot| format!("{snapshot:?}").contains(error)).await;
     for user in ["root", "guest"] {
         let credentials = Credentials::Password { user: user.into(), password: "secret".into() };
         let collector = watch_as(cluster.endpoints(), Some(credentials));
@@ -270,7 +271,9 @@ async fn alarm_is_seen() {
     }
     let collector = watch(cluster.endpoints());
     let snapshot = wait_for(&collector, "the alarm", |snapshot| {
-        snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
+        // The alarms come from Status, which is answered before the member list.
+        !snapshot.members.is_empty()
+            && snapshot.alarms.known().is_some_and(|alarms| !alarms.is_empty())
     })
     .await;
     assert_eq!(snapshot.members[0].alarms, Value::Known(vec![AlarmKind::Nospace]));
@@ -285,8 +288,14 @@ async fn alarm_is_seen() {
 async fn two_clusters_are_not_mixed() {
     let (ours, other) = (Cluster::start(1), Cluster::start(1));
     let collector = watch(vec![ours.endpoint(0), other.endpoint(0)]);
+    // The other cluster is preferred for as long as only its member list has arrived.
     let snapshot = wait_for(&collector, "the stranger", |snapshot| {
-        !snapshot.unmatched_endpoints.is_empty() && is_healthy(snapshot)
+        let mut unmatched = snapshot.unmatched_endpoints.iter();
+        is_healthy(snapshot)
+            && unmatched.any(|it| {
+                it.endpoint == other.endpoint(0)
+                    && matches!(it.state, UnmatchedState::OtherCluster { .. })
+            })
     })
     .await;
     assert_eq!(snapshot.members.len(), 1);

@@ -76,7 +76,7 @@ async fn writes_succeed(client: &Client) {
     for _ in 0..5 {
         put(client, "after", vec![7; 1000]).await.expect("writes succeed again");
     }
-    assert_eq!(poll(client).await.alarms.known(), Some(&Vec::new()));
+    assert_eq!(caught_up(client).await.alarms.known(), Some(&Vec::new()));
 }
 
 #[tokio::test(flavor = "multi_thread")]

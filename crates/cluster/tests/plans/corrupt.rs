@@ -192,6 +192,7 @@ async fn interrupted_repair_is_resumed() {
         settled(&client).await;
         shell(comparison);
         put(&client, "later", vec![2]).await.expect("a write");
+        caught_up(&client).await;
         assert_eq!(shell(comparison).matches("\"hash\":").count(), 3, "one round of hashes");
     }
 }

@@ -126,7 +126,7 @@ async fn nospace_alarm_is_recovered() {
         assert_eq!(act, Operation::RecoverNospace, "{}: {report:#?}", server.display());
         done(&client, &act).await;
         put(&client, "after", vec![7; 1000]).await.expect("writes succeed again");
-        assert_eq!(poll(&client).await.alarms.known(), Some(&Vec::new()));
+        assert_eq!(caught_up(&client).await.alarms.known(), Some(&Vec::new()));
     }
 }
 
@@ -170,7 +170,7 @@ async fn nospace_with_a_full_learner() {
         for _ in 0..10 {
             put(&client, "same", vec![7; 400_000]).await.expect("writes succeed again");
         }
-        let snapshot = poll(&client).await;
+        let snapshot = caught_up(&client).await;
         assert_eq!(snapshot.alarms.known(), Some(&Vec::new()));
         assert_eq!(snapshot.members.len(), if server == quorate() { 2 } else { 1 });
     }
