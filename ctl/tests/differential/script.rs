@@ -4,7 +4,7 @@
 //!
 //! - `&`: the line changes nothing and runs concurrently with adjacent `&` lines.
 //! - `~`: interrupt once output has started and then gone quiet.
-//! - `@700`: interrupt after 700 ms, for commands that print nothing.
+//! - `@3000`: interrupt after 3000 ms, for commands that print nothing. Allow for a stalled process.
 //! - `WORDS` may be double-quoted, with `\n` for a newline.
 //! - `INPUT` is stdin, with `\n` and `\r` escapes.
 //!
@@ -46,8 +46,8 @@ enum Interrupt {
     After(Duration),
 }
 
-/// Output counts as complete after this much silence.
-const QUIET: Duration = Duration::from_millis(700);
+/// Output counts as complete after this much silence. A busy host can stall a process for a second.
+const QUIET: Duration = Duration::from_secs(2);
 
 /// A program's output and exit code.
 #[derive(Clone, PartialEq, Eq)]

@@ -2,7 +2,7 @@
 
 use super::audit::{dashboard_comparison, says};
 use super::divergence::damage_m3;
-use super::{ctl, ctl_ok, quorate_server};
+use super::{ctl, ctl_ok, quorate_server, wait_until_caught_up};
 use quorate_client::proto::etcdserverpb::{self as pb, request_op::Request};
 use quorate_client::{Client, Config, HttpEndpoint};
 use serde_json::Value;
@@ -227,6 +227,8 @@ pub(super) async fn filled(program: &Path, dir: &Path, bytes: i64) -> (Cluster, 
     let put = pb::PutRequest { key: "/marked".into(), value: MARK.into(), ..Default::default() };
     client.kv().put(put).await.unwrap();
     fill(&client, bytes).await;
+    // The writes only needed two of the members.
+    wait_until_caught_up(&cluster.client_urls());
     (cluster, client)
 }
 

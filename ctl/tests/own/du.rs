@@ -121,6 +121,8 @@ async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
         let running = ctl(&["du", "--file", &path("m1")]);
         assert!(String::from_utf8_lossy(&running.stderr).contains("a running server"));
         written.put(&client, std::iter::once((b"/only/in/the/log".to_vec(), 5))).await;
+        // etcd 3.4 and 3.5.1 can acknowledge a write before they log it. A read waits for that.
+        client.kv().get("any").await.unwrap();
         cluster.members[0].process.kill().unwrap();
         written.check(&json(&["du", "--file", &path("m1")])["root"], true);
     }

@@ -1,7 +1,7 @@
 //! `--dry-run` and `--guarded` against a real three-member cluster.
 
 use super::doctor::{etcd, metric};
-use super::{ctl, ctl_ok, json, start};
+use super::{ctl, ctl_ok, json, start, wait_until_caught_up};
 use std::time::{Duration, Instant};
 use testbed::Version;
 
@@ -29,6 +29,8 @@ fn guarded_defragmentation() {
     assert_eq!(done.lines().filter(|line| line.starts_with("Done: defragment")).count(), 3);
 
     cluster.members[0].process.kill().unwrap();
+    // If m1 was the leader, other checks block the plan until the election is over.
+    wait_until_caught_up(&cluster.client_urls()[1..]);
     let refused = ctl(&with(&["defrag", "--cluster", "--guarded"]));
     let text = String::from_utf8_lossy(&refused.stderr);
     assert_eq!(refused.status.code(), Some(1));
@@ -66,6 +68,8 @@ fn guarded_membership_changes() {
     assert!(removed.contains("removed from cluster"), "{removed}");
 
     cluster.members[2].process.kill().unwrap();
+    // If m3 was the leader, other checks block the plan until the election is over.
+    wait_until_caught_up(&cluster.client_urls()[..2]);
     let refused = ctl(&[&base[..], &add, &["--guarded"]].concat());
     let text = String::from_utf8_lossy(&refused.stderr);
     assert!(text.contains("remove them before adding a member"), "{text}");

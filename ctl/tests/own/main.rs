@@ -19,6 +19,7 @@ mod v2;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::time::{Duration, Instant};
 use testbed::{Cluster, Plan};
 
 /// The quorate-server binary, built next to quoratectl.
@@ -52,6 +53,21 @@ fn ctl_ok(arguments: &[&str]) -> String {
     let errors = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{arguments:?}: {errors}");
     String::from_utf8(output.stdout).unwrap()
+}
+
+/// Waits until each member serves a linearizable read, so it has a leader and has applied all earlier writes.
+fn wait_until_caught_up(urls: &[String]) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    for url in urls {
+        loop {
+            let output = ctl(&["--endpoints", url, "get", "any"]);
+            if output.status.success() {
+                break;
+            }
+            assert!(Instant::now() < deadline, "{url}: {output:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
+    }
 }
 
 /// Like [`ctl_ok`], with the output parsed as JSON.

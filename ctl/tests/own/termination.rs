@@ -62,6 +62,11 @@ fn first_line(child: &mut Child) -> (String, BufReader<ChildStdout>) {
     (line.trim_end().to_owned(), reader)
 }
 
+fn is_echo_off(terminal: &str) -> bool {
+    let settings = Command::new("stty").args(["-a", "-F", terminal]).output().unwrap();
+    String::from_utf8_lossy(&settings.stdout).split_whitespace().any(|word| word == "-echo")
+}
+
 /// Ctrl-C at a password prompt exits with 255 and restores echo.
 #[test]
 fn ctrl_c_at_a_prompt_restores_the_terminal() {
@@ -72,7 +77,7 @@ fn ctrl_c_at_a_prompt_restores_the_terminal() {
         let name = program.display();
         // The shell must survive the SIGINT that the terminal sends to it and to etcdctl.
         let line = format!(
-            "trap : INT; '{name}' --endpoints {url} user add somebody; echo \"code=$?\"; stty -a; echo is over"
+            "tty; trap : INT; '{name}' --endpoints {url} user add somebody; echo \"code=$?\"; stty -a; echo is over"
         );
         let mut child = Command::new("script")
             .args(["-q", "-e", "-c", &line, "/dev/null"])
@@ -91,6 +96,9 @@ fn ctrl_c_at_a_prompt_restores_the_terminal() {
             if text.contains("Password of") && !is_interrupted {
                 is_interrupted = true;
                 // The prompt comes before the echo is turned off.
+                let terminal = text.lines().find(|line| line.starts_with("/dev/")).unwrap();
+                until("the echo to be turned off", || is_echo_off(terminal));
+                // The signal handler may be installed after that.
                 std::thread::sleep(Duration::from_secs(1));
                 input.write_all(b"abc\x03").unwrap();
             }
@@ -152,13 +160,20 @@ fn losing_the_lock_during_a_command_logs_a_warning() {
     let cluster = start(&dir.path().join("cluster"), 1);
     let url = &cluster.client_urls()[0];
     let [_, ours] = programs(dir.path());
-    let args =
-        ["lock", "W", "--ttl", "3", "--", "sh", "-c", "echo $ETCD_LOCK_KEY; sleep 3; exit 5"];
-    let mut child = command(&ours, url, &args).spawn().unwrap();
+    // The command runs for as long as the log exists.
+    let log = dir.path().join("stderr");
+    let errors = std::fs::File::create(&log).unwrap();
+    let script = format!(
+        "echo $ETCD_LOCK_KEY; while [ -e '{}' ]; do sleep 0.1; done; exit 5",
+        log.display()
+    );
+    let args = ["lock", "W", "--ttl", "9", "--", "sh", "-c", script.as_str()];
+    let mut child = command(&ours, url, &args).stderr(errors).spawn().unwrap();
     let (key, _reader) = first_line(&mut child);
     ctl_ok(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
-    let (code, _, errors) = output_of(&end(child));
-    assert!(code == Some(5) && errors.contains("lost the lock"), "{code:?} {errors}");
+    until("the warning", || std::fs::read_to_string(&log).unwrap().contains("lost the lock"));
+    std::fs::remove_file(&log).unwrap();
+    assert_eq!(end(child).status.code(), Some(5));
 }
 
 /// The exit status or signal name is reported, and the command does not inherit stdin.

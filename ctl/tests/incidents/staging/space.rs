@@ -97,7 +97,9 @@ pub fn nearly_full(lab: &mut Lab) {
 /// Most of the database of `m1` is free space, and the operator's only endpoint is a load balancer.
 pub fn fragmented_behind_balancer(lab: &mut Lab) {
     lab.cluster(3, &[]);
-    let revision = (0..80).map(|_| lab.put("/one-key", vec![7; 1_400_000]).unwrap()).max().unwrap();
+    // This load can cause an election, which fails the write in flight. One more version does no harm.
+    let put = || lab.put("/one-key", vec![7; 1_400_000]).map_err(|error| error.to_string());
+    let revision = (0..80).map(|_| eventually(put)).max().unwrap();
     compact(lab, revision);
     for at in 1..3 {
         eventually(|| {
