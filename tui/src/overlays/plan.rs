@@ -11,7 +11,9 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
-use quorate_cluster::plan::{Action as Step, Confirmation, Operation, Plan, Verdict, script};
+use quorate_cluster::plan::{
+    Action as Step, Check, Confirmation, Operation, Plan, Verdict, script,
+};
 
 use super::Palette;
 use super::frame::{Dialog, text_width};
@@ -28,6 +30,7 @@ const SPACED_HEIGHT_MIN: u16 = 36;
 
 /// Confirmation is disabled for this long after the plan changes.
 const CHANGE_PAUSE: Duration = Duration::from_secs(1);
+const JUST_CHANGED: &str = "the plan just changed: review it again";
 
 #[derive(Debug)]
 pub struct PlanDialog {
@@ -71,11 +74,25 @@ impl PlanDialog {
         if let Some(job) = world.jobs.running() {
             return Some(format!("another action is running: {}", job.title));
         }
-        let is_new = |at: Timestamp| world.now.duration_since(at).unsigned_abs() < CHANGE_PAUSE;
-        if self.changed.is_some_and(is_new) {
-            return Some("the plan just changed: review it again".into());
-        }
-        None
+        self.has_just_changed(world).then(|| JUST_CHANGED.to_owned())
+    }
+
+    fn has_just_changed(&self, world: &World) -> bool {
+        self.changed.is_some_and(|at| world.now.duration_since(at).unsigned_abs() < CHANGE_PAUSE)
+    }
+
+    /// Whether the key belongs to a confirmation of the plan as it was before a change. The rest of a typed name must
+    /// not trigger key bindings, and its Enter must not cancel the dialog.
+    fn confirms_outdated_plan(&self, key: KeyEvent, world: &World) -> bool {
+        let confirms = match (key.code, self.plan.confirmation) {
+            (KeyCode::Char('y'), Confirmation::Simple) | (KeyCode::Enter, Confirmation::Typed) => {
+                true
+            }
+            (KeyCode::Char(letter), Confirmation::Typed) => world.name().contains(letter),
+            _ => false,
+        };
+        let is_unseen = self.changed.is_some() && !self.is_drawn.get();
+        confirms && (is_unseen || self.has_just_changed(world))
     }
 
     fn confirm(&mut self, world: &mut World) -> Vec<Request> {
@@ -179,6 +196,10 @@ impl PlanDialog {
 impl Overlay for PlanDialog {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         let is_plain = !key.modifiers.contains(KeyModifiers::CONTROL);
+        if is_plain && self.confirms_outdated_plan(key, world) {
+            let reason = self.refusal(world).unwrap_or_else(|| JUST_CHANGED.to_owned());
+            return Some(vec![Request::ShowMessage(reason)]);
+        }
         match (key.code, self.plan.confirmation) {
             (KeyCode::Esc, _) => return Some(vec![Request::Close]),
             (KeyCode::Enter, Confirmation::Typed) if self.input.text().trim() == world.name() => {
@@ -220,15 +241,17 @@ impl Overlay for PlanDialog {
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let mut plan = self.intent.plan(world);
-        let verdicts =
-            |plan: &Plan| plan.checks.iter().map(|check| check.verdict).collect::<Vec<_>>();
         let is_same = plan.steps.len() == self.plan.steps.len()
             && plan.steps.iter().zip(&self.plan.steps).all(|(a, b)| is_same(&a.action, &b.action));
         if is_same {
             // Execute exactly the steps that the operator read.
             plan.steps.clone_from(&self.plan.steps);
         }
-        if !is_same || verdicts(&plan) != verdicts(&self.plan) {
+        if !is_same
+            || plan.confirmation != self.plan.confirmation
+            || plan.is_blocked() != self.plan.is_blocked()
+            || has_new_failure(&self.plan.checks, &plan.checks)
+        {
             self.changed = Some(world.now);
             self.is_drawn.set(false);
             self.input = Input::default();
@@ -303,6 +326,38 @@ fn is_same(one: &Step, other: &Step) -> bool {
     }
 }
 
+/// Whether a check warns or blocks that did not before. A warning that clears needs no second review.
+fn has_new_failure(before: &[Check], after: &[Check]) -> bool {
+    after.iter().filter(|check| check.verdict != Verdict::Holds).any(|check| {
+        // A plan can have the same check once per member.
+        let count = |checks: &[Check]| {
+            checks
+                .iter()
+                .filter(|it| it.wanted == check.wanted && it.verdict == check.verdict)
+                .count()
+        };
+        count(after) > count(before)
+    })
+}
+
 fn whole(world: &World) -> ratatui::layout::Rect {
     ratatui::layout::Rect::new(0, 0, world.size.0, world.size.1)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_new_failure_needs_another_review() {
+        let check = |wanted: &str, found: &str, holds: bool| {
+            Check::new(wanted, found, holds, Verdict::Warns)
+        };
+        let warned = [check("space", "95%", false)];
+        assert!(!has_new_failure(&warned, &[check("space", "80%", true)]));
+        assert!(!has_new_failure(&warned, &[check("space", "96%", false)]));
+        assert!(has_new_failure(&[check("space", "80%", true)], &warned));
+        assert!(has_new_failure(&warned, &[check("learner", "full", false)]));
+        assert!(has_new_failure(&warned, &[warned[0].clone(), warned[0].clone()]));
+    }
 }
