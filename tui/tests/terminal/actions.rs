@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::time::{Duration, Instant};
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
@@ -30,9 +31,24 @@ pub fn open(cluster: &Cluster, home: &Path) -> Terminal {
     terminal
 }
 
-/// Waits until the action in the dialog has ended. Its effect can show earlier, while `q` still asks for confirmation.
+/// The number of finished steps, from the title of the progress dialog.
+fn steps_done(screen: &str) -> Option<usize> {
+    screen.lines().find_map(|line| line.split_once(" steps, ")?.0.rsplit(' ').nth(2)?.parse().ok())
+}
+
+/// Waits until the action in the dialog has succeeded. Its effect can show earlier, while `q` still asks for
+/// confirmation. The time limit applies to each step.
 pub fn wait_for_end(terminal: &Terminal) {
-    terminal.wait_for("│ done");
+    let mut n_done = None;
+    loop {
+        let screen = terminal.wait_until("the next step or the end of the action", |screen| {
+            screen.contains("│ done") || steps_done(screen) > n_done
+        });
+        if screen.contains("│ done") {
+            return;
+        }
+        n_done = steps_done(&screen);
+    }
 }
 
 pub fn quit(terminal: &Terminal) {
@@ -41,12 +57,45 @@ pub fn quit(terminal: &Terminal) {
     terminal.wait_for("ended-with=0");
 }
 
-/// Types the cluster name that a plan asks for.
+/// Confirms a plan with `y`, and waits until its action has started.
+pub fn confirm(terminal: &Terminal) {
+    answer_plan(terminal, "y confirm", |_| "y".to_owned());
+}
+
+/// Confirms a plan with the cluster name that it asks for, and waits until its action has started.
 pub fn type_the_name(terminal: &Terminal) {
-    let screen = terminal.wait_for(" to confirm: ");
-    let (before, _) = screen.split_once(" to confirm: ").expect("the prompt is on the screen");
-    let name = before.rsplit(' ').next().unwrap_or_default().to_owned();
-    terminal.type_line(&name);
+    answer_plan(terminal, " to confirm: ", |screen| {
+        let (before, _) = screen.split_once(" to confirm: ").expect("the prompt is on the screen");
+        // One write with the Enter, so that the dashboard reads the whole answer at once.
+        format!("{}\r", before.rsplit(' ').next().unwrap_or_default())
+    });
+}
+
+/// Types `answer` at a plan's prompt. Any snapshot can change the plan between the prompt and the answer. The dashboard
+/// then rejects the answer in its status line, and only in that case is the answer repeated.
+fn answer_plan(terminal: &Terminal, prompt: &str, answer: impl Fn(&str) -> String) {
+    let is_rejected = |screen: &str| {
+        screen.lines().any(|line| {
+            line.starts_with(" the plan just changed") || line.starts_with(" BLOCKED: ")
+        })
+    };
+    let has_started = |screen: &str| steps_done(screen).is_some() && !screen.contains("[ Cancel ]");
+    let deadline = Instant::now() + Duration::from_secs(60);
+    loop {
+        let screen = terminal.wait_until(&format!("{prompt:?}"), |screen| {
+            screen.contains(prompt) && !is_rejected(screen)
+        });
+        terminal.type_text(&answer(&screen));
+        let screen = terminal.wait_until("the start of the action", |screen| {
+            has_started(screen) || is_rejected(screen)
+        });
+        if has_started(&screen) {
+            return;
+        }
+        assert!(Instant::now() < deadline, "the plan keeps changing:\n{screen}");
+        // Any key clears the status line, so that this rejection is not mistaken for the next one.
+        terminal.press("Up");
+    }
 }
 
 async fn put(
@@ -93,8 +142,8 @@ fn a_dead_member_is_replaced() {
             line.split_once("--initial-cluster=").expect("the start command is on the screen");
         let initial = initial.split([' ', '\'']).next().unwrap_or_default().to_owned();
         cluster.join(&server, "n4", &peer, &initial);
-        terminal.wait_for("5 of 5 steps");
         wait_for_end(&terminal);
+        terminal.wait_for("5 of 5 steps");
         terminal.press("Escape");
         terminal.wait_for("3 of 3 alive, can lose 1");
         quit(&terminal);
@@ -126,10 +175,10 @@ fn writes_are_allowed_again() {
         assert!(is_full, "the quota was never reached");
         let home = tempfile::tempdir().expect("a directory");
         let terminal = open(&cluster, home.path());
-        terminal.wait_for("NOSPACE");
+        terminal.wait_for_all(&["NOSPACE", " of 3 alive"]);
         terminal.type_line(":disarm");
-        terminal.wait_for("y confirm");
-        terminal.press("y");
+        confirm(&terminal);
+        wait_for_end(&terminal);
         terminal.wait_for("re-enable writes: done");
         runtime.block_on(put(&client, "/after", b"works".to_vec())).expect("writes work again");
         quit(&terminal);
@@ -156,7 +205,7 @@ fn writes_continue_during_defragmentation() {
                         Ok(_) => _ = n_written.fetch_add(1, Ordering::SeqCst),
                         Err(error) => {
                             errors.push(error);
-                            tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+                            tokio::time::sleep(Duration::from_millis(100)).await;
                         }
                     }
                 }
@@ -169,17 +218,9 @@ fn writes_continue_during_defragmentation() {
         terminal.type_line(":defrag");
         terminal.wait_for("y confirm");
         let before = n_written.load(Ordering::SeqCst);
-        // The load can change a check's verdict. The dialog then ignores `y` briefly, so that the operator reads it again.
-        terminal.wait_until("the confirmed plan", |screen| {
-            let is_asking = screen.contains("[ Cancel ]");
-            if is_asking {
-                terminal.press("y");
-                std::thread::sleep(std::time::Duration::from_secs(1));
-            }
-            !is_asking
-        });
-        terminal.wait_for(if is_etcd { "4 of 4 steps" } else { "3 of 3 steps" });
+        confirm(&terminal);
         wait_for_end(&terminal);
+        terminal.wait_for(if is_etcd { "4 of 4 steps" } else { "3 of 3 steps" });
         is_over.store(true, Ordering::SeqCst);
         let mut errors = runtime.block_on(load).expect("the load ends");
         // During a leadership transfer, etcd rejects proposals, and silently drops the one that a follower has just forwarded.

@@ -50,10 +50,13 @@ fn terminal_is_restored_after_running_the_agent() {
     let screen = terminal.wait_for("to continue");
     assert!(screen.contains(" backup 20"), "the wizard does not know the store:\n{screen}");
     terminal.press("C-c");
-    terminal.wait_for("Press Enter to return");
+    // The same prompt from the backup is still on the screen, above the wizard's output. The new one may wrap.
+    terminal.wait_until("the prompt after the wizard", |screen| {
+        let text: String = screen.split_whitespace().collect();
+        text.rsplit_once("tocontinue").is_some_and(|(_, rest)| rest.contains("PressEntertoreturn"))
+    });
     terminal.press("Enter");
-    let screen = terminal.wait_for("trial › events");
-    assert!(screen.contains("WRITE") && screen.contains("1 of 1 alive"), "{screen}");
+    terminal.wait_for_all(&["trial › events", "WRITE", "1 of 1 alive"]);
     // Key presses reach the dashboard again, and its data still updates.
     terminal.press("?");
     terminal.wait_for("help: events");

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use testbed::{Version, reference};
 
-use crate::actions::{open, quit, type_the_name};
+use crate::actions::{open, quit, type_the_name, wait_for_end};
 use crate::cluster::{Cluster, Setup};
 use crate::keys::etcdctl;
 
@@ -43,7 +43,8 @@ fn corrupt_alarm_recovery() {
     cluster.restart(2);
     let home = tempfile::tempdir().expect("a directory");
     let terminal = open(&cluster, home.path());
-    terminal.wait_for("CORRUPT");
+    // The alarm can arrive before the member list, without which the repair is not offered.
+    terminal.wait_for_all(&["CORRUPT", " of 3 alive"]);
     terminal.press("8");
     terminal.wait_for("› alarms");
     terminal.press("Enter");
@@ -61,6 +62,7 @@ fn corrupt_alarm_recovery() {
     cluster.kill(2);
     std::fs::remove_dir_all(cluster.dir().join("n3")).expect("the old data");
     cluster.join(&server, "n3", &peer, &initial);
+    wait_for_end(&terminal);
     terminal.wait_for("and disarm the alarm: done");
     terminal.press("Escape");
     terminal.wait_for("no active alarms");

@@ -112,7 +112,10 @@ fn password_login_works() {
     terminal.type_line(":login root");
     terminal.wait_for("log in as root");
     terminal.type_line("s3cr3t");
-    terminal.wait_for("1 of 1 alive");
+    // The dialog stays until the new session starts. Keys that the old session has read are lost.
+    terminal.wait_until("the new session", |screen| {
+        screen.contains("1 of 1 alive") && !screen.contains("log in as root")
+    });
     terminal.type_line(":keys /a/");
     let screen = terminal.wait_for("secret-key");
     assert!(!screen.contains("s3cr3t"), "{screen}");

@@ -1,11 +1,12 @@
 //! Tests changing keys and undoing changes from the dashboard, watches, and the report of an interrupted action.
 
 use std::net::TcpListener;
+use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{Version, reference};
 
-use crate::actions::{open, quit};
+use crate::actions::{confirm, open, quit};
 use crate::cluster::{Cluster, Setup};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};
@@ -20,8 +21,7 @@ pub fn etcdctl(endpoint: &str, words: &[&str]) -> String {
 /// Types a command and confirms its plan with `y`.
 fn make(terminal: &Terminal, line: &str) {
     terminal.type_line(line);
-    terminal.wait_for("y confirm");
-    terminal.press("y");
+    confirm(terminal);
     terminal.wait_for("undo this change");
 }
 
@@ -40,7 +40,7 @@ fn key_change_is_undone() {
         assert_eq!(read(), "200\n");
         terminal.press("a");
         terminal.wait_for("Plan: write /limit, 3 bytes");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("undo this change");
         assert_eq!(read(), "100\n");
         terminal.press("Escape");
@@ -50,7 +50,7 @@ fn key_change_is_undone() {
         // The command also works after the dialog is closed.
         terminal.type_line(":put-back");
         terminal.wait_for("Plan: create /limit, 3 bytes");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("undo this change");
         assert_eq!(read(), "100\n");
         terminal.press("Escape");
@@ -58,7 +58,7 @@ fn key_change_is_undone() {
         etcdctl(&endpoint, &["put", "/limit", "somebody's"]);
         terminal.press("a");
         terminal.wait_for("Plan: write /limit");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("another client changed the data since");
         assert_eq!(read(), "somebody's\n");
         quit(&terminal);
@@ -87,7 +87,7 @@ fn other_clients_changes_are_restored() {
         terminal.wait_for("restore this value (revision 3)");
         terminal.press("Enter");
         terminal.wait_for("Plan: create /host, 6 bytes");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("undo this change");
         assert_eq!(read(), "second\n");
         terminal.press("Escape");
@@ -97,9 +97,10 @@ fn other_clients_changes_are_restored() {
         terminal.press("[");
         terminal.wait_for("second");
         terminal.press("a");
+        terminal.wait_for("restore this value");
         terminal.press("Enter");
         terminal.wait_for("Plan: write /host, 6 bytes");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("undo this change");
         assert_eq!(read(), "second\n");
         quit(&terminal);
@@ -157,7 +158,7 @@ fn a_value_is_edited() {
     // The editor reopens the draft and fixes it.
     terminal.type_line(":edit /config");
     terminal.wait_for("Plan: write /config, 31 bytes");
-    terminal.press("y");
+    confirm(&terminal);
     terminal.wait_for("undo this change");
     let stored = etcdctl(&endpoint, &["get", "--print-value-only", "/config"]);
     assert_eq!(stored, format!("{}\n", value.replace("100", "250")));
@@ -198,7 +199,7 @@ fn latest_deleted_value_is_restored() {
         terminal.press("Enter");
         terminal.wait_for("Plan: create /twice, 5 bytes");
         terminal.wait_for("has expired: the key is restored without a lease");
-        terminal.press("y");
+        confirm(&terminal);
         terminal.wait_for("undo this change");
         assert_eq!(etcdctl(&endpoint, &["get", "--print-value-only", "/twice"]), "newer\n");
         terminal.press("Escape");
@@ -242,12 +243,14 @@ fn interrupt_action(is_killed: bool) {
     let peer = TcpListener::bind("127.0.0.1:0").expect("a port");
     let peer_url = format!("http://{}", peer.local_addr().expect("bound port"));
     terminal.type_line(&format!(":member-add n2 {peer_url}"));
-    terminal.wait_for("y confirm");
-    terminal.press("y");
+    confirm(&terminal);
     terminal.wait_for("needs you");
     if is_killed {
-        let pid = Pid::from_raw(terminal.child()).expect("a process id");
+        let child = terminal.child();
+        let pid = Pid::from_raw(child).expect("a process id");
         kill_process(pid, Signal::KILL).expect("the process can be signalled");
+        let process = format!("/proc/{child}");
+        terminal.wait_until("the dashboard's exit", |_| !Path::new(&process).exists());
     } else {
         terminal.press("Escape");
         terminal.press("q");
@@ -262,9 +265,7 @@ fn interrupt_action(is_killed: bool) {
     terminal.press("2");
     terminal.press("/");
     terminal.type_line("interrupted");
-    let screen = terminal.wait_for("remaining step 4: ");
-    assert!(screen.contains("done: add a learner"), "{screen}");
-    assert!(screen.contains("remaining step 2: "), "{screen}");
+    terminal.wait_for_all(&["done: add a learner", "remaining step 2: ", "remaining step 4: "]);
     terminal.type_line(":act forget");
     // The finding is on display, so it stays until another is selected.
     terminal.wait_for("resolved at");

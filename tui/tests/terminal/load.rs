@@ -60,7 +60,9 @@ fn large_reads_are_shown() {
         terminal.press("0");
         terminal.wait_until("the load", shows_the_load);
         // The recording must end with a snapshot that is newer than the sample.
-        terminal.wait_until("a later snapshot", |screen| is_quorate || screen.contains("2s ago"));
+        terminal.wait_until("a later snapshot", |screen| {
+            is_quorate || (2..60).any(|age| screen.contains(&format!("{age}s ago")))
+        });
         terminal.press("q");
         terminal.wait_for("ended-with=0");
         drop(runtime);

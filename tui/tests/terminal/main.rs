@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use actions::{quit, servers, wait_for_end};
+use actions::{confirm, quit, servers, wait_for_end};
 use cluster::{Cluster, Setup};
 use tmux::Terminal;
 
@@ -152,8 +152,7 @@ fn move_the_leader(cluster: &Cluster) {
     terminal.type_line(":write");
     terminal.wait_for("WRITE");
     terminal.type_line(&format!(":move-leader n{other}"));
-    terminal.wait_for("y confirm");
-    terminal.press("y");
+    confirm(&terminal);
     terminal.wait_until("the new leader", |screen| leader(screen) == Some(other));
     wait_for_end(&terminal);
     quit(&terminal);
@@ -366,7 +365,7 @@ fn non_interactive_output() {
     let endpoint = cluster.endpoint(0);
     let run = |arguments: &[&str]| {
         let output = std::process::Command::new(env!("CARGO_BIN_EXE_quorate-tui"))
-            .args(["--refresh", "200ms", "--timeout", "1s"])
+            .args(["--refresh", "200ms", "--timeout", &format!("{}s", REQUEST_TIMEOUT.as_secs())])
             .args(arguments)
             .output()
             .expect("the program runs");
@@ -386,10 +385,10 @@ fn non_interactive_output() {
     let (code, line) = run(&["--check", "--endpoints", &endpoint]);
     assert_eq!(code, Some(0), "{line}");
     assert_eq!(line.lines().count(), 1, "{line}");
-    // A port that nothing listens on.
-    let held = std::net::TcpListener::bind("127.0.0.1:0").expect("a free port");
-    let nobody = held.local_addr().expect("the listener's address").to_string();
-    drop(held);
+    // A bound socket that does not listen refuses connections, and keeps other tests from getting its port.
+    let held = tokio::net::TcpSocket::new_v4().expect("a socket");
+    held.bind(std::net::SocketAddr::from(([127, 0, 0, 1], 0))).expect("a free port");
+    let nobody = held.local_addr().expect("the socket's address").to_string();
     let (code, text) = run(&["--once", "--endpoints", &nobody]);
     assert_eq!(code, Some(1));
     assert!(text.contains("no contact"), "{text}");

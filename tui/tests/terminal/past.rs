@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use jiff::Timestamp;
 use testbed::{Process, Version, reference};
 
-use crate::actions::type_the_name;
+use crate::actions::{confirm, type_the_name};
 use crate::cluster::{Cluster, Setup};
 use crate::keys::etcdctl;
 use crate::tmux::Terminal;
@@ -78,6 +78,12 @@ impl Scene {
         self.terminal.wait_for(expected)
     }
 
+    /// Confirms the open plan with `y`, and waits for a text.
+    fn confirm(&self, expected: &str) {
+        confirm(&self.terminal);
+        self.terminal.wait_for(expected);
+    }
+
     fn enter(&self, line: &str, expected: &str) -> String {
         self.terminal.type_line(line);
         self.terminal.wait_for(expected)
@@ -134,14 +140,14 @@ fn open_error(scene: &Scene, path: &Path) -> String {
 fn browse(scene: &Scene, path: &Path) {
     let settings = scene.terminal.line_settings();
     start_on(scene, path);
-    let screen = scene.terminal.wait_for("all keys   2 keys");
-    assert!(screen.contains("READ-ONLY FILE, no cluster · revision 6"), "{screen}");
+    scene.terminal.wait_for_all(&["all keys   2 keys", "READ-ONLY FILE, no cluster · revision 6"]);
     assert_eq!(scene.n_temporary_files(), 0, "a killed dashboard would leave data behind");
     scene.press("Enter", "▸ b/");
     scene.press("j Enter", "VALUE at revision 3");
     scene.terminal.press("Tab");
     scene.terminal.wait_for_all(&["- one", "+ two"]);
-    assert!(scene.enter(":key /gone", "DELETED at revision 6").contains("last"));
+    scene.terminal.type_line(":key /gone");
+    scene.terminal.wait_for_all(&["DELETED at revision 6", "last"]);
     scene.enter(":put /app/a three", "this is a read-only file");
     scene.press("4 Tab Enter", "18 B in 2 keys");
     scene.press("q", "ended-with=0");
@@ -182,25 +188,30 @@ fn a_deleted_prefix_is_restored_beside_a_concurrent_writer() {
         // The start of the window is the full backup, which has no users yet.
         scene.press("Enter", "Pick a time");
         scene.press("g Enter", "all keys   1 key");
-        let screen = scene.enter(&format!("t{before}"), "all keys   4 keys");
-        assert!(screen.contains("PAST, not live") && screen.contains("revision 5"), "{screen}");
+        scene.terminal.type_line(&format!("t{before}"));
+        scene.terminal.wait_for_all(&["all keys   4 keys", "PAST, not live", "revision 5"]);
         assert_eq!(scene.n_temporary_files(), 0);
         scene.press("w", "3 deleted, 1 changed, 0 added");
         scene.press("Enter j Enter", "- old");
         scene.terminal.wait_for_all(&["- old", "+ new"]);
         scene.press("Escape", "CHANGES SINCE THEN");
         scene.press("g Space Space a", "1 prefix and 1 key");
-        let screen = scene.press("Enter", "read-only: type :write");
-        assert!(
-            screen.contains("Creates 3 keys") && screen.contains("Skips 1 key with another"),
-            "{screen}"
-        );
+        scene.terminal.press("Enter");
+        scene.terminal.wait_for_all(&[
+            "read-only: type :write",
+            "Creates 3 keys",
+            "Skips 1 key with another",
+        ]);
         scene.press("y", "read-only");
         scene.enter(":write", "y confirm");
         assert_eq!(scene.app_keys(), "/app/config new");
         scene.etcdctl("put /app/users/b theirs");
-        let screen = scene.press("y", "wrote 2 of 3 keys");
-        assert!(screen.contains("another client has changed meanwhile: /app/users/b"), "{screen}");
+        scene.confirm("wrote 2 of 3 keys");
+        // Until the undo is offered, `a` stops the action instead.
+        scene.terminal.wait_for_all(&[
+            "another client has changed meanwhile: /app/users/b",
+            "undo this change",
+        ]);
         assert_eq!(
             scene.app_keys(),
             "/app/config new /app/users/a a1 /app/users/b theirs /app/users/c c1"
@@ -243,7 +254,7 @@ fn a_stopped_restore_is_resumed() {
     scene.press("< < < < < <", "every 30 s");
     scene.enter(":restore-keys /app/ --undo-file my.undo", "y confirm");
     scene.cluster.pause(0);
-    scene.press("y", "writing");
+    scene.confirm("writing");
     scene.press("a", "stopped with 1 key to go");
     scene.cluster.resume(0);
     assert_eq!(scene.app_keys(), "");
@@ -272,7 +283,7 @@ fn a_member_of_another_cluster_is_not_restored_from() {
     scene.press("y Escape", "past keys");
     scene.enter(":restore-keys /app/ --allow-other-cluster", "y confirm");
     assert_eq!(scene.app_keys(), "");
-    scene.press("y", "wrote 1 key");
+    scene.confirm("wrote 1 key");
     assert_eq!(scene.app_keys(), "/app/a staging");
 }
 
@@ -307,7 +318,8 @@ fn a_missing_or_hung_store_blocks_nothing() {
         "export AWS_ACCESS_KEY_ID=a AWS_SECRET_ACCESS_KEY=b AWS_EC2_METADATA_DISABLED=true",
     );
     scene.connect("");
-    assert!(scene.press("b", "no backup store is configured").contains(":backups s3://"));
+    scene.terminal.press("b");
+    scene.terminal.wait_for_all(&["no backup store is configured", ":backups s3://"]);
     scene.enter(
         &format!(":backups s3://bucket/etcd?endpoint=http://{address}"),
         "listing the store",
@@ -327,7 +339,7 @@ fn a_missing_or_hung_store_blocks_nothing() {
     wait_until("the agent has been stopped", || n_agents() == 0);
     for (key, afterwards) in [("Escape", "? help"), ("q", "ended-with=0")] {
         scene.enter("t5 minutes ago", "reading the store");
-        assert_eq!(scene.n_temporary_files(), 1);
+        wait_until("the download has started", || scene.n_temporary_files() == 1);
         scene.press(key, afterwards);
         wait_until("the download is removed", || scene.n_temporary_files() == 0);
     }

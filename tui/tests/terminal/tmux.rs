@@ -141,14 +141,17 @@ impl Terminal {
 
     /// The terminal's `stty` settings.
     pub fn line_settings(&self) -> String {
-        self.type_line("clear; echo settings-are $(stty -g) so");
+        // The marker is unique, because the screen can still show the output of the previous call.
+        let marker = format!("settings-{:08x}", rand::random::<u32>());
+        self.type_line(&format!("clear; echo {marker} $(stty -g) so"));
         self.wait_until("the line settings", |screen| {
-            screen.starts_with("settings-are") && screen.trim_end().ends_with(PROMPT)
+            screen.starts_with(marker.as_str()) && screen.trim_end().ends_with(PROMPT)
         });
         // Long lines are shown wrapped; `-J` joins them.
         let screen = self.tmux(&["capture-pane", "-p", "-J", "-t", "t"]);
         let words: Vec<_> = screen.split_whitespace().collect();
-        let at = words.iter().position(|word| *word == "settings-are").expect("the line was shown");
+        let at =
+            words.iter().position(|word| *word == marker.as_str()).expect("the line was shown");
         words[at + 1].to_owned()
     }
 
