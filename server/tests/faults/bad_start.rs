@@ -329,8 +329,8 @@ fn zeroed_sector() {
     for _ in 0..100 {
         put_by_json(node.client());
     }
-    // Long enough for the database to be flushed after the last write.
-    std::thread::sleep(Duration::from_secs(2));
+    // A physical compaction flushes the database.
+    post_json(node.client(), "/v3/kv/compaction", r#"{"revision":"2","physical":true}"#);
     process.kill().unwrap();
     fs::remove_file(&process.log).unwrap();
     let log =
@@ -345,9 +345,14 @@ fn zeroed_sector() {
 /// One put, over the JSON gateway.
 pub fn put_by_json(address: &str) {
     let body = format!(r#"{{"key":"Zm9v","value":"{}"}}"#, "YmFy".repeat(50));
+    post_json(address, "/v3/kv/put", &body);
+}
+
+/// Sends a request that must succeed to the JSON gateway.
+fn post_json(address: &str, path: &str, body: &str) {
     let mut line = TcpStream::connect(address).unwrap();
     let head = format!("Host: {address}\r\nConnection: close\r\nContent-Length: {}", body.len());
-    write!(line, "POST /v3/kv/put HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
+    write!(line, "POST {path} HTTP/1.1\r\n{head}\r\n\r\n{body}").unwrap();
     let mut answer = String::new();
     line.read_to_string(&mut answer).unwrap();
     assert!(answer.starts_with("HTTP/1.1 200 "), "{answer}");

@@ -18,6 +18,8 @@ pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 pub const READY_MAX: Duration = Duration::from_secs(60);
 /// Time limit for something that takes a few seconds on an idle host.
 pub const TIMEOUT: Duration = Duration::from_secs(30);
+/// For tests that an unplanned election would fail. A loaded host can stall a member for longer than the default timeout.
+pub const STABLE_LEADER: &str = "--election-timeout=3000";
 
 /// A seeded random generator. The seed is printed, and `FAULT_SEED` sets it.
 pub fn seeded_rng(test: &str) -> StdRng {

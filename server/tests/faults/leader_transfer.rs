@@ -10,7 +10,7 @@ use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use rustix::process::Signal;
 
-use super::fixture::Fixture;
+use super::fixture::{Fixture, STABLE_LEADER};
 use super::query;
 use super::rpc::member_id;
 
@@ -80,7 +80,7 @@ async fn move_leader_transfers_leadership() {
 /// A follower that gets SIGTERM under load completes the requests it has accepted. No client gets a "stopped" error.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stopping_member_completes_accepted_requests() {
-    let mut fixture = Fixture::start(&[]);
+    let mut fixture = Fixture::start(&[STABLE_LEADER]);
     for _ in 0..3 {
         let (leader, _) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
         let follower = (leader + 1) % 3;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::disk::Component;
-use super::fixture::{Fixture, READY_MAX, TIMEOUT, unused_url};
+use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT, unused_url};
 use super::pause::put;
 use super::{query, rpc};
 
@@ -35,7 +35,7 @@ async fn peer_urls(url: &str, id: u64) -> Vec<String> {
 }
 
 /// Adds a learner through the leader, starts it and waits until it has caught up. Returns its index and id.
-async fn start_learner(fixture: &mut Fixture, leader: usize) -> (usize, u64) {
+async fn start_learner(fixture: &mut Fixture, leader: usize, flags: &[&str]) -> (usize, u64) {
     let added = rpc::add_member(&fixture.urls[leader], true).await;
     let id = added.member.as_ref().unwrap().id;
     // The new member compares its flags with the member list of any peer.
@@ -43,7 +43,7 @@ async fn start_learner(fixture: &mut Fixture, leader: usize) -> (usize, u64) {
         let is_listed = async || member_ids(url).await.contains(&id).then_some(());
         query::until("the learner to be listed", TIMEOUT, is_listed).await;
     }
-    let n = fixture.join(&added, FLAGS);
+    let n = fixture.join(&added, flags);
     fixture.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
     put(&fixture.urls[leader], "k", "v").await;
     query::same_revision(&fixture.urls, TIMEOUT).await;
@@ -119,10 +119,11 @@ async fn a_new_voter_restores_quorum_after_the_follower_died() {
 /// Grows a cluster from one member to three, since the second voter is a special case.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promoted_member_can_lead_at_once() {
-    let mut fixture = Fixture::with_members(1, FLAGS);
+    let flags = [FLAGS, &[STABLE_LEADER]].concat();
+    let mut fixture = Fixture::with_members(1, &flags);
     for _ in 0..2 {
         let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
-        let (n, id) = start_learner(&mut fixture, leader).await;
+        let (n, id) = start_learner(&mut fixture, leader, &flags).await;
         let mut client = rpc::cluster(&fixture.urls[leader]);
         let promote = async || client.member_promote(MemberPromoteRequest { id }).await.ok();
         query::until("the promotion", TIMEOUT, promote).await;
@@ -199,7 +200,7 @@ async fn an_update_does_not_bring_back_a_removed_member() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_promotion_does_not_bring_back_a_removed_member() {
     let mut fixture = Fixture::with_faulty_disks(1, FLAGS);
-    let (n, id) = start_learner(&mut fixture, 0).await;
+    let (n, id) = start_learner(&mut fixture, 0, FLAGS).await;
     let mut client = rpc::cluster(&fixture.urls[0]);
     let peer_url = peer_urls(&fixture.urls[0], id).await.remove(0);
     // A learner counts as caught up once it has 90% of the log, so the log must be much longer than the number of

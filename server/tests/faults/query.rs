@@ -13,6 +13,8 @@ use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
+/// Hashing reads the whole database, which takes seconds for a large one on a loaded host.
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGE_MAX: usize = 256 << 20;
 
 /// A channel that connects lazily and reconnects.
@@ -77,7 +79,8 @@ pub async fn same_revision(urls: &[String], limit: Duration) -> i64 {
 pub async fn hashes(urls: &[String], revision: i64) -> Vec<u32> {
     let mut hashes = Vec::new();
     for url in urls {
-        let answer = maintenance(url).hash_kv(HashKvRequest { revision }).await;
+        let mut client = MaintenanceClient::new(channel(url, HASH_TIMEOUT));
+        let answer = client.hash_kv(HashKvRequest { revision }).await;
         hashes.push(
             answer.unwrap_or_else(|error| panic!("HashKV of {url}: {error}")).into_inner().hash,
         );

@@ -1,8 +1,8 @@
 //! Rotates certificates and CAs while members and clients keep running.
 
-use super::fixture::{etcdctl, flags, ours, secure_cluster, until};
+use super::fixture::{etcdctl, flags, ours, until};
 use std::fs;
-use testbed::{Leaf, Pki, Version};
+use testbed::{Cluster, Leaf, Pki, Plan, Version};
 
 /// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
 /// while both CAs are trusted, and only new ones after the old CA is removed. An invalid file is logged and ignored.
@@ -11,7 +11,10 @@ fn ca_rotation_fails_no_request() {
     let dir = tempfile::tempdir().unwrap();
     let old = Pki::new(&dir.path().join("pki")).unwrap();
     let new = Pki::new(&dir.path().join("new")).unwrap();
-    let cluster = secure_cluster(&ours(), 3, dir.path(), &old);
+    // An election would fail the puts in flight, and a loaded host can stall a member for over a second.
+    let extra = ["--election-timeout=5000".to_owned()];
+    let plan = Plan { program: &ours(), members: 3, dir: dir.path(), extra: &extra };
+    let cluster = Cluster::start_tls(&plan, &old).unwrap();
     let (old_client, new_client) = (old.client("root").unwrap(), new.client("root").unwrap());
     let ca = old.ca();
     let both = dir.path().join("both.pem");
@@ -89,7 +92,8 @@ fn ca_rotation_fails_no_request() {
         cluster.members[n].process.start().unwrap();
         cluster.members[n].process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
     }
-    assert_eq!(put_with_short_timeout(&cluster.client_urls(), &both, &new_client), 0);
+    let flags = flags(&urls[..1], &new, Some(&new_client));
+    etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
 }
 
 /// Continuous puts, over one persistent connection and over a new connection each time. None may fail.

@@ -32,17 +32,19 @@ async fn is_compacted(caller: &Caller, revision: i64) -> bool {
 }
 
 /// Writes ten times per second. For each compaction, returns the age of the newest compacted revision and the time since the
-/// previous compaction.
+/// previous compaction. Both are upper bounds, so that a late response cannot make a compaction look early.
 async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)> {
     let start = Instant::now();
     // When each revision was superseded. The first is the revision of the empty store.
     let mut replaced: Vec<Instant> = Vec::new();
     let (mut gone, mut seen, mut last) = (0_i64, Vec::new(), start);
+    // When the previous check began. A compaction that this check missed happened later.
+    let mut checked = start;
     while seen.len() < COMPACTIONS {
         assert!(start.elapsed() < TIMEOUT, "{kind}: only {seen:?}");
-        caller.put("k", "v").await.unwrap();
         replaced.push(Instant::now());
-        let before = gone;
+        caller.put("k", "v").await.unwrap();
+        let (before, checking) = (gone, Instant::now());
         while is_compacted(caller, gone + 1).await {
             gone += 1;
         }
@@ -51,8 +53,9 @@ async fn watch_periodic(kind: &str, caller: &Caller) -> Vec<(Duration, Duration)
             // The compaction revision itself stays readable, and all earlier ones do not.
             let age = now - replaced[usize::try_from(gone).unwrap() - 1];
             seen.push((age, now - last));
-            last = now;
+            last = checked;
         }
+        checked = checking;
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
     println!(

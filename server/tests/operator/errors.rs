@@ -1,7 +1,7 @@
 //! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
 //! be provoked are listed with the reason.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, single_node, start, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, single_node, start, until, until_logged};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -298,7 +298,10 @@ async fn quorum(program: &Path, dir: &Path) -> Outcomes {
     let leading = 3 - following[0].0 - dying;
     let to = pb::MoveLeaderRequest { target_id: 99 };
     outcomes.push((E::NotLeader, error_text(survivor.maintenance().move_leader(to).await)));
+    // If the members have been connected for five seconds, the addition is accepted until the leader notices the kill.
+    until_logged(&cluster.members[leading].process, "peer became active", 2).await;
     cluster.members[dying].process.kill().unwrap();
+    until_logged(&cluster.members[leading].process, "peer became inactive", 1).await;
     let leader = Caller::to(&urls[leading]).await;
     let add = pb::MemberAddRequest {
         peer_ur_ls: vec!["http://127.0.0.1:9".to_owned()],

@@ -101,6 +101,12 @@ impl Caller {
     }
 }
 
+/// Waits until the process has logged `text` at least `count` times since its last start.
+pub async fn until_logged(process: &Process, text: &str, count: usize) {
+    until(text, || async { (process.log_text().matches(text).count() >= count).then_some(()) })
+        .await;
+}
+
 /// Polls until `poll` returns a value.
 pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut poll: impl FnMut() -> F) -> T {
     let found = async {

@@ -1,6 +1,6 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
-use super::fixture::{Caller, SERVER, ours, single_node_on};
+use super::fixture::{Caller, SERVER, ours, single_node_on, until, until_logged};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
@@ -19,15 +19,21 @@ async fn members_are_replaced_one_after_the_other() {
     let mut cluster = ours(dir.path(), 3, &SLOW);
     let urls = cluster.client_urls();
     let mut added = Vec::new();
+    // At bootstrap, two followers can be ready before they have connected to each other.
+    until_logged(&cluster.members[1].process, "peer became active", 2).await;
     for (old, asked) in [(0, 1), (1, 2)] {
+        let caller = Caller::to(&urls[asked]).await;
+        // A new member can become ready while this one is stalled, so let it catch up before the time starts.
+        caller.members(true).await;
         tokio::time::sleep(CONNECTED).await;
         let leaving = Caller::to(&urls[old]).await.status().await.header.unwrap().member_id;
-        let caller = Caller::to(&urls[asked]).await;
         let remove = pb::MemberRemoveRequest { id: leaving };
         caller.cluster().member_remove(remove).await.unwrap_or_else(|e| panic!("{old}: {e}"));
         cluster.members[old].process.stop(Duration::from_secs(30)).unwrap();
-        super::fixture::until("a leader", async || {
-            (caller.status().await.leader != 0).then_some(())
+        // A removed leader is still reported until the election timeout has passed.
+        until("a leader among the remaining members", async || {
+            let leader = caller.status().await.leader;
+            (leader != 0 && leader != leaving).then_some(())
         })
         .await;
         let (name, ports) = (format!("n{old}"), free_ports(2).unwrap());

@@ -1,6 +1,6 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
-use super::fixture::{Caller, SERVER, start};
+use super::fixture::{Caller, SERVER, start, until};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
@@ -11,6 +11,9 @@ use testbed::{Version, reference};
 
 const EVERYTHING_IS_SLOW: [&str; 2] =
     ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
+const MESSAGES: [&str; 2] = ["request stats", "apply request took too long"];
+/// The number of requests that `log_of` sends.
+const REQUESTS: usize = 8;
 
 /// Sends one request of each kind and returns the log.
 async fn log_of(program: &Path) -> String {
@@ -52,6 +55,12 @@ async fn log_of(program: &Path) -> String {
     let mut curl = tokio::process::Command::new("curl");
     curl.args(["-sf", &format!("{url}/v3/kv/put"), "-d", r#"{"key":"Z3c=","value":"c2VjcmV0"}"#]);
     assert!(curl.output().await.unwrap().status.success());
+    // A separate thread writes the log, so a line can appear after the response.
+    until("a log line for every request", || async {
+        let log = cluster.members[0].process.log_text();
+        MESSAGES.iter().all(|message| lines(&log, message).len() >= REQUESTS).then_some(())
+    })
+    .await;
     drop(caller);
     cluster.members[0].process.kill().unwrap();
     cluster.members[0].process.log_text()
@@ -95,12 +104,12 @@ fn take_released_fields(line: &mut Value) {
 async fn slow_requests_are_logged_with_etcds_fields() {
     let ours = log_of(Path::new(SERVER)).await;
     let theirs = log_of(&reference(Version::V3_7_4, "etcd")).await;
-    for message in ["request stats", "apply request took too long"] {
+    for message in MESSAGES {
         let (mut ours, theirs) = (lines(&ours, message), lines(&theirs, message));
         if message == "request stats" {
             ours.iter_mut().for_each(take_released_fields);
         }
-        assert_eq!((ours.len(), theirs.len()), (8, 8), "{ours:#?}\n{theirs:#?}");
+        assert_eq!((ours.len(), theirs.len()), (REQUESTS, REQUESTS), "{ours:#?}\n{theirs:#?}");
         for (ours, theirs) in ours.iter().zip(&theirs) {
             assert_eq!(ours, theirs);
         }

@@ -75,7 +75,13 @@ impl Written {
             user: user.to_owned(),
             password: password.to_owned(),
         });
-        let client = Client::connect(Config { credentials, ..Config::new([url]) }).await.unwrap();
+        let config = Config {
+            credentials,
+            dial_timeout: TIMEOUT,
+            request_timeout: Some(TIMEOUT),
+            ..Config::new([url])
+        };
+        let client = Client::connect(config).await.unwrap();
         let all = RangeRequest {
             key: vec![0].into(),
             range_end: from_key_end(),

@@ -11,7 +11,9 @@ use rand::Rng as _;
 use testbed::{Version, reference};
 
 use super::content::rows;
+use super::fixture::READY_MAX;
 use super::load::Load;
+use super::query;
 use super::single_node::SingleNode;
 use super::three_members::rounds;
 
@@ -20,8 +22,15 @@ async fn killed(version: Version) {
     let mut etcd = node.start(&reference(version, "etcd"));
     let load = Load::start(std::slice::from_ref(&node.url), "load", None).await;
     load.more(rand::rng().random_range(50..400)).await;
+    // etcd 3.5.1 can acknowledge a write before it logs it. A linearizable read waits until the earlier writes are logged.
+    let mut logged = usize::MAX;
+    if version == Version::V3_5_1 {
+        logged = load.acknowledged();
+        query::get(&node.url, "any", false, READY_MAX).await.unwrap();
+    }
     etcd.kill().unwrap();
-    let puts = load.stop().await;
+    let mut puts = load.stop().await;
+    puts.truncate(logged);
 
     let survivor = Survivor::open(&DataDir::new(&node.data, None)).unwrap();
     let target = node.dir.path().join("rescued");

@@ -73,10 +73,15 @@ impl Load {
         load
     }
 
+    /// The number of acknowledged puts so far.
+    pub fn acknowledged(&self) -> usize {
+        self.puts.lock().len()
+    }
+
     /// Waits until more puts have been acknowledged.
     pub async fn more(&self, n: usize) {
-        let before = self.puts.lock().len();
-        let is_enough = async || (self.puts.lock().len() >= before + n).then_some(());
+        let before = self.acknowledged();
+        let is_enough = async || (self.acknowledged() >= before + n).then_some(());
         query::until("acknowledged puts", Duration::from_secs(90), is_enough).await;
     }
 

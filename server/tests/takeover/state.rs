@@ -30,6 +30,8 @@ async fn migrate_full_state(version: Version) {
     let before = save(&node.url, &node.dir.path().join("before")).await;
     let auth = AuthClient::new(query::channel(&node.url, READY_MAX));
     auth.clone().auth_enable(AuthEnableRequest {}).await.unwrap();
+    // etcd 3.5.1 can acknowledge a write before it logs it. A linearizable read waits for that before it checks the login.
+    query::get(&node.url, "k1", false, READY_MAX).await.unwrap_err();
     etcd.kill().unwrap();
 
     let _quorate = node.start(Path::new(SERVER));

@@ -58,7 +58,8 @@ impl Complications {
 
 async fn round(version: Version, complications: Complications) {
     println!("{} with {complications:?}", version.name());
-    let mut fixture = Fixture::start(version, &[]);
+    // An unplanned election would fail a write of `fill`, and a loaded host can stall a member for over a second.
+    let mut fixture = Fixture::start(version, &["--election-timeout=3000"]);
     let identity = fixture.identity().await;
     fill(&fixture.urls[0]).await;
     let root = client(&fixture.urls, Some("root"), READY_MAX).await;

@@ -122,6 +122,13 @@ pub fn ask(url: &str, line: &str) -> Response {
     try_ask(url, line).unwrap_or_else(|why| panic!("{line}: {why}"))
 }
 
+/// Waits until `key` expires. `put` is the response to the last write of the key.
+pub fn wait_for_expiry(url: &str, key: &str, put: &Response) {
+    let next = put.header("x-etcd-index").parse::<u64>().unwrap() + 1;
+    let event = ask(url, &format!("GET {key}?wait=true&waitIndex={next}")).body;
+    assert!(event.contains("\"action\":\"expire\""), "{key} did not expire: {event}");
+}
+
 /// Like `ask`, but returns an error if there is no response.
 pub fn try_ask(url: &str, line: &str) -> Result<Response, String> {
     let output = Line::parse(line).curl(url).output().unwrap();

@@ -1,6 +1,6 @@
 //! When the v2 API is unavailable, who may use it, and its size limits.
 
-use super::client::{StreamingResponse, ask};
+use super::client::{StreamingResponse, ask, wait_for_expiry};
 use super::fixture::{SERVER, ours};
 use std::path::Path;
 use std::process::Command;
@@ -64,8 +64,9 @@ fn with_authentication_only_root_passes() {
     );
     // An anonymous stream opened before authentication was enabled does not get the event.
     assert_eq!(stream.rest(), "");
-    assert_eq!(by(root, "PUT /t?ttl=1 < value=x").status, 201);
-    std::thread::sleep(std::time::Duration::from_secs(2));
+    let put = by(root, "PUT /t?ttl=1 < value=x");
+    assert_eq!(put.status, 201);
+    wait_for_expiry(&url.replace("//", "//root:secret@"), "/t", &put);
     assert_eq!(by(root, "GET /t").status, 404, "keys must expire with authentication enabled");
 }
 

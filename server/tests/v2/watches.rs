@@ -1,6 +1,6 @@
 //! v2 watches deliver the same events as in etcd: live, from the history, and as streams.
 
-use super::client::{StreamingResponse, ask, without_times};
+use super::client::{StreamingResponse, ask, wait_for_expiry, without_times};
 use super::fixture;
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -64,11 +64,10 @@ fn watch_outputs(cluster: &Cluster) -> Vec<Vec<String>> {
         STREAMS.iter().map(|line| StreamingResponse::begin(url, line)).collect();
     let first = StreamingResponse::begin(url, "GET /w?wait=true&recursive=true");
     let ahead = StreamingResponse::begin(url, "GET /w/a?wait=true&waitIndex=7");
-    for line in CHANGES {
-        ask(url, line);
-    }
-    // etcd expires keys within half a second.
-    std::thread::sleep(Duration::from_secs(2));
+    let responses = CHANGES.map(|line| ask(url, line));
+    wait_for_expiry(url, "/w/soon", responses.last().unwrap());
+    // Time for the last event to reach the other watches.
+    std::thread::sleep(Duration::from_secs(1));
     let mut outputs = vec![lines(&first.rest()), lines(&ahead.rest())];
     outputs.extend(streams.into_iter().map(|stream| lines(&stream.leave())));
     outputs.extend(PAST.iter().map(|line| vec![ask(url, line).seen()]));
