@@ -43,8 +43,17 @@ fn stopped(data_dir: &DataDir) -> StoppedMember {
 
 /// # Errors
 /// A server has the directory open, or nothing can be recovered.
-pub fn read_stopped(data_dir: &DataDir) -> Result<SurvivorFacts> {
-    let read = stopped(data_dir).salvage_outline().and_then(|member| Ok(facts(&member)?));
+pub async fn read_stopped(data_dir: DataDir) -> Result<SurvivorFacts> {
+    let read = tokio::task::spawn_blocking(move || {
+        let read = stopped(&data_dir).salvage_outline().and_then(|member| Ok(facts(&member)?));
+        read.map_err(|error| survivor_error(data_dir.root(), error))
+    });
+    read.await.map_err(|_| AgentError::Cancelled)?
+}
+
+/// [`SurvivorFacts::log_end`] alone, which is faster to read.
+pub fn read_log_end(data_dir: &DataDir) -> Result<(u64, u64)> {
+    let read = stopped(data_dir).salvage_outline().map(|it| it.salvage.survivor().log_end());
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
@@ -128,11 +137,7 @@ fn damaged_member(what: String) -> AgentError {
 fn facts(member: &SalvagedMember) -> quorate_etcd_files::Result<SurvivorFacts> {
     let survivor = member.salvage.survivor();
     let replay = survivor.replay();
-    let last_index = replay.last_index().max(survivor.consistent_index());
-    let last_term = match replay.entry_ref(last_index) {
-        Some(entry) => entry.term,
-        None => survivor.term().unwrap_or_default(),
-    };
+    let (last_term, last_index) = survivor.log_end();
     let tail = survivor
         .tail()
         .take(TAIL_SHOWN_MAX)

@@ -3,17 +3,15 @@
 //! Keys, their history and their leases are reproduced exactly. Users and roles are those of the base backup.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{Read, Seek, SeekFrom, Write};
 use std::path::Path;
 
 use prost::Message;
 use quorate_etcd_files::bbolt::{Changes, RewritePlan, rewrite};
 use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, lease_key};
-use quorate_etcd_files::snapfile::SnapshotFile;
+use quorate_etcd_files::snapfile::{SnapshotFile, append_digest};
 use quorate_proto::leasepb::Lease;
 use quorate_proto::mvccpb::event::EventType;
 use quorate_proto::mvccpb::{Event, KeyValue};
-use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
 use crate::format::delta::{LeaseFacts, UNKNOWN_LEASE_TTL};
@@ -81,19 +79,7 @@ pub(super) fn apply(source: &Path, mut rows: Rows, target: &Path) -> Result<()> 
     let mut plan: RewritePlan = BTreeMap::new();
     plan.entry(bucket::KEY.to_owned()).or_default().changes = rows.keys;
     plan.entry(bucket::LEASE.to_owned()).or_default().changes = rows.leases;
-    let mut file = create_private_file(target)?;
+    let file = create_private_file(target)?;
     rewrite(&database, plan, &file, target).map_err(file_error)?;
-    let mut sealed = || -> std::io::Result<()> {
-        file.seek(SeekFrom::Start(0))?;
-        let (mut hasher, mut buffer) = (Sha256::new(), vec![0; 1 << 20]);
-        loop {
-            match file.read(&mut buffer)? {
-                0 => break,
-                n_read => hasher.update(&buffer[..n_read]),
-            }
-        }
-        file.write_all(&hasher.finalize())?;
-        file.sync_all()
-    };
-    sealed().map_err(AgentError::io("write", target))
+    append_digest(&file).map_err(AgentError::io("write", target))
 }

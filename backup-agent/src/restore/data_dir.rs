@@ -10,7 +10,7 @@ use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, InitialUrls, Re
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
-use crate::snapshot::{SnapshotContent, file_error, inspect_database, verify_digest};
+use crate::snapshot::{SnapshotContent, file_error, inspect_database};
 use crate::system::durable::free_bytes;
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
@@ -102,8 +102,7 @@ pub async fn restore(
         initial_cluster: target.initial_cluster.clone(),
         initial_cluster_token: target.token.clone(),
         peer_urls,
-        // It is checked below, on another core.
-        skip_hash_check: true,
+        skip_hash_check: false,
         bump_revision: target.bump_revision,
     };
     let file = snapshot.to_owned();
@@ -111,14 +110,7 @@ pub async fn restore(
         let _progress = Progress::work("writing the data directory");
         datadir::restore(&file, &options)
     });
-    let (made, digest) = tokio::join!(made, verify_digest(snapshot));
-    let made = made.map_err(|_| AgentError::Cancelled)?.map_err(restore_error)?;
-    if let Err(error) = digest {
-        // Otherwise a resumed recovery would use this directory. A separate WAL is harmless without it.
-        let member = data_dir.member();
-        std::fs::remove_dir_all(&member).map_err(AgentError::io("remove", &member))?;
-        return Err(error);
-    }
+    let made = made.await.map_err(|_| AgentError::Cancelled)?.map_err(restore_error)?;
     let restored = inspect_database(&data_dir.database()).await?;
     compare(content, &restored, made.revision, target.bump_revision)?;
     staging.map(Staging::publish).transpose()?;

@@ -9,6 +9,6 @@ pub use download::fetch;
 pub(crate) use download::{blocking, check_file};
 pub use history::{History, SnapshotHistory};
 pub use membership::{member_facts, stored_alarms};
-pub(crate) use verify::{file_error, hash_after_compaction, verify_digest};
+pub(crate) use verify::{file_error, hash_after_compaction};
 
 pub use verify::{SnapshotContent, compare, inspect, inspect_database, verify_against};

@@ -43,14 +43,13 @@ pub struct SnapshotContent {
 /// [`AgentError::Integrity`] for a missing or wrong digest, a damaged page or a malformed row.
 pub async fn inspect(path: &Path) -> Result<SnapshotContent> {
     let _progress = Progress::work("checking every page and row");
-    // Without SHA instructions, the digest takes longer than everything else together.
     let (digest, content) = tokio::join!(verify_digest(path), inspect_database(path));
     let database_sha256 = digest?;
     Ok(SnapshotContent { database_sha256, ..content? })
 }
 
 /// Checks the digest at the end of a snapshot file, and returns it.
-pub async fn verify_digest(path: &Path) -> Result<String> {
+async fn verify_digest(path: &Path) -> Result<String> {
     read_blocking(path, |file| {
         file.verify_digest()?;
         Ok(file.digest().map(|digest| hex(&digest)).unwrap_or_default())

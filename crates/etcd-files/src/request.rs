@@ -4,6 +4,7 @@
 //! are not `InternalRaftRequest`s. This module converts them to their v3 equivalents. It also
 //! hashes plaintext passwords, which etcd 3.4 writes to the log and hashes only at apply time.
 
+use aws_lc_rs::digest::{SHA256, digest};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
 use bytes::Bytes;
@@ -14,7 +15,6 @@ use quorate_proto::membershippb::{
 };
 use quorate_proto::raftpb;
 use serde::Deserialize;
-use sha2::{Digest, Sha256};
 
 /// etcd's default bcrypt cost.
 const BCRYPT_COST: u32 = 10;
@@ -104,8 +104,8 @@ fn hash_password(request: &mut InternalRaftRequest) {
     if password.is_empty() || !hashed.is_empty() {
         return;
     }
-    let salt = Sha256::digest([&id.to_be_bytes()[..], name.as_bytes()].concat());
-    let salt = *salt.first_chunk::<16>().expect("SHA-256 has 32 bytes");
+    let salt = digest(&SHA256, &[&id.to_be_bytes()[..], name.as_bytes()].concat());
+    let salt = *salt.as_ref().first_chunk::<16>().expect("SHA-256 has 32 bytes");
     // Fails only for an invalid cost.
     if let Ok(hash) = bcrypt::hash_with_salt(password.as_bytes(), BCRYPT_COST, salt) {
         *hashed = BASE64.encode(hash.format_for_version(bcrypt::Version::TwoA));

@@ -3,11 +3,12 @@
 //! `bbolt::ImageWriter` writes the image, and [`crate::datadir`] restores it. Source:
 //! `etcd:etcdutl/snapshot/v3_snapshot.go`, `etcd:server/storage/mvcc/hash.go`.
 
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
-use sha2::{Digest, Sha256};
 
 use crate::bbolt::{Bucket, Check, Database};
 use crate::disk::{Disk, File, OsDisk};
@@ -95,24 +96,11 @@ impl SnapshotFile {
         let Some(expected) = self.digest else {
             return Err(Error::NoDigest { path, offset });
         };
-        let found = self.hash_image()?;
+        let found = sha256(&*self.file, offset).map_err(Error::io("read", &path))?;
         if found != expected {
             return Err(Error::WrongDigest { path, offset, expected, found });
         }
         Ok(())
-    }
-
-    fn hash_image(&self) -> Result<[u8; 32]> {
-        let mut digest = Sha256::new();
-        let mut chunk = Vec::new();
-        let mut at = 0;
-        while at < self.image_bytes {
-            chunk.resize((self.image_bytes - at).min(CHUNK) as usize, 0);
-            self.file.read_exact_at(&mut chunk, at).map_err(Error::io("read", &self.path))?;
-            digest.update(&chunk);
-            at += chunk.len() as u64;
-        }
-        Ok(digest.finalize().into())
     }
 
     /// Checks the database's structure. Fails with etcd's message followed by the findings.
@@ -137,6 +125,38 @@ impl SnapshotFile {
     pub fn hash_kv(&self, revision: i64) -> Result<KvHash> {
         hash_kv(&self.database()?, revision)
     }
+}
+
+/// Turns a database file into a snapshot file by appending its digest, and syncs it.
+pub fn append_digest(file: &dyn File) -> io::Result<()> {
+    let length = file.len()?;
+    // One waits for the disk, and the other for the CPU.
+    let (synced, digest) = concurrently(|| file.sync_data(), || sha256(file, length));
+    synced?;
+    file.write_all_at(&digest?, length)?;
+    file.sync_data()
+}
+
+/// Runs `first` on another thread while `second` runs on this one.
+pub(crate) fn concurrently<A: Send, B>(
+    first: impl FnOnce() -> A + Send,
+    second: impl FnOnce() -> B,
+) -> (A, B) {
+    std::thread::scope(|scope| {
+        let (first, second) = (scope.spawn(first), second());
+        (first.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)), second)
+    })
+}
+
+/// Uses aws-lc, which is twice as fast as `sha2` on a CPU without SHA instructions.
+fn sha256(file: &dyn File, length: u64) -> io::Result<[u8; 32]> {
+    let (mut digest, mut chunk) = (Context::new(&SHA256), Vec::new());
+    for at in (0..length).step_by(CHUNK as usize) {
+        chunk.resize((length - at).min(CHUNK) as usize, 0);
+        file.read_exact_at(&mut chunk, at)?;
+        digest.update(&chunk);
+    }
+    Ok(digest.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
 }
 
 /// [`SnapshotFile::status`] of any database, without the check.

@@ -3,15 +3,14 @@
 //! The keys look like those of Kubernetes, in 8 resources and 100 namespaces. Every fifth row overwrites an earlier key.
 
 use std::fs::File;
-use std::io::{Read, Seek, Write};
 use std::path::Path;
 
 use prost::Message;
 use quorate_etcd_files::Error;
 use quorate_etcd_files::bbolt::write_file;
 use quorate_etcd_files::rows::{Revision, bucket};
+use quorate_etcd_files::snapfile::append_digest;
 use quorate_proto::mvccpb::KeyValue;
-use sha2::{Digest, Sha256};
 
 const RESOURCES: [&str; 8] =
     ["pods", "events", "secrets", "configmaps", "services", "leases", "jobs", "roles"];
@@ -25,7 +24,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     };
     let (path, size, value_bytes) =
         (Path::new(path), mib.parse::<u64>()? << 20, value_bytes.parse()?);
-    let mut file = File::options().read(true).write(true).create_new(true).open(path)?;
+    let file = File::options().read(true).write(true).create_new(true).open(path)?;
     let mut rows = 0;
     write_file(&file, path, |image| {
         image.begin_bucket(bucket::KEY).map_err(Error::io("write", path))?;
@@ -37,12 +36,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
         }
         Ok(())
     })?;
-    file.rewind()?;
-    let (mut digest, mut chunk) = (Sha256::new(), vec![0; 1 << 20]);
-    while let length @ 1.. = file.read(&mut chunk)? {
-        digest.update(&chunk[..length]);
-    }
-    file.write_all(&digest.finalize())?;
+    append_digest(&file)?;
     println!(
         "{rows} rows with values of {value_bytes} bytes, {} MiB",
         file.metadata()?.len() >> 20

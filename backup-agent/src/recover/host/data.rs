@@ -10,7 +10,7 @@ use quorate_etcd_files::datadir::DataDir;
 
 use super::setup::MemberSetup;
 use crate::error::{AgentError, Result};
-use crate::recover::survivor::read_stopped;
+use crate::recover::survivor::read_log_end;
 use crate::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use crate::system::durable::{create_private_dir, write_atomic};
 
@@ -81,8 +81,7 @@ pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) ->
 }
 
 fn check_unchanged(member: &MemberSetup, log_end: (u64, u64)) -> Result<()> {
-    let facts = read_stopped(&member.data_dir())?;
-    if facts.log_end() == log_end {
+    if read_log_end(&member.data_dir())? == log_end {
         return Ok(());
     }
     Err(AgentError::refused(

@@ -13,17 +13,14 @@ use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Reconfiguration};
 use crate::recover::preflight::check_scratch_space;
 use crate::recover::request::Tail;
-use crate::recover::survivor::{export_survivor, read_stopped};
+use crate::recover::survivor::{export_survivor, read_log_end};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Operation {
     /// Returns a `Survey`. The name selects one of several members.
     Survey(Option<String>),
-    /// Returns the `SurvivorFacts` of a stopped member.
-    Read {
-        path: PathBuf,
-        wal_dir: Option<PathBuf>,
-    },
+    /// Returns the term and index at which a stopped member's log ends.
+    LogEnd(MemberSetup),
     /// Writes a member's data to a snapshot file, and returns `Exported`. `backup` is a snapshot on
     /// the same host, which fills in what a damaged database lacks.
     Export {
@@ -77,9 +74,7 @@ impl Operation {
         let _lock = changes_host.then(state::lock).transpose()?;
         Ok(match self {
             Self::Survey(name) => json!(survey::survey(name.as_deref())?),
-            Self::Read { path, wal_dir } => {
-                json!(read_stopped(&DataDir::new(&path, wal_dir.as_deref()))?)
-            }
+            Self::LogEnd(member) => json!(read_log_end(&member.data_dir())?),
             Self::Export { path, wal_dir, tail, size, backup } => {
                 let missing = || AgentError::host("the export has no target file", "Report this.");
                 let target = output.ok_or_else(missing)?;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use futures::future::OptionFuture;
-use quorate_etcd_files::datadir::has_only_unfinished;
+use quorate_etcd_files::datadir::{DataDir, has_only_unfinished};
 use quorate_installation::Installation;
 
 use super::members::members;
@@ -12,14 +12,13 @@ use super::target::{is_same_source, new_request};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::IMPORTED;
-use crate::recover::host::{Host, Hosts, Operation, detect_members};
+use crate::recover::host::{Host, Hosts, detect_members};
 use crate::recover::options::{Options, absolute};
 use crate::recover::sources::{
     Candidates, History, Origin, Survivor, Unreadable, choose, inventory_of,
 };
-use crate::recover::{
-    Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest, SurvivorFacts,
-};
+use crate::recover::survivor::read_stopped;
+use crate::recover::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
 use crate::system::mount_point::is_vacant_volume;
 use crate::system::progress::print_line;
 
@@ -94,8 +93,7 @@ async fn resume(planner: &Planner<'_>, earlier: &RecoverRequest) -> Result<Recov
     let store = planner.store(Some(earlier), false).await?;
     let inventory = match earlier.source.clone() {
         SourceRequest::DataDir { path, wal_dir, .. } => {
-            let mut facts: SurvivorFacts =
-                Host::Local.run(Operation::Read { path, wal_dir }).await?;
+            let mut facts = read_stopped(DataDir::new(&path, wal_dir.as_deref())).await?;
             if facts.cluster_id.is_empty() {
                 facts.cluster_id = IMPORTED.to_owned();
             }
@@ -228,8 +226,7 @@ pub fn data_dir_of(mut path: PathBuf) -> PathBuf {
 async fn read_all(directories: &[Directory]) -> Result<Candidates> {
     let mut found = Candidates::default();
     for (path, wal_dir) in directories.iter().cloned() {
-        let read = Operation::Read { path: path.clone(), wal_dir: wal_dir.clone() };
-        match Host::Local.run::<SurvivorFacts>(read).await {
+        match read_stopped(DataDir::new(&path, wal_dir.as_deref())).await {
             Ok(facts) => {
                 let name = facts.own().map_or("this member", |own| &own.name).to_owned();
                 let (host, examined) = (Host::Local, None);

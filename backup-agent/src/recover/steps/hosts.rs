@@ -10,7 +10,7 @@ use super::{Step, StepId, join, serving, source};
 use crate::error::{AgentError, Result};
 use crate::recover::host::{Action, Managed, Operation, kept_path};
 use crate::recover::preflight::{accepts_connections, probe};
-use crate::recover::{InPlace, SurvivorFacts, Workspace};
+use crate::recover::{InPlace, Workspace};
 use crate::system::durable::write_atomic;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
@@ -88,10 +88,8 @@ pub async fn reject_restart(workspace: &Workspace, in_place: &InPlace) -> Result
 async fn read_log_ends(workspace: &Workspace, in_place: &InPlace) -> Result<LogEnds> {
     let mut ends = LogEnds::new();
     for (host, member) in in_place.members().filter(|(host, _)| host.log_end.is_some()) {
-        let (path, wal_dir) = (member.real_data_dir.clone(), member.installation.wal_dir.clone());
-        let facts: SurvivorFacts =
-            workspace.host(host).run(Operation::Read { path, wal_dir }).await?;
-        ends.insert(member.name().to_owned(), facts.log_end());
+        let end = workspace.host(host).run(Operation::LogEnd(member.clone())).await?;
+        ends.insert(member.name().to_owned(), end);
     }
     Ok(ends)
 }

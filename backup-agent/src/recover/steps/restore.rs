@@ -1,14 +1,12 @@
 //! The steps that turn the snapshot into the data of a one-member cluster with new IDs.
 
-use std::fs::OpenOptions;
-use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_etcd_files::snapfile::append_digest;
 use quorate_etcd_files::wal::{Reader, Replay};
-use sha2::{Digest, Sha256};
 
 use super::store::note_successor;
 use super::{Step, StepId};
@@ -125,18 +123,11 @@ pub fn prepare_snapshot<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> 
         let spool = Spool::open(Path::new(STATE_DIR))?;
         let data_dir = DataDir::new(&spool.path().join("data"), None);
         let (restored, database) = (restore_into(workspace, &data_dir).await?, data_dir.database());
-        append_digest(&database).map_err(AgentError::io("write", &database))?;
+        let appended = OsDisk.open(&database).and_then(|file| append_digest(&*file));
+        appended.map_err(AgentError::io("write", &database))?;
         seal_file(&database, &path)?;
         Ok(format!("revision {}, {} keys", restored.revision, restored.total_keys))
     });
     let step = step.brief("wrote the snapshot for the cluster reset");
     step.leaves("the file is kept; a cluster reset that you have run is not undone")
-}
-
-/// A snapshot file is a database followed by its SHA-256.
-fn append_digest(path: &Path) -> io::Result<()> {
-    let mut file = OpenOptions::new().read(true).append(true).open(path)?;
-    let mut hasher = Sha256::new();
-    io::copy(&mut file, &mut hasher)?;
-    file.write_all(&hasher.finalize())
 }

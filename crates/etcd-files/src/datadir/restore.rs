@@ -22,7 +22,7 @@ use crate::disk::OsDisk;
 use crate::error::{Error, Result};
 use crate::rows::{self, Revision, RevisionKey, bucket, member_key, meta};
 use crate::snap;
-use crate::snapfile::SnapshotFile;
+use crate::snapfile::{SnapshotFile, concurrently};
 use crate::wal::{Options, SEGMENT_BYTES};
 
 /// What to restore into.
@@ -90,13 +90,21 @@ fn restore_with(
         .ok_or_else(|| Error::Refused(format!("no member is named {:?}", options.name)))?;
     check_target(&options.data_dir)?;
     let snapshot = SnapshotFile::open(snapshot)?;
-    if !options.skip_hash_check {
-        snapshot.verify_digest()?;
+    let verify = || if options.skip_hash_check { Ok(()) } else { snapshot.verify_digest() };
+    if snapshot.digest().is_none() {
+        verify()?;
     }
-    let database = snapshot.database()?;
     let target = Target::create(&options.data_dir)?;
-    let result = plan(&cluster, &database, release)
-        .and_then(|plan| target.fill(&database, &cluster, member_id, plan, options));
+    let (verified, filled) = concurrently(verify, || {
+        let database = snapshot.database()?;
+        target.fill(&database, &cluster, member_id, plan(&cluster, &database, release)?, options)
+    });
+    // A wrong digest is reported first, because it explains any other damage.
+    let result = verified.and(filled).and_then(|(restored, lock_file)| {
+        // Windows cannot rename a directory that contains an open file.
+        drop(lock_file);
+        target.publish().map(|()| restored)
+    });
     if result.is_err() {
         target.discard();
     }
@@ -162,6 +170,7 @@ impl Target {
         Ok(Target { data_dir: data_dir.clone(), building, created_root })
     }
 
+    /// Also returns the file whose lock marks this restore as running.
     fn fill(
         &self,
         source: &Database,
@@ -169,7 +178,7 @@ impl Target {
         member_id: u64,
         mut plan: RewritePlan,
         options: &RestoreOptions,
-    ) -> Result<Restored> {
+    ) -> Result<(Restored, File)> {
         let count = cluster.members.len() as u64;
         let latest = latest_revision(source)?;
         let mut revision = latest.main;
@@ -189,13 +198,11 @@ impl Target {
         }
         let log = Options { segment_bytes: SEGMENT_BYTES, prepare_ahead: false };
         create_log(Arc::new(OsDisk), &wal, cluster, member_id, true, log)?;
-        // Windows cannot rename a directory that contains an open file.
-        drop(lock_file);
-        self.publish()?;
-        Ok(Restored { member_id, cluster_id: cluster.cluster_id, revision, database_bytes })
+        let cluster_id = cluster.cluster_id;
+        Ok((Restored { member_id, cluster_id, revision, database_bytes }, lock_file))
     }
 
-    /// Returns the size, and the file whose lock marks this restore as running.
+    /// Returns the size, and the locked file.
     fn write_database(&self, source: &Database, plan: RewritePlan) -> Result<(u64, File)> {
         let path = self.building.join("snap").join("db");
         let file = create(&path)?;

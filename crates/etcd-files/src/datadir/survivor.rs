@@ -4,7 +4,7 @@
 //! acknowledged writes. This module is read-only, and the caller applies the entries.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use quorate_proto::raftpb::{self, EntryType};
 
@@ -15,8 +15,8 @@ use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
 use crate::wal::{EntryReader, EntryRef, Reader, Replay};
 
-/// Entries read from disk at a time.
-const READ_BATCH: usize = 256;
+/// Entries are read from disk in batches, one for each part of a segment of this size.
+const BATCH_BYTES: u32 = 256 << 10;
 
 /// What to do with log entries after the known commit index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,8 +38,7 @@ pub struct Survivor {
     consistent_index: u64,
     /// The file and offset at which the log ends.
     end: (PathBuf, u64),
-    /// This member was the only voter, so every entry in its log was committed.
-    is_sole_voter: bool,
+    is_sole_voter: OnceLock<bool>,
 }
 
 impl Survivor {
@@ -77,20 +76,21 @@ impl Survivor {
         replay: Replay,
         entries: EntryReader,
     ) -> Survivor {
-        let (end, data_dir, is_sole_voter) = ((data_dir.wal(), 0), data_dir.clone(), false);
-        let mut survivor =
-            Survivor { data_dir, database, replay, entries, consistent_index, end, is_sole_voter };
-        survivor.is_sole_voter = survivor.is_only_voter();
-        survivor
+        let (end, data_dir, is_sole_voter) =
+            ((data_dir.wal(), 0), data_dir.clone(), OnceLock::new());
+        Survivor { data_dir, database, replay, entries, consistent_index, end, is_sole_voter }
     }
 
-    /// Whether this member was the only voter through the end of its readable log.
-    fn is_only_voter(&self) -> bool {
-        let members = self.membership().map(|found| found.members).unwrap_or_default();
-        let n_voters = members.values().filter(|member| !member.is_learner).count();
-        let mut pending = self.range(self.consistent_index + 1, self.replay.last_index());
-        n_voters == 1
-            && pending.all(|entry| entry.is_ok_and(|it| it.r#type() == EntryType::EntryNormal))
+    /// Whether this member was the only voter through the end of its readable log, so that every
+    /// entry was committed. The first call may read the whole log.
+    fn is_sole_voter(&self) -> bool {
+        *self.is_sole_voter.get_or_init(|| {
+            let members = self.membership().map(|found| found.members).unwrap_or_default();
+            let n_voters = members.values().filter(|member| !member.is_learner).count();
+            let mut pending = self.range(self.consistent_index + 1, self.replay.last_index());
+            n_voters == 1
+                && pending.all(|entry| entry.is_ok_and(|it| it.r#type() == EntryType::EntryNormal))
+        })
     }
 
     /// The database as of its last flush.
@@ -129,7 +129,15 @@ impl Survivor {
     /// Highest index known to be committed.
     pub fn commit_index(&self) -> u64 {
         let known = self.replay.hard_state.commit().max(self.consistent_index);
-        if self.is_sole_voter { known.max(self.replay.last_index()) } else { known }
+        let last = self.replay.last_index();
+        if known < last && self.is_sole_voter() { last } else { known }
+    }
+
+    /// Term and index of the last entry in the log or the database. An unknown term is 0.
+    pub fn log_end(&self) -> (u64, u64) {
+        let index = self.replay.last_index().max(self.consistent_index);
+        let term = self.replay.entry_ref(index).map(|entry| entry.term);
+        (term.unwrap_or_else(|| self.term().unwrap_or_default()), index)
     }
 
     /// Number of entries after the commit index.
@@ -204,9 +212,12 @@ impl Survivor {
             true => &replay.entries[at(first)..at(last + 1)],
             false => &[],
         };
-        refs.chunks(READ_BATCH).flat_map(|run| match self.entries.read_run(run) {
-            Ok(entries) => entries.into_iter().map(Ok).collect(),
-            Err(error) => vec![Err(error)],
+        let part = |entry: &EntryRef| (entry.position.segment, entry.position.offset / BATCH_BYTES);
+        refs.chunk_by(move |a, b| part(a) == part(b)).flat_map(|run| {
+            match self.entries.read_run(run) {
+                Ok(entries) => entries.into_iter().map(Ok).collect(),
+                Err(error) => vec![Err(error)],
+            }
         })
     }
 

@@ -1,12 +1,10 @@
 //! Runs a rescue: applies the pending entries and writes the snapshot file with its digest.
 
-use std::fs::{self, File};
-use std::io::{Read, Seek, SeekFrom, Write};
+use std::fs;
 use std::path::{Path, PathBuf};
 
 use quorate_files::OwnerOnly;
 use quorate_proto::raftpb;
-use sha2::{Digest, Sha256};
 
 use super::apply::{Applied, apply};
 use super::state::State;
@@ -14,6 +12,7 @@ use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::datadir::{Survivor, TailPolicy};
 use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
+use crate::snapfile::{DIGEST_BYTES, append_digest};
 
 /// The result of a rescue.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -99,28 +98,13 @@ fn write_file(database: &Database, plan: RewritePlan, target: &Path) -> Result<u
     let building = PathBuf::from(building);
     let mut options = fs::OpenOptions::new();
     options.read(true).write(true).create(true).truncate(true).owner_only();
-    let mut file = options.open(&building).map_err(Error::io("create", &building))?;
+    let file = options.open(&building).map_err(Error::io("create", &building))?;
     // A file left by an interrupted rescue may be world-readable.
     quorate_files::protect(&file).map_err(Error::io("protect", &building))?;
     let layout = rewrite(database, plan, &file, &building)?;
-    let digest = digest(&mut file).map_err(Error::io("read", &building))?;
-    file.write_all(&digest).map_err(Error::io("write", &building))?;
-    file.sync_all().map_err(Error::io("sync", &building))?;
+    append_digest(&file).map_err(Error::io("write", &building))?;
     fs::rename(&building, target).map_err(Error::io("rename", &building))?;
     let parent = target.parent().unwrap_or(Path::new("."));
     quorate_files::sync_directory(parent).map_err(Error::io("sync", parent))?;
-    Ok(layout.size() + digest.len() as u64)
-}
-
-/// SHA-256 of the whole file; leaves the position at its end.
-fn digest(file: &mut File) -> std::io::Result<[u8; 32]> {
-    file.seek(SeekFrom::Start(0))?;
-    let mut digest = Sha256::new();
-    let mut chunk = vec![0; 1 << 20];
-    loop {
-        match file.read(&mut chunk)? {
-            0 => return Ok(digest.finalize().into()),
-            n => digest.update(&chunk[..n]),
-        }
-    }
+    Ok(layout.size() + DIGEST_BYTES)
 }
