@@ -1,8 +1,8 @@
 //! Adding members while the data differs or cannot be compared, on real etcd.
 
 use super::audit::says;
-use super::doctor::{MARK, doctor_until, entry, etcd, filled, has_finding, scans};
-use super::{ctl, ctl_ok, json, quorate_server};
+use super::doctor::{MARK, doctor_until, entry, filled, has_finding, scans};
+use super::{ctl, ctl_ok, json, quorate_server, start_with_stable_leader};
 use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
@@ -63,7 +63,7 @@ fn follow(remedy: &Value, dir: &Path) -> String {
 #[test]
 fn the_only_good_member_is_not_outvoted() {
     let dir = tempfile::tempdir().unwrap();
-    let mut cluster = etcd(Version::V3_6_18, dir.path(), 3);
+    let mut cluster = start_with_stable_leader(&reference(Version::V3_6_18, "etcd"), dir.path());
     let all = format!("--endpoints={}", cluster.client_urls().join(","));
     ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
     ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);
@@ -153,7 +153,7 @@ async fn an_addition_says_that_the_voters_were_not_compared() {
 
 /// Three etcd members, of which `m3` has wrong data and leads. Returns them, their `--endpoints` and their IDs.
 fn wrong_leader(dir: &Path) -> (Cluster, String, [String; 3]) {
-    let mut cluster = etcd(Version::V3_6_18, dir, 3);
+    let mut cluster = start_with_stable_leader(&reference(Version::V3_6_18, "etcd"), dir);
     let all = format!("--endpoints={}", cluster.client_urls().join(","));
     ctl_ok(&[&all, "put", "/marked", str::from_utf8(MARK).unwrap()]);
     ctl_ok(&["--endpoints", &cluster.client_urls()[2], "get", "/marked"]);

@@ -1,7 +1,9 @@
 //! `--dry-run` and `--guarded` against a real three-member cluster.
 
 use super::doctor::{etcd, metric};
-use super::{ctl, ctl_ok, json, start, wait_until_caught_up};
+use super::{
+    ctl, ctl_ok, json, quorate_server, start, start_with_stable_leader, wait_until_caught_up,
+};
 use std::time::{Duration, Instant};
 use testbed::Version;
 
@@ -139,7 +141,7 @@ fn add_when_ready(args: &[&str]) -> String {
 #[test]
 fn guarded_leadership_transfer() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 3);
+    let cluster = start_with_stable_leader(&quorate_server(), dir.path());
     let url = cluster.client_urls()[0].clone();
     let base = ["--endpoints", &url, "--command-timeout", "20s"];
     let status = json(&[&base[..], &["endpoint", "status", "--cluster"]].concat());

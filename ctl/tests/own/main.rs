@@ -36,6 +36,12 @@ fn start(dir: &Path, members: usize) -> Cluster {
     Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
 }
 
+/// Three members that keep their leader even if a loaded host stalls it for longer than the default election timeout.
+fn start_with_stable_leader(program: &Path, dir: &Path) -> Cluster {
+    let extra = &["--election-timeout=3000".to_owned()];
+    Cluster::start(&Plan { program, members: 3, dir, extra }).unwrap()
+}
+
 /// quoratectl under its own name, without the caller's variables.
 fn command(arguments: &[&str]) -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));

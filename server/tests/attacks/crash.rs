@@ -88,8 +88,11 @@ async fn permissions_arrive_with_a_snapshot() {
     }
     check_permissions(&late).await;
     assert_eq!(auth_revision(&late).await, auth_revision(&root).await);
-    let log = fixture.cluster.members[2].process.log_text();
-    assert!(log.contains("applied snapshot"), "{}", fixture.cluster.members[2].process.log_end());
+    let (process, deadline) = (&fixture.cluster.members[2].process, Instant::now() + TIMEOUT);
+    while !process.log_text().contains("applied snapshot") {
+        assert!(Instant::now() < deadline, "{}", process.log_end());
+        tokio::time::sleep(Duration::from_millis(20)).await;
+    }
 }
 
 /// A simple token stays valid after a leader change, unless its user was deleted.

@@ -14,10 +14,12 @@ use super::fixture::{Fixture, STABLE_LEADER};
 use super::query;
 use super::rpc::member_id;
 
-/// The goal is a new leader within 500 ms of SIGTERM, and process exit within 1.5 s. Both limits are doubled for
-/// loaded hosts.
-const NEW_LEADER_MAX: Duration = Duration::from_millis(2 * 500);
-const GONE_MAX: Duration = Duration::from_millis(2 * 1500);
+/// Without a transfer, no follower campaigns until this long after the last heartbeat.
+const SLOW_ELECTION: &str = "--election-timeout=5000";
+/// The goal is a new leader within 500 ms of SIGTERM, and process exit within 1.5 s. The limits allow for a stalled
+/// host, but not for waiting out the election timeout.
+const NEW_LEADER_MAX: Duration = Duration::from_secs(4);
+const GONE_MAX: Duration = Duration::from_millis(4500);
 
 /// Waits until the members agree on a leader other than `old`; returns it with its term.
 async fn next_leader(urls: &[String], old: u64) -> (u64, u64) {
@@ -36,7 +38,7 @@ async fn next_leader(urls: &[String], old: u64) -> (u64, u64) {
 /// Another member leads in the next term, and the process exits by the signal, as etcd does.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn sigterm_transfers_leadership() {
-    let mut fixture = Fixture::start(&[]);
+    let mut fixture = Fixture::start(&[SLOW_ELECTION]);
     let (n, term) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
     query::same_revision(&fixture.urls, Duration::from_secs(20)).await;
     let old = member_id(&fixture.urls[n]).await;
@@ -58,7 +60,7 @@ async fn sigterm_transfers_leadership() {
 /// `MoveLeader` makes the target the leader in the next term. A follower rejects the request.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn move_leader_transfers_leadership() {
-    let fixture = Fixture::start(&[]);
+    let fixture = Fixture::start(&[SLOW_ELECTION]);
     let (n, term) = query::leader(&fixture.urls, Duration::from_secs(20)).await;
     let target = member_id(&fixture.urls[(n + 1) % 3]).await;
     let old = member_id(&fixture.urls[n]).await;

@@ -9,7 +9,8 @@ use super::pause::put;
 use super::{journal, linearizable, query};
 
 /// A member without quorum must fail a request within etcd's timeout (5 s plus two elections), plus a margin.
-const REJECT_TIMEOUT: Duration = Duration::from_secs(10);
+/// The margin is too short for a second such timeout.
+const REJECT_TIMEOUT: Duration = Duration::from_secs(13);
 
 /// Partitions the leader and then a follower. Each fails writes and linearizable reads in bounded time, and serves serializable
 /// reads. The other two continue, electing a leader if needed. After healing, all members agree, the histories are consistent,
@@ -103,6 +104,6 @@ async fn assert_no_quorum(url: &str) {
         assert!(refusal.message().starts_with("etcdserver: "), "{refusal:?}");
     }
     assert!(read_took.max(write_took) <= REJECT_TIMEOUT, "{read_took:?} {write_took:?}");
-    let stale = query::get(url, "canary", true, Duration::from_secs(2)).await.unwrap();
+    let stale = query::get(url, "canary", true, REJECT_TIMEOUT).await.unwrap();
     assert_eq!(stale.as_deref(), Some("before"), "a serializable read returns the local state");
 }

@@ -291,8 +291,9 @@ fn half_open_connections_do_not_block_other_clients() {
         });
         held.is_empty()
     });
-    let log = member.process.log_text();
-    assert!(log.contains("TLS handshake timed out"), "{}", member.process.log_end());
+    until("the timeout is logged", || {
+        member.process.log_text().contains("TLS handshake timed out")
+    });
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     assert!(member.process.is_running() && peak < PEAK_MAX, "{} MiB", peak >> 20);
 }

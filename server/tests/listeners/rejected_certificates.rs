@@ -46,11 +46,11 @@ fn clients_with_bad_certificates_are_rejected() {
         ] {
             let answer = ask(pair);
             assert_ne!(answer.code, 0, "{kind}: {:?} was accepted: {answer:?}", pair.cert);
-            let log = member.process.log_text();
-            let reported = log.lines().any(|line| {
-                line.contains("rejected connection on client endpoint") && line.contains(reason)
+            until(&format!("{kind} logs the rejection: {reason}"), || {
+                member.process.log_text().lines().any(|line| {
+                    line.contains("rejected connection on client endpoint") && line.contains(reason)
+                })
             });
-            assert!(reported, "{kind}: no rejection for {reason:?} in\n{log}");
         }
         ask(&good).assert_success();
     }

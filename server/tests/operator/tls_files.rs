@@ -1,6 +1,6 @@
 //! Certificate files on a file system that hangs.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, single_node_on, until};
+use super::fixture::{Caller, SERVER, TIMEOUT, single_node_on, until, until_logged};
 use std::path::Path;
 use std::process::Command;
 use testbed::{Leaf, Pki, free_ports};
@@ -32,6 +32,6 @@ async fn a_hung_certificate_file_blocks_nothing() {
     }
     let caller = Caller::to(&member.client).await;
     until("a successful write", || async { caller.put("k", "v").await.ok() }).await;
-    assert!(member.process.log_text().contains("reading the TLS files takes too long"));
+    until_logged(&member.process, "reading the TLS files takes too long", 1).await;
     member.process.stop(TIMEOUT).unwrap();
 }

@@ -3,7 +3,6 @@
 use super::client::{StreamingResponse, ask, wait_for_expiry};
 use super::fixture::{SERVER, ours};
 use std::path::Path;
-use std::process::Command;
 use testbed::{Cluster, Plan};
 
 /// The API requires `--enable-v2`, as in etcd since 3.4.
@@ -148,17 +147,20 @@ fn migration_does_not_drop_v2_keys_silently() {
     ask(&etcd.members[0].client_url, "PUT /a < value=1");
     etcd.stop().unwrap();
     let directory = dir.path().join("m1");
-    let start = |flag: &str| {
-        let mut server = Command::new("timeout");
-        server.args(["10", SERVER, flag, "--name=m1"]).arg("--data-dir").arg(&directory);
-        let output = server.output().unwrap();
-        String::from_utf8_lossy(&[output.stdout, output.stderr].concat()).into_owned()
-    };
-    let refused = start("--enable-v2=true");
+    let limit = std::time::Duration::from_secs(60);
+    let process = &mut etcd.members[0].process;
+    process.set_program(Path::new(SERVER));
+    process.start().unwrap();
+    process.wait_ready(limit).unwrap_err();
+    let refused = process.log_text();
     assert!(refused.contains("contains v2 API keys"), "{refused}");
     assert!(
         !directory.join("member.takeover").exists() && directory.join("member/snap/db").exists()
     );
-    let taken = start("--enable-v2=false");
+    process.kill().unwrap();
+    process.add_argument("--enable-v2=false");
+    process.start().unwrap();
+    process.wait_ready(limit).unwrap();
+    let taken = process.log_text();
     assert!(taken.contains("are not migrated") && taken.contains("ready to serve"), "{taken}");
 }

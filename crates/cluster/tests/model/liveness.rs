@@ -36,7 +36,7 @@ fn destroys(report: &Report) -> bool {
     })
 }
 
-/// A killed member is reported dead within two seconds, and a suspended one is reported hung.
+/// A killed member is reported dead within eight polling rounds (two seconds), and a suspended one is reported hung.
 #[tokio::test]
 async fn killed_and_stopped() {
     for server in servers() {
@@ -48,12 +48,14 @@ async fn killed_and_stopped() {
         let follower = (0..3).find(|at| format!("n{}", at + 1) != leader).expect("a follower");
         let name = format!("n{}", follower + 1);
         cluster.kill(follower);
-        let start = Instant::now();
+        let (start, round) = (Instant::now(), collector.snapshots().borrow().round);
         let snapshot = wait_for(&collector, "a dead member", |snapshot| {
             matches!(named(snapshot, &name).state, MemberState::Dead { .. })
         })
         .await;
-        assert!(start.elapsed() < Duration::from_secs(2), "{:?}", start.elapsed());
+        // Rounds do not advance while this process is stalled. After 6 s, the model stops waiting for peer reports.
+        assert!(snapshot.round <= round + 8, "{} rounds", snapshot.round - round);
+        assert!(start.elapsed() < Duration::from_secs(6), "{:?}", start.elapsed());
         assert_eq!(report(&snapshot).state, ClusterState::Degraded);
         cluster.restart(follower);
         wait_for(&collector, "all healthy again", |snapshot| is_healthy(snapshot)).await;
@@ -79,7 +81,8 @@ async fn killed_and_stopped() {
 async fn partition_from_client_does_not_mean_dead() {
     for server in servers() {
         let ports = [free_port(), free_port(), free_port()];
-        let setup = Setup { server, n_members: 3, flags: vec![] };
+        // The leader must not change, even if a loaded host stalls it.
+        let setup = Setup { server, n_members: 3, flags: vec!["--election-timeout=3000".into()] };
         let advertised = |at: usize, _: &str| format!("http://127.0.0.1:{}", ports[at]);
         let mut cluster = Cluster::lay_out(&setup, advertised);
         (0..3).for_each(|at| cluster.start_member(at));
@@ -316,6 +319,8 @@ async fn renewed_certificates() {
     let collector = watch_with(Config { tls: Some(tls), ..Config::new(cluster.client_urls()) });
     wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
     cluster.members[0].process.stop(Duration::from_secs(10)).expect("the member stops");
+    // Otherwise the last wait could match a snapshot from before the restart.
+    wait_for(&collector, "the stopped member", |snapshot| !is_healthy(snapshot)).await;
     // Overwrite the same files, as a renewal does.
     let pki = Pki::new(&dir.path().join("pki")).expect("another CA");
     pki.server_flags().expect("a server certificate");

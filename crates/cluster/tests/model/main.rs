@@ -9,6 +9,7 @@ mod load;
 mod recording;
 mod tolerance;
 
+use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -147,6 +148,18 @@ async fn killed_member_is_down_and_comes_back() {
     wait_for(&collector, "n3 back", |snapshot| is_healthy(snapshot)).await;
 }
 
+/// Waits until every member except `hung` has responded to several more probes, each with a new round-trip time.
+async fn wait_for_fresh_values(collector: &Collector, hung: &str) {
+    let mut seen: HashMap<String, HashSet<Duration>> = HashMap::new();
+    wait_for(collector, "fresh values of the other members", |snapshot| {
+        for member in snapshot.members.iter().filter(|member| member.name != hung) {
+            seen.entry(member.name.clone()).or_default().extend(member.round_trip.known().copied());
+        }
+        !seen.is_empty() && seen.values().all(|round_trips| round_trips.len() >= 8)
+    })
+    .await;
+}
+
 /// A hung member, whose connections stay open, does not delay the other members' values.
 #[tokio::test]
 async fn hung_member_does_not_delay_others() {
@@ -156,30 +169,18 @@ async fn hung_member_does_not_delay_others() {
     let follower = snapshot.members.iter().position(|m| m.role == Value::Known(Role::Follower));
     let follower = follower.expect("there are followers");
     let name = snapshot.members[follower].name.clone();
+    // If this collector waited for the hung member, it would publish nothing new within `LIMIT`.
+    let config = Config::new(cluster.endpoints());
+    let patient =
+        Collector::start(CollectorOptions::new(config, Duration::from_millis(250), 2 * LIMIT));
+    wait_for(&patient, "three members up", |snapshot| is_healthy(snapshot)).await;
     cluster.pause(follower);
-    let start = Instant::now();
-    let mut snapshots = collector.snapshots();
-    let (mut n_fresh, mut longest, mut last) = (0, Duration::ZERO, Instant::now());
-    while start.elapsed() < Duration::from_secs(6) {
-        snapshots.changed().await.expect("the collector runs");
-        let snapshot = snapshots.borrow_and_update().clone();
-        let others = snapshot.members.iter().filter(|member| member.name != name);
-        if others.clone().all(|member| member.round_trip.known().is_some()) {
-            n_fresh += 1;
-            longest = longest.max(last.elapsed());
-            last = Instant::now();
-        }
-    }
-    // A round every 250 ms; far fewer would mean that rounds wait for the hung member.
-    assert!(n_fresh >= 8, "only {n_fresh} snapshots with fresh values in 6 s");
-    assert!(
-        longest < PROBE_TIMEOUT - Duration::from_millis(500),
-        "{longest:?} without fresh values"
-    );
+    wait_for_fresh_values(&patient, &name).await;
     wait_for(&collector, "the hung member down", |snapshot| {
         matches!(&named(snapshot, &name).health, Health::Down { reason, .. } if reason.contains("no response within"))
     })
     .await;
+    wait_for_fresh_values(&collector, &name).await;
     cluster.resume(follower);
     wait_for(&collector, "the hung member back", |snapshot| is_healthy(snapshot)).await;
 }

@@ -13,7 +13,8 @@ use super::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_defragmentation_under_load() {
     for server in both() {
-        let cluster = start(&server, 3, &[]);
+        // An unplanned election would fail writes and change the order of the steps.
+        let cluster = start(&server, 3, &["--election-timeout=3000"]);
         let client = client(&cluster).await;
         let snapshot = settled(&client).await;
         let leader = snapshot.leader_member().expect("a leader").name.clone();

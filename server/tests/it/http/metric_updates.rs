@@ -393,7 +393,7 @@ fn peer_activity_updates_its_metrics() {
 #[test]
 fn slow_applies_are_counted_and_logged() {
     let dir = tempfile::tempdir().unwrap();
-    let cluster = start(dir.path(), 1, &["--warning-apply-duration=1ns"]);
+    let mut cluster = start(dir.path(), 1, &["--warning-apply-duration=1ns"]);
     let url = &cluster.members[0].client_url;
     let put = r#"{"key":"a2V5","value":"c2VjcmV0"}"#;
     check(url, "put", || ok(url, "/v3/kv/put", put), &[("etcd_server_slow_apply_total", &[], 1.0)]);
@@ -403,6 +403,8 @@ fn slow_applies_are_counted_and_logged() {
         || ok(url, "/v3/kv/range", r#"{"key":"a2V5"}"#),
         &[("etcd_server_slow_apply_total", &[], 1.0)],
     );
+    // A line can be written after the response. A clean shutdown flushes the log.
+    cluster.stop().unwrap();
     let log = std::fs::read_to_string(cluster.members[0].process.log.clone()).unwrap();
     assert!(log.contains("apply request took too long"));
     assert!(!log.contains("secret") && !log.contains("c2VjcmV0"));
