@@ -59,6 +59,17 @@ func (w *workload) perform(r request) (s sample, err error) {
 		return w.prepareCrash(r.Count)
 	case "await-read":
 		return sample{}, w.awaitRead(r.Member)
+	case "start-writes":
+		return sample{}, w.startWrites(r.Rate)
+	case "stop-writes":
+		return w.writer.finish()
+	case "re-add":
+		return sample{}, w.reAdd(r.Member)
+	case "await-catch-up":
+		return w.awaitCatchUp(r.Member)
+	case "find-follower":
+		s.Follower, err = w.follower()
+		return s, err
 	}
 	return sample{}, errors.New("unknown action")
 }

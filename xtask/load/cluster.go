@@ -17,6 +17,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/backoff"
 )
 
 // timeout bounds every request and every wait. A compaction of several gigabytes must fit.
@@ -32,6 +33,8 @@ type member struct {
 	pid      int
 	dataDir  string
 	client   *clientv3.Client
+	// Between reAdd and awaitCatchUp.
+	isJoining bool
 }
 
 type cluster struct {
@@ -53,7 +56,7 @@ func connect(config clusterConfig) (c *cluster, err error) {
 		if m.pid, err = strconv.Atoi(config.pids[n]); err != nil {
 			return nil, err
 		}
-		if m.client, err = c.dial(endpoint); err != nil {
+		if m.client, err = c.dial([]string{endpoint}); err != nil {
 			return nil, err
 		}
 		c.members = append(c.members, m)
@@ -61,11 +64,17 @@ func connect(config clusterConfig) (c *cluster, err error) {
 	return c, nil
 }
 
-// dial opens a new connection to one member. Retries are disabled, because they would hide errors.
-func (c *cluster) dial(endpoint string, options ...grpc.DialOption) (*clientv3.Client, error) {
+// dial opens a new connection to each endpoint. Retries are disabled, because they would hide errors.
+func (c *cluster) dial(endpoints []string, options ...grpc.DialOption) (*clientv3.Client, error) {
 	return clientv3.New(clientv3.Config{
-		Endpoints: []string{endpoint}, TLS: c.tls, Logger: zap.NewNop(), MaxUnaryRetries: 1, DialOptions: options,
+		Endpoints: endpoints, TLS: c.tls, Logger: zap.NewNop(), MaxUnaryRetries: 1, DialOptions: options,
 	})
+}
+
+// dialEagerly is for members that restart. gRPC's default backoff starts at one second, which would dominate the result.
+func (c *cluster) dialEagerly(endpoints ...string) (*clientv3.Client, error) {
+	reconnect := backoff.Config{BaseDelay: retryInterval, MaxDelay: retryInterval, Multiplier: 1}
+	return c.dial(endpoints, grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: timeout}))
 }
 
 // client spreads consecutive requests over the members.
@@ -117,28 +126,34 @@ func (c *cluster) databaseBytes() (largest int64, err error) {
 }
 
 // metricSum adds up these metrics of one member. A missing metric is an error.
-func (c *cluster) metricSum(m member, names ...string) (sum float64, err error) {
+func (c *cluster) metricSum(m member, names ...string) (float64, error) {
+	sum, found, err := c.readMetrics(m, names...)
+	if err == nil && found != len(names) {
+		err = fmt.Errorf("%s/metrics lacks one of %v", m.endpoint, names)
+	}
+	return sum, err
+}
+
+// readMetrics adds up and counts the series with these names, whatever their labels.
+func (c *cluster) readMetrics(m member, names ...string) (sum float64, found int, err error) {
 	response, err := c.http.Get(m.endpoint + "/metrics")
 	if err != nil {
-		return 0, err
+		return 0, 0, err
 	}
 	defer response.Body.Close()
-	found := 0
 	lines := bufio.NewScanner(response.Body)
 	for lines.Scan() {
-		if name, text, _ := strings.Cut(lines.Text(), " "); slices.Contains(names, name) {
+		series, text, _ := strings.Cut(lines.Text(), " ")
+		if name, _, _ := strings.Cut(series, "{"); slices.Contains(names, name) {
 			value, err := strconv.ParseFloat(text, 64)
 			if err != nil {
-				return 0, err
+				return 0, 0, err
 			}
 			sum += value
 			found++
 		}
 	}
-	if found != len(names) {
-		return 0, errors.Join(fmt.Errorf("%s/metrics lacks one of %v", m.endpoint, names), lines.Err())
-	}
-	return sum, nil
+	return sum, found, lines.Err()
 }
 
 // poll calls isDone until it returns true or fails.

@@ -20,6 +20,9 @@ type sample struct {
 	DatabaseBytes int64   `json:"database_bytes"`
 	SlowestGetMs  float64 `json:"slowest_get_ms"`
 	SlowestPutMs  float64 `json:"slowest_put_ms"`
+	LongestGapMs  float64 `json:"longest_gap_ms"`
+	FailedPuts    float64 `json:"failed_puts"`
+	Snapshots     float64 `json:"snapshots"`
 	Follower      int     `json:"follower"`
 }
 

@@ -49,6 +49,7 @@ type workload struct {
 	baseRevision int64
 	compactions  int
 	watchers     []*watcher
+	writer       *writer
 	// The state of the workloads that do not use objects.
 	smallKeys int
 	apiServer *apiServer

@@ -5,9 +5,6 @@ import (
 	"context"
 	"fmt"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/backoff"
 )
 
 const retryInterval = 10 * time.Millisecond
@@ -27,9 +24,7 @@ func (w *workload) prepareCrash(updates int) (s sample, err error) {
 
 // awaitRead waits until a member serves a linearizable read, and checks that it has every acknowledged write.
 func (w *workload) awaitRead(member int) error {
-	// gRPC's default backoff starts at one second, which would dominate the result.
-	reconnect := backoff.Config{BaseDelay: retryInterval, MaxDelay: retryInterval, Multiplier: 1}
-	client, err := w.dial(w.members[member].endpoint, grpc.WithConnectParams(grpc.ConnectParams{Backoff: reconnect, MinConnectTimeout: timeout}))
+	client, err := w.dialEagerly(w.members[member].endpoint)
 	if err != nil {
 		return err
 	}

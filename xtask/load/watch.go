@@ -25,7 +25,7 @@ func (w *workload) startWatchers() error {
 	}
 	w.baseRevision = response.Header.Revision
 	for _, m := range w.members {
-		client, err := w.dial(m.endpoint)
+		client, err := w.dial([]string{m.endpoint})
 		if err != nil {
 			return err
 		}

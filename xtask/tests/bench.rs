@@ -46,6 +46,20 @@ fn the_default_phases_are_measured() {
 
 #[test]
 #[ignore = "a benchmark"]
+fn members_are_replaced_and_restarted_under_load() {
+    let medians = bench(&[
+        "--only=replace,rolling-restart",
+        "--maintenance-rate=50",
+        "--server-flag=--snapshot-count=100",
+        "--server-flag=--snapshot-catchup-entries=100",
+    ]);
+    assert!(value(&medians, "replace", "snapshots") >= 1.0);
+    assert!(value(&medians, "rolling-restart", "throughput") > 0.0);
+    assert!(value(&medians, "rolling-restart", "longest_gap") > 0.0);
+}
+
+#[test]
+#[ignore = "a benchmark"]
 fn the_api_server_phases_are_measured() {
     let medians = bench(&["--only=api-create,api-list"]);
     assert!(value(&medians, "api-create", "syncs") > 0.0);

@@ -97,7 +97,7 @@ async fn measure(options: &Options, server: &Server) -> Result<()> {
     if options.selects(Step::Baseline) {
         let puts = Puts::start(&urls).await?;
         tokio::time::sleep(QUIET).await;
-        println!("  baseline single-client put p99: {}", millis(puts.stop().await?));
+        println!("  baseline with a single client: {}", puts.stop().await?);
     } else {
         tokio::time::sleep(SETTLE).await;
     }
@@ -232,23 +232,25 @@ impl Puts {
         Ok(Self { is_over, task })
     }
 
-    /// Returns the p99 latency in microseconds.
-    async fn stop(self) -> Result<u64> {
+    /// Summarises the latencies. A backup lasts only a few hundred puts, so the p99 alone says little.
+    async fn stop(self) -> Result<String> {
         self.is_over.store(true, Ordering::Relaxed);
-        Ok(self.task.await??.percentile(0.99))
+        let latencies = self.task.await??;
+        let [p90, p99, slowest] = [0.9, 0.99, 1.0].map(|share| millis(latencies.percentile(share)));
+        Ok(format!("put p99 {p99} (p90 {p90}, slowest {slowest}, {} puts)", latencies.count()))
     }
 }
 
 struct Cost {
     took: Duration,
     peak_rss_bytes: u64,
-    put_p99_us: Option<u64>,
+    puts: Option<String>,
 }
 
 impl Cost {
     fn shown(&self, size: u64) -> String {
         let (seconds, mib) = (self.took.as_secs_f64(), size as f64 / (1 << 20) as f64);
-        let puts = self.put_p99_us.map(|p99| format!(", put p99 {}", millis(p99)));
+        let puts = self.puts.as_ref().map(|puts| format!(", {puts}"));
         let memory = self.peak_rss_bytes >> 20;
         let rate = mib / seconds;
         format!(
@@ -261,7 +263,7 @@ impl Cost {
 async fn with_puts(urls: &[String], dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
     let puts = Puts::start(urls).await?;
     let cost = tokio::task::block_in_place(|| timed(dir, program, args))?;
-    Ok(Cost { put_p99_us: Some(puts.stop().await?), ..cost })
+    Ok(Cost { puts: Some(puts.stop().await?), ..cost })
 }
 
 fn timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
@@ -276,7 +278,7 @@ fn timed(dir: &Path, program: &Path, args: &[String]) -> Result<Cost> {
     }
     let took = start.elapsed();
     ensure!(process.wait()?.success(), "{}\n{}", program.display(), process.log_end());
-    Ok(Cost { took, peak_rss_bytes: usage.peak_rss_bytes, put_p99_us: None })
+    Ok(Cost { took, peak_rss_bytes: usage.peak_rss_bytes, puts: None })
 }
 
 /// Times a recovery from a killed member's data directory, up to the first successful write.

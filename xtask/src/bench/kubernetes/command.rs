@@ -10,7 +10,7 @@ use testbed::Client;
 use super::options::Options;
 use super::report::Report;
 use super::round::Round;
-use super::{api_server, objects, scattered, slow_disk};
+use super::{api_server, maintenance, objects, scattered, slow_disk};
 use crate::bench::servers::in_order;
 use crate::{clients, repo};
 
@@ -29,7 +29,9 @@ pub fn run(options: &Options) -> Result<()> {
         for server in in_order(&servers, number) {
             let report = &mut report;
             let mut round = Round { options, generator, server, number, report, is_interrupted };
-            for workload in [objects::run, scattered::run, slow_disk::run, api_server::run] {
+            for workload in
+                [objects::run, maintenance::run, scattered::run, slow_disk::run, api_server::run]
+            {
                 workload(&mut round).with_context(|| round.to_string())?;
             }
         }

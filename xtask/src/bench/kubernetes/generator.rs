@@ -29,6 +29,11 @@ pub enum Action {
     ApiList { count: u32 },
     PrepareCrash { count: u32 },
     AwaitRead { member: usize },
+    StartWrites { rate: u32 },
+    StopWrites,
+    ReAdd { member: usize },
+    AwaitCatchUp { member: usize },
+    FindFollower,
 }
 
 /// The process is killed on drop.

@@ -23,6 +23,9 @@ pub enum Metric {
     DatabaseSize,
     SlowestGet,
     SlowestPut,
+    LongestGap,
+    FailedPuts,
+    Snapshots,
 }
 
 use Metric::*;
@@ -32,6 +35,7 @@ impl Metric {
     pub fn of(phase: Phase) -> Vec<Self> {
         const REQUESTS: &[Metric] = &[Throughput, P50, P99, Cpu];
         const DISK: &[Metric] = &[Written, Syncs, DeviceWritten, DeviceWrites, DeviceFlushes];
+        const AVAILABILITY: &[Metric] = &[Throughput, LongestGap, SlowestPut, FailedPuts];
         let groups: &[&[Self]] = match phase {
             Phase::Create | Phase::Update | Phase::Steady | Phase::Churn => {
                 &[REQUESTS, DISK, &[DatabaseSize]]
@@ -44,6 +48,8 @@ impl Metric {
             Phase::Idle => &[&[Cpu], DISK],
             Phase::Snapshot => &[&[Seconds, Cpu, Read, DatabaseSize]],
             Phase::Restart => &[&[Seconds, Cpu]],
+            Phase::Replace => &[&[Seconds, Snapshots], AVAILABILITY],
+            Phase::RollingRestart => &[AVAILABILITY],
         };
         [groups.concat(), vec![PeakRss]].concat()
     }
@@ -66,6 +72,9 @@ impl Metric {
             DatabaseSize => ("dbSize", "MB"),
             SlowestGet => ("slowest get", "ms"),
             SlowestPut => ("slowest put", "ms"),
+            LongestGap => ("longest write gap", "ms"),
+            FailedPuts => ("failed puts", "in total"),
+            Snapshots => ("snapshots sent", "in total"),
         }
     }
 
@@ -87,6 +96,9 @@ impl Metric {
             DatabaseSize => sample.database_bytes / 1e6,
             SlowestGet => sample.slowest_get_ms,
             SlowestPut => sample.slowest_put_ms,
+            LongestGap => sample.longest_gap_ms,
+            FailedPuts => sample.failed_puts,
+            Snapshots => sample.snapshots,
         }
     }
 

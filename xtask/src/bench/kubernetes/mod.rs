@@ -8,6 +8,7 @@ mod command;
 mod deployment;
 mod disk;
 mod generator;
+mod maintenance;
 mod metric;
 mod objects;
 mod options;

@@ -15,7 +15,7 @@ pub struct Options {
     /// Report only these phases
     #[arg(long, value_delimiter = ',')]
     only: Vec<Phase>,
-    /// Also run the slow disk and API server phases, and churn with any number of objects
+    /// Also run the replace, rolling restart, slow disk and API server phases, and churn with any number of objects
     #[arg(long, conflicts_with = "only")]
     all: bool,
     /// Number of objects of 2 to 10 kB. Above the default, churn is skipped unless it is requested
@@ -30,6 +30,9 @@ pub struct Options {
     /// Updates per second in the steady phase
     #[arg(long, default_value_t = 200, value_parser = value_parser!(u32).range(1..))]
     pub rate: u32,
+    /// Puts per second while members are replaced or restarted
+    #[arg(long, default_value_t = 1_000, value_parser = value_parser!(u32).range(1..))]
+    pub maintenance_rate: u32,
     /// Duration of the steady phase. The idle phase takes half as long, and each rate on the slow disk a third
     #[arg(long, default_value_t = 12, value_parser = value_parser!(u32).range(1..))]
     pub seconds: u32,
@@ -62,6 +65,7 @@ impl Options {
         }
         match phase {
             Phase::SlowDisk | Phase::ApiCreate | Phase::ApiList => self.all,
+            Phase::Replace | Phase::RollingRestart => self.all,
             Phase::Churn => self.all || self.objects <= STANDARD_OBJECTS,
             _ => true,
         }

@@ -28,6 +28,10 @@ pub enum Phase {
     Idle,
     /// Kill a follower with SIGKILL, and restart it until it serves a linearizable read
     Restart,
+    /// Replace a follower with an empty member under load, until that has caught up
+    Replace,
+    /// Restart each member in turn with SIGTERM, under load
+    RollingRestart,
     /// Read ranges of 1,000 small keys that were written in random order. One member, no TLS
     Scattered,
     /// Find the highest update rate within `--p99-limit` on slow disks. Needs root
@@ -44,6 +48,7 @@ impl Phase {
         match self {
             Self::Create | Self::ApiCreate => "create",
             Self::Update | Self::Steady | Self::Churn | Self::SlowDisk => "update",
+            Self::Replace | Self::RollingRestart => "put",
             Self::List | Self::ApiList => "listed object",
             Self::KeysOnly => "listed key",
             Self::Compact => "removed revision",

@@ -24,7 +24,12 @@ pub struct Sample {
     pub database_bytes: f64,
     pub slowest_get_ms: f64,
     pub slowest_put_ms: f64,
-    /// The member to kill after [`Action::PrepareCrash`](super::generator::Action::PrepareCrash).
+    /// The longest time in which no put was acknowledged.
+    pub longest_gap_ms: f64,
+    pub failed_puts: f64,
+    /// Snapshots that members sent to each other, including failed transfers.
+    pub snapshots: f64,
+    /// The member to kill, after `PrepareCrash` or `FindFollower`.
     #[serde(skip_serializing)]
     pub follower: usize,
 }

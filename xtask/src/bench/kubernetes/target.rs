@@ -28,7 +28,10 @@ impl Target {
             (Metric::Cpu, Compact | Idle) | (Metric::PeakRss, _) => Self::RatioAtMost(0.5),
             (Metric::Throughput, SlowDisk) => Self::RatioAtLeast(2.0),
             (Metric::Seconds, Snapshot) => Self::RatioAtMost(0.8),
-            (Metric::Seconds, Restart) => Self::RatioAtMost(1.0),
+            (Metric::Seconds, Restart | Replace) | (Metric::LongestGap, RollingRestart) => {
+                Self::RatioAtMost(1.0)
+            }
+            (Metric::Snapshots, Replace) => Self::AtMost(1.0),
             (Metric::SlowestGet | Metric::SlowestPut, Compact) => Self::AtMost(100.0),
             _ => return None,
         })
