@@ -20,7 +20,7 @@ use super::layer::{Layer, Lookup};
 use super::rewrite::CatchUp;
 use super::view::PinnedView;
 use super::{
-    AppliedMark, BackendOptions, Batch, EngineError, Keyspace, StorageError, SyncedLog,
+    AppliedMark, BackendOptions, Batch, EngineError, Keyspace, Sizes, StorageError, SyncedLog,
     ValueLayout, View, mark,
 };
 use arc_swap::ArcSwap;
@@ -34,32 +34,6 @@ use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock};
 use tokio::sync::watch;
-
-/// Sizes of the state on disk, in bytes.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Sizes {
-    /// Size of the database, including free pages (etcd's `dbSize`).
-    pub total_bytes: u64,
-    /// Size of the live rows (etcd's `dbSizeInUse`).
-    pub in_use_bytes: u64,
-}
-
-/// The size that an engine's file can reach while nearly empty, from preallocated pages and working space.
-const FILE_FLOOR_BYTES: u64 = 2 * 1024 * 1024;
-
-impl Sizes {
-    /// The size that counts against the quota: the whole file including free pages, as in etcd. While the file is no
-    /// larger than [`FILE_FLOOR_BYTES`], only the live rows count, so that very small quotas also work.
-    pub fn quota_bytes(&self) -> u64 {
-        if self.total_bytes > FILE_FLOOR_BYTES { self.total_bytes } else { self.in_use_bytes }
-    }
-
-    /// The in-use size to report. Before the first flush the file holds only the engine's own pages. They are reported
-    /// as in use, because etcd never reports 0.
-    pub fn reported_in_use_bytes(&self) -> u64 {
-        if self.in_use_bytes == 0 { self.total_bytes } else { self.in_use_bytes }
-    }
-}
 
 /// A member's persistent state: an in-memory write buffer in front of a storage engine.
 pub struct Backend {
@@ -118,8 +92,7 @@ pub(super) struct Shared {
     pub(super) fatal: FatalErrors,
     poison: OnceLock<Arc<str>>,
     is_closed: AtomicBool,
-    total_bytes: AtomicU64,
-    in_use_bytes: AtomicU64,
+    sizes: ArcSwap<Sizes>,
     /// Locks out other processes. Released last.
     _lock: Option<std::fs::File>,
 }
@@ -143,7 +116,7 @@ impl Backend {
         let engine = generation.engine.latest().map_err(failed)?;
         let applied = mark::read(&*engine).map_err(failed)?;
         let synced_log = Arc::new(SyncedLog::open(&*engine).map_err(failed)?);
-        let sizes = generation.engine.sizes();
+        let sizes = generation.sizes();
         let layers = Layers {
             newest: Arc::default(),
             frozen: None,
@@ -173,8 +146,7 @@ impl Backend {
             synced_log,
             poison: OnceLock::new(),
             is_closed: AtomicBool::new(false),
-            total_bytes: AtomicU64::new(sizes.total),
-            in_use_bytes: AtomicU64::new(sizes.in_use),
+            sizes: ArcSwap::from_pointee(sizes),
             _lock: lock,
         });
         let flusher = flusher::spawn(shared.clone())
@@ -326,10 +298,7 @@ impl Backend {
 
     /// Sizes after the last flush. Cheap enough for every request.
     pub fn sizes(&self) -> Sizes {
-        Sizes {
-            total_bytes: self.shared.total_bytes.load(Ordering::Relaxed),
-            in_use_bytes: self.shared.in_use_bytes.load(Ordering::Relaxed),
-        }
+        **self.shared.sizes.load()
     }
 
     /// The layout of the live database.
@@ -454,8 +423,6 @@ impl Shared {
 
     /// Publishes the sizes of the live generation.
     pub(super) fn publish_sizes(&self, generation: &Generation) {
-        let sizes = generation.engine.sizes();
-        self.total_bytes.store(sizes.total, Ordering::Relaxed);
-        self.in_use_bytes.store(sizes.in_use, Ordering::Relaxed);
+        self.sizes.store(Arc::new(generation.sizes()));
     }
 }

@@ -1,10 +1,11 @@
 //! Bulk-loads a new database that is not in use yet. One commit is written while the rows for the next are read.
 //! [`super::rewrite`] then makes the database live.
 
-use super::backend::{Shared, Sizes};
+use super::backend::Shared;
 use super::engine::{Change, Durability};
 use super::generation::{self, Generation};
-use super::{EngineError, StorageError};
+use super::sizes::Baseline;
+use super::{EngineError, Sizes, StorageError};
 use quorate_threads::JoinHandle;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -54,13 +55,18 @@ impl BulkLoad {
     /// Makes all added changes durable.
     pub(super) fn sync(&mut self) -> Result<(), StorageError> {
         self.begin_commit(Durability::Synced)?;
-        self.end_commit()
+        self.end_commit()?;
+        let generation = self.generation.as_mut().expect("taken only when the load ends");
+        let sizes = generation.engine.sizes();
+        // A compaction during the load leaves free space, so the total belongs to the largest estimate.
+        let packed = sizes.packed.max(generation.baseline.packed);
+        generation.baseline = Baseline { packed, total: sizes.total };
+        Ok(())
     }
 
     /// The sizes as of the last [`BulkLoad::sync`].
     pub(super) fn sizes(&self) -> Sizes {
-        let sizes = self.generation().engine.sizes();
-        Sizes { total_bytes: sizes.total, in_use_bytes: sizes.in_use }
+        self.generation().sizes()
     }
 
     /// Prepares the loaded and synced database to become the live one, and returns its generation number.
@@ -68,8 +74,8 @@ impl BulkLoad {
         // Commit once more: if the last commit is damaged, redb falls back to the previous one, which must not be an
         // empty database.
         self.sync()?;
-        let number = self.generation().number;
-        generation::stage_current(&self.shared.path, &self.shared.options, number)?;
+        let &Generation { number, baseline, .. } = self.generation();
+        generation::stage_current(&self.shared.path, &self.shared.options, number, baseline)?;
         Ok(number)
     }
 

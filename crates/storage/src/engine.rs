@@ -43,10 +43,12 @@ pub enum Durability {
 /// Sizes of a database, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct EngineSizes {
-    /// Disk space used by the files.
+    /// The part of the files that has been written. It does not depend on how the file system stores them.
     pub total: u64,
     /// Keys and values of live rows.
-    pub in_use: u64,
+    pub data: u64,
+    /// An estimate of `total` for a new database with the same rows.
+    pub packed: u64,
 }
 
 /// Receives rows in ascending key order until it returns `Break`.

@@ -11,6 +11,7 @@ use super::engine::Engine;
 use super::fault_engine::FaultEngine;
 use super::memory_engine::MemoryEngine;
 use super::redb_engine::{RedbEngine, RedbOptions};
+use super::sizes::{Baseline, Sizes};
 use super::sled_engine::{SledEngine, SledOptions};
 use super::value_log::ValueLogEngine;
 use super::{BackendOptions, EngineError, EngineKind, StorageError, SyncPolicy, ValueLayout};
@@ -44,7 +45,21 @@ pub(super) struct Generation {
     // Declared before `files`, so that the engine closes them before they are removed.
     pub(super) engine: Arc<dyn Engine>,
     pub(super) number: u64,
+    pub(super) baseline: Baseline,
     pub(super) files: Arc<GenerationFiles>,
+}
+
+impl Generation {
+    pub(super) fn sizes(&self) -> Sizes {
+        Sizes::new(self.engine.sizes(), self.baseline)
+    }
+}
+
+/// The contents of `CURRENT`.
+struct Pointer {
+    engine: String,
+    number: u64,
+    baseline: Baseline,
 }
 
 /// The files of a generation. Each view holds a reference, so that the files are not removed while a view uses them.
@@ -81,14 +96,14 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
     if options.engine == EngineKind::Memory {
         return create(directory, options, 1, ValueLayout::default());
     }
-    let number = match read_current(directory, options)? {
-        Some(number) => number,
+    let (number, baseline) = match read_current(directory, options)? {
+        Some(pointer) => (pointer.number, pointer.baseline),
         None => {
             require_empty(directory, options)?;
             // Write `CURRENT` before creating any database. A directory with databases but no `CURRENT` can then only
             // mean that the file was lost, so its databases are never mistaken for leftovers of a crash and removed.
             make_current(directory, options, NO_GENERATION)?;
-            NO_GENERATION
+            (NO_GENERATION, Baseline::default())
         }
     };
     let path = database_path(directory, options.engine, number);
@@ -106,7 +121,7 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
     }
     let engine = catch_panic(|| open_engine(&path, options))
         .map_err(|error| StorageError::engine("open", path.clone(), error))?;
-    Ok(generation(engine, number, path, options))
+    Ok(Generation { baseline, ..generation(engine, number, path, options) })
 }
 
 /// Creates the directory if necessary, and locks out other processes until the returned file is dropped.
@@ -202,7 +217,7 @@ fn generation(
     };
     let is_superseded = AtomicBool::new(false);
     let files = Arc::new(GenerationFiles { path, is_superseded, options: options.clone() });
-    Generation { engine, number, files }
+    Generation { engine, number, baseline: Baseline::default(), files }
 }
 
 /// Makes a generation live: stages a new `CURRENT`, then renames it over the old one. The rename is the commit point.
@@ -211,7 +226,7 @@ pub(super) fn make_current(
     options: &BackendOptions,
     number: u64,
 ) -> Result<(), StorageError> {
-    stage_current(directory, options, number)?;
+    stage_current(directory, options, number, Baseline::default())?;
     switch_current(directory, options)
 }
 
@@ -220,11 +235,14 @@ pub(super) fn stage_current(
     directory: &Path,
     options: &BackendOptions,
     number: u64,
+    baseline: Baseline,
 ) -> Result<(), StorageError> {
     if options.engine == EngineKind::Memory {
         return Ok(());
     }
-    let body = format!("{HEADER}\nengine {}\ngeneration {number}\n", options.engine);
+    let (engine, Baseline { packed, total }) = (options.engine, baseline);
+    let body =
+        format!("{HEADER}\nengine {engine}\ngeneration {number}\nbaseline {packed} {total}\n");
     let text = format!("{body}crc32c {:08x}\n", crc32c::crc32c(body.as_bytes()));
     let write = || -> std::io::Result<()> {
         let disk = &options.disk;
@@ -268,7 +286,7 @@ pub(super) fn switch_current(
 /// # Errors
 /// The directory was not written by Quorate, was written by a newer version, or is damaged.
 pub fn engine_of(directory: &Path) -> Result<Option<EngineKind>, StorageError> {
-    let Some((engine, _)) = read_text(directory, &BackendOptions::default())? else {
+    let Some(Pointer { engine, .. }) = read_text(directory, &BackendOptions::default())? else {
         return Ok(None);
     };
     let found = engine.parse::<EngineKind>();
@@ -289,9 +307,13 @@ pub(super) fn sole_generation(directory: &Path) -> Option<(EngineKind, u64)> {
     databases.next().filter(|_| databases.next().is_none())
 }
 
-/// The number of the live generation; `None` if the directory holds no state.
-fn read_current(directory: &Path, options: &BackendOptions) -> Result<Option<u64>, StorageError> {
-    let Some((engine, number)) = read_text(directory, options)? else { return Ok(None) };
+/// The live generation; `None` if the directory holds no state.
+fn read_current(
+    directory: &Path,
+    options: &BackendOptions,
+) -> Result<Option<Pointer>, StorageError> {
+    let Some(pointer) = read_text(directory, options)? else { return Ok(None) };
+    let engine = &pointer.engine;
     if engine != options.engine.name() {
         return Err(StorageError::Refused {
             path: directory.join(CURRENT),
@@ -300,14 +322,11 @@ fn read_current(directory: &Path, options: &BackendOptions) -> Result<Option<u64
                      again with an empty data directory",
         });
     }
-    Ok(Some(number))
+    Ok(Some(pointer))
 }
 
-/// The engine and generation named in `CURRENT`; `None` if the file does not exist.
-fn read_text(
-    directory: &Path,
-    options: &BackendOptions,
-) -> Result<Option<(String, u64)>, StorageError> {
+/// Reads `CURRENT`; `None` if the file does not exist.
+fn read_text(directory: &Path, options: &BackendOptions) -> Result<Option<Pointer>, StorageError> {
     let path = directory.join(CURRENT);
     if !options.disk.exists(&path) {
         return Ok(None);
@@ -342,12 +361,11 @@ fn read_text(
             "Remove the member and add it again with an empty data directory",
         )
     };
-    let (engine, number) = parse_current(&text).ok_or_else(damaged)?;
-    Ok(Some((engine.to_owned(), number)))
+    parse_current(&text).map(Some).ok_or_else(damaged)
 }
 
-/// Parses the engine and generation. Returns `None` if the text is malformed or its checksum is wrong.
-fn parse_current(text: &str) -> Option<(&str, u64)> {
+/// Returns `None` if the text is malformed or its checksum is wrong.
+fn parse_current(text: &str) -> Option<Pointer> {
     let (body, checksum) = text.split_at(text.find("crc32c ")?);
     let checksum = checksum.strip_prefix("crc32c ")?.trim_end();
     if u32::from_str_radix(checksum, 16).ok()? != crc32c::crc32c(body.as_bytes()) {
@@ -356,7 +374,15 @@ fn parse_current(text: &str) -> Option<(&str, u64)> {
     let mut lines = body.lines().skip(1);
     let engine = lines.next()?.strip_prefix("engine ")?;
     let number = lines.next()?.strip_prefix("generation ")?.parse().ok()?;
-    Some((engine, number))
+    // Earlier releases neither write nor read this line.
+    let baseline = match lines.next().and_then(|line| line.strip_prefix("baseline ")) {
+        Some(sizes) => {
+            let (packed, total) = sizes.split_once(' ')?;
+            Baseline { packed: packed.parse().ok()?, total: total.parse().ok()? }
+        }
+        None => Baseline::default(),
+    };
+    Some(Pointer { engine: engine.to_owned(), number, baseline })
 }
 
 /// Removes databases left by a crash: ones that never became live, and ones that were superseded.

@@ -7,6 +7,8 @@
 const PAGE: usize = 4096;
 /// Overhead of a page that holds a single row, in bytes.
 const PAGE_OVERHEAD: usize = 12;
+/// The part of that overhead that each further row in the page adds.
+const ROW_OVERHEAD: usize = 8;
 /// At most `1 / SPARE` of a value's size may be wasted. Some waste is allowed, because each extra piece costs an extra row.
 const SPARE: usize = 16;
 
@@ -20,6 +22,24 @@ pub(super) fn next_piece(key: usize, rest: usize, value: usize) -> usize {
     }
     let filled = (room / 2 * PAGE).checked_sub(PAGE_OVERHEAD + key);
     filled.filter(|piece| *piece > 0).unwrap_or(rest)
+}
+
+/// About how many bytes a row takes in addition to its key and value, among rows of the same size.
+pub(super) fn padding(key: usize, value: usize) -> usize {
+    let row = ROW_OVERHEAD + key + value;
+    let rows_per_page = (PAGE + ROW_OVERHEAD - PAGE_OVERHEAD) / row;
+    if let Some(share) = PAGE.checked_div(rows_per_page) {
+        return share - key - value;
+    }
+    let (mut rest, mut pages) = (value, 0);
+    loop {
+        let piece = next_piece(key, rest, value);
+        pages += (PAGE_OVERHEAD + key + piece).div_ceil(PAGE).next_power_of_two();
+        rest -= piece;
+        if rest == 0 {
+            return pages * PAGE - key - value;
+        }
+    }
 }
 
 /// Whether a stored piece of this length can be followed by another. An unsplit value can have such a length by chance,

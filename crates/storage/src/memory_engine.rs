@@ -49,8 +49,8 @@ impl Engine for MemoryEngine {
     }
 
     fn sizes(&self) -> EngineSizes {
-        let in_use = self.rows.load().in_use;
-        EngineSizes { total: in_use, in_use }
+        let data = self.rows.load().in_use;
+        EngineSizes { total: data, data, packed: data }
     }
 }
 

@@ -3,14 +3,14 @@
 //!
 //! Each keyspace is a redb table and one more table holds the engine's metadata, so one redb transaction is an atomic
 //! commit across all of them. Views are redb read transactions. redb grows its file by doubling the length, and the new
-//! part is sparse. The file length therefore overstates the disk usage. The reported size is the allocated data, as
-//! `du` shows it.
+//! part is sparse. The file length therefore overstates the disk usage. The reported size is that of the pages that have
+//! been written (see [`super::written_pages`]).
 //!
 //! A row that exceeds one page gets its own pages, rounded up to a power of two. Large values are therefore split (see
 //! [`super::large_values`]): the first piece stays in the row, and the others go to a separate table.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
-use super::large_values::{may_continue, next_piece};
+use super::large_values::{may_continue, next_piece, padding};
 use super::nonblocking::{self, interruptible};
 use super::read_ahead::{ReadAhead, Scanning};
 use super::written_pages::WrittenPages;
@@ -27,7 +27,6 @@ use std::io;
 use std::ops::Bound;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 
 /// The engine's metadata table. Its presence distinguishes a Quorate state from other redb files.
 const METADATA: TableDefinition<'_, &str, u64> = TableDefinition::new("quorate");
@@ -35,6 +34,8 @@ const METADATA: TableDefinition<'_, &str, u64> = TableDefinition::new("quorate")
 const FORMAT_VERSION_KEY: &str = "format_version";
 /// Metadata key: total bytes of keys and values in all keyspaces.
 const IN_USE_KEY: &str = "in_use_bytes";
+/// Metadata key: [`Usage::padding`].
+const PADDING_KEY: &str = "padding_bytes";
 /// The first version, in which no value is split.
 const FORMAT_VERSION: u64 = 1;
 /// Set when the first value is split, so that older releases do not read partial values.
@@ -46,6 +47,9 @@ const FORMAT_VERSION_WITH_VALUE_LOG: u64 = 4;
 
 /// All pieces of split values except the first. The key is the keyspace, then the row's key, then the piece number.
 const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces");
+
+/// The words of [`WrittenPages`], by number. Earlier releases ignore it.
+const WRITTEN: TableDefinition<'_, u64, u64> = TableDefinition::new("written_pages");
 
 /// How many rows `get_many` steps over before searching from the root again. Halved whenever stepping fails to reach
 /// the key. A step costs a tenth of a search.
@@ -67,9 +71,30 @@ pub struct RedbEngine {
     latest: Mutex<Option<Arc<RedbView>>>,
     database: Arc<Database>,
     written: Arc<WrittenPages>,
-    in_use: AtomicU64,
+    usage: Mutex<Usage>,
     quick_repair_from: u64,
     layout: ValueLayout,
+}
+
+/// The space that rows need, in bytes.
+#[derive(Clone, Copy, Debug, Default)]
+struct Usage {
+    /// Keys and values.
+    data: u64,
+    /// An estimate of the rest of their pages. It is too low while rows that an earlier release wrote remain.
+    padding: u64,
+}
+
+impl Usage {
+    fn add(&mut self, key: usize, value: usize) {
+        self.data += (key + value) as u64;
+        self.padding += padding(key, value) as u64;
+    }
+
+    fn remove(&mut self, key: usize, value: usize) {
+        self.data -= (key + value) as u64;
+        self.padding = self.padding.saturating_sub(padding(key, value) as u64);
+    }
 }
 
 /// Options for opening a redb database.
@@ -115,7 +140,7 @@ impl RedbEngine {
         if file.is_empty()? {
             return Err(EngineError::Corrupt("the file is empty".to_owned()));
         }
-        let mut engine = Self::start(file, options)?;
+        let mut engine = Self::start(file.clone(), options)?;
         let transaction = engine.database.begin_read().map_err(other)?;
         let metadata = match transaction.open_table(METADATA) {
             Ok(metadata) => metadata,
@@ -132,7 +157,9 @@ impl RedbEngine {
             );
             return Err(EngineError::Foreign(found));
         }
-        engine.in_use.store(metadata_value(IN_USE_KEY)?, Ordering::Relaxed);
+        *engine.usage.get_mut() =
+            Usage { data: metadata_value(IN_USE_KEY)?, padding: metadata_value(PADDING_KEY)? };
+        engine.written.load(&stored_words(&transaction)?, &*file)?;
         if version == FORMAT_VERSION_WITH_VALUE_LOG {
             engine.layout = ValueLayout::Log;
         }
@@ -141,9 +168,6 @@ impl RedbEngine {
 
     fn start(file: Arc<dyn File>, options: RedbOptions) -> Result<Self, EngineError> {
         let written = Arc::new(WrittenPages::default());
-        for range in file.data_ranges()? {
-            written.mark_written(range);
-        }
         let file = ReadAhead::new(file);
         let backend = RedbFile { file, syncs: options.syncs, written: written.clone() };
         let database = redb::Builder::new()
@@ -154,12 +178,34 @@ impl RedbEngine {
             latest: Mutex::new(None),
             database: Arc::new(database),
             written,
-            in_use: AtomicU64::new(0),
+            usage: Mutex::default(),
             // Quick repair is only safe if syncs are real.
             quick_repair_from: if options.syncs { options.quick_repair_from } else { u64::MAX },
             layout: ValueLayout::Inline,
         })
     }
+
+    fn store_words(&self, transaction: &redb::WriteTransaction) -> Result<(), EngineError> {
+        let changes = self.written.take_changes();
+        if !changes.is_empty() {
+            let mut words = transaction.open_table(WRITTEN).map_err(table_error)?;
+            for (number, bits) in changes {
+                words.insert(number, bits).map_err(storage_error)?;
+            }
+        }
+        Ok(())
+    }
+}
+
+fn stored_words(transaction: &redb::ReadTransaction) -> Result<Vec<(u64, u64)>, EngineError> {
+    let words = match transaction.open_table(WRITTEN) {
+        Ok(words) => words,
+        Err(redb::TableError::TableDoesNotExist(_)) => return Ok(Vec::new()),
+        Err(error) => return Err(table_error(error)),
+    };
+    let rows = words.iter().map_err(storage_error)?;
+    let words = rows.map(|row| row.map(|(number, bits)| (number.value(), bits.value())));
+    words.collect::<Result<_, _>>().map_err(storage_error)
 }
 
 impl Engine for RedbEngine {
@@ -172,16 +218,15 @@ impl Engine for RedbEngine {
         };
         transaction.set_durability(level).map_err(other)?;
         transaction.set_quick_repair(self.written.bytes() >= self.quick_repair_from);
-        let mut in_use = self.in_use.load(Ordering::Relaxed);
+        let usage = *self.usage.lock();
         let mut pieces =
-            WrittenPieces { transaction: &transaction, table: None, is_any_new: false };
+            WrittenPieces { transaction: &transaction, table: None, is_any_new: false, usage };
         for of_keyspace in changes.chunk_by(|a, b| a.keyspace == b.keyspace) {
             let Some(first) = of_keyspace.first() else { continue };
             let mut rows = transaction.open_table(table(first.keyspace)).map_err(table_error)?;
-            let (added, removed) = pieces.write_all(&mut rows, of_keyspace)?;
-            in_use = in_use + added - removed;
+            pieces.write_all(&mut rows, of_keyspace)?;
         }
-        let has_new_pieces = pieces.is_any_new;
+        let (has_new_pieces, usage) = (pieces.is_any_new, pieces.usage);
         drop(pieces);
         let mut metadata = transaction.open_table(METADATA).map_err(table_error)?;
         let needed = match changes.last() {
@@ -193,10 +238,12 @@ impl Engine for RedbEngine {
         if version.map_or(0, |version| version.value()) < needed {
             metadata.insert(FORMAT_VERSION_KEY, needed).map_err(storage_error)?;
         }
-        metadata.insert(IN_USE_KEY, in_use).map_err(storage_error)?;
+        metadata.insert(IN_USE_KEY, usage.data).map_err(storage_error)?;
+        metadata.insert(PADDING_KEY, usage.padding).map_err(storage_error)?;
         drop(metadata);
+        self.store_words(&transaction)?;
         transaction.commit().map_err(commit_error)?;
-        self.in_use.store(in_use, Ordering::Relaxed);
+        *self.usage.lock() = usage;
         *self.latest.lock() = None;
         Ok(())
     }
@@ -216,7 +263,9 @@ impl Engine for RedbEngine {
     }
 
     fn sizes(&self) -> EngineSizes {
-        EngineSizes { total: self.written.bytes(), in_use: self.in_use.load(Ordering::Relaxed) }
+        let Usage { data, padding } = *self.usage.lock();
+        // Pages of zeros that an earlier release wrote are not known to be written.
+        EngineSizes { total: self.written.bytes().max(data), data, packed: data + padding }
     }
 
     fn value_layout(&self) -> ValueLayout {
@@ -230,16 +279,17 @@ struct WrittenPieces<'a> {
     /// Opened by the first value that needs it.
     table: Option<WrittenRows<'a>>,
     is_any_new: bool,
+    /// Of the whole database, with the changes so far.
+    usage: Usage,
 }
 
 impl<'a> WrittenPieces<'a> {
-    /// Applies the changes of one keyspace. Returns the bytes added and the bytes removed.
+    /// Applies the changes of one keyspace.
     fn write_all(
         &mut self,
         rows: &mut WrittenRows<'_>,
         mut changes: &[Change],
-    ) -> Result<(u64, u64), EngineError> {
-        let (mut added, mut removed) = (0, 0);
+    ) -> Result<(), EngineError> {
         while let Some(first) = changes.first() {
             let next_row = rows.range(&first.key[..]..).map_err(storage_error)?.next();
             let n_new = match next_row.transpose().map_err(storage_error)? {
@@ -249,23 +299,18 @@ impl<'a> WrittenPieces<'a> {
             let (now, later) = changes.split_at(n_new.max(NEIGHBOURS_MIN).min(changes.len()));
             changes = later;
             if n_new >= NEIGHBOURS_MIN {
-                added += self.fill_gap(rows, now)?;
+                self.fill_gap(rows, now)?;
                 continue;
             }
             for change in now {
-                let (more, less) = self.write(rows, change)?;
-                (added, removed) = (added + more, removed + less);
+                self.write(rows, change)?;
             }
         }
-        Ok((added, removed))
+        Ok(())
     }
 
-    /// Writes or removes a row with all its pieces. Returns the bytes added and the bytes removed.
-    fn write(
-        &mut self,
-        rows: &mut WrittenRows<'_>,
-        change: &Change,
-    ) -> Result<(u64, u64), EngineError> {
+    /// Writes or removes a row with all its pieces.
+    fn write(&mut self, rows: &mut WrittenRows<'_>, change: &Change) -> Result<(), EngineError> {
         let Change { keyspace, key, value } = change;
         let whole = value.as_deref().unwrap_or_default();
         let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
@@ -274,27 +319,28 @@ impl<'a> WrittenPieces<'a> {
             None => rows.remove(key.as_ref()),
         };
         let old = old.map_err(storage_error)?.map(|old| old.value().len());
-        let mut removed = old.map_or(0, |old| key.len() + old);
-        if old.is_some_and(|old| may_continue(key.len(), old)) {
-            removed += self.remove(*keyspace, key)?;
+        if let Some(old) = old {
+            let rest = if may_continue(key.len(), old) { self.remove(*keyspace, key)? } else { 0 };
+            self.usage.remove(key.len(), old + rest);
         }
         if !rest.is_empty() {
             self.insert(*keyspace, key, rest, whole.len())?;
         }
-        let added = value.as_ref().map_or(0, |value| key.len() + value.len());
-        Ok((added as u64, removed as u64))
+        if value.is_some() {
+            self.usage.add(key.len(), whole.len());
+        }
+        Ok(())
     }
 
     /// Writes rows that have no stored row between them, as is typical for new revisions and leases. A cursor builds
-    /// each page once, whereas each insert would search for the page and shift its rows. Returns the bytes added.
+    /// each page once, whereas each insert would search for the page and shift its rows.
     fn fill_gap(
         &mut self,
         rows: &mut WrittenRows<'_>,
         changes: &[Change],
-    ) -> Result<u64, EngineError> {
+    ) -> Result<(), EngineError> {
         let start = Bound::Included(&changes[0].key[..]);
         let mut gap = rows.lower_bound_mut(start).map_err(storage_error)?;
-        let mut added = 0;
         for Change { keyspace, key, value } in changes {
             // No stored row exists in this key range, so a delete has nothing to remove.
             let Some(whole) = value else { continue };
@@ -303,10 +349,9 @@ impl<'a> WrittenPieces<'a> {
             if !rest.is_empty() {
                 self.insert(*keyspace, key, rest, whole.len())?;
             }
-            added += key.len() + whole.len();
+            self.usage.add(key.len(), whole.len());
         }
-        gap.close().map_err(storage_error)?;
-        Ok(added as u64)
+        gap.close().map_err(storage_error)
     }
 
     fn table(&mut self) -> Result<&mut WrittenRows<'a>, EngineError> {
@@ -692,6 +737,29 @@ mod tests {
         drop((view, engine));
         let engine = RedbEngine::open(&disk, Path::new("/state/a"), OPTIONS).unwrap();
         assert_eq!(engine.latest().unwrap().get(Keyspace::Key, &key(200)).unwrap(), value(200));
+    }
+
+    /// A database of an earlier release has no bitmap, and a copy of it may have no holes.
+    #[test]
+    fn the_size_is_found_without_a_bitmap_or_holes() {
+        let directory = tempfile::tempdir().unwrap();
+        let (path, copy) = (directory.path().join("a"), directory.path().join("b"));
+        let engine = RedbEngine::create(&OsDisk, &path, OPTIONS, ValueLayout::Inline).unwrap();
+        let value = Some(Bytes::from(vec![7; 8_000]));
+        let change = |n: u16| {
+            let key = Bytes::copy_from_slice(&n.to_be_bytes());
+            Change { keyspace: Keyspace::Key, key, value: value.clone() }
+        };
+        engine.commit(&(0..1200).map(change).collect::<Vec<_>>(), Durability::Synced).unwrap();
+        let transaction = engine.database.begin_write().unwrap();
+        transaction.delete_table(WRITTEN).unwrap();
+        transaction.commit().unwrap();
+        let before = engine.sizes().total;
+        let bytes = std::fs::read(&path).unwrap();
+        assert!(bytes.len() as u64 > before / 2 * 3, "the file is mostly used");
+        std::fs::write(&copy, bytes).unwrap();
+        let after = RedbEngine::open(&OsDisk, &copy, OPTIONS).unwrap().sizes().total;
+        assert!(before.abs_diff(after) < before / 100, "{before} {after}");
     }
 
     /// A state from a newer version is reported as such, not as damaged.

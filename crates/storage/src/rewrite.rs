@@ -4,12 +4,12 @@
 //! Defragmentation copies a view while the member keeps serving. Commits made in the meantime are queued and replayed,
 //! and only the last few are replayed under the lock. The pause is therefore one small commit and one rename.
 
-use super::backend::{Backend, Current, Layers, Shared, Sizes};
+use super::backend::{Backend, Current, Layers, Shared};
 use super::bulk_load::BulkLoad;
 use super::engine::Change;
 use super::generation::{self, Generation};
 use super::layer::Layer;
-use super::{AppliedMark, Keyspace, StorageError, mark};
+use super::{AppliedMark, Keyspace, Sizes, StorageError, mark};
 use bytes::Bytes;
 use std::ops::ControlFlow;
 use std::sync::Arc;

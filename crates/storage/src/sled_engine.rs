@@ -244,10 +244,8 @@ impl Engine for SledEngine {
     }
 
     fn sizes(&self) -> EngineSizes {
-        EngineSizes {
-            total: self.store.total.load(Ordering::Relaxed),
-            in_use: self.store.in_use.load(Ordering::Relaxed),
-        }
+        let data = self.store.in_use.load(Ordering::Relaxed);
+        EngineSizes { total: self.store.total.load(Ordering::Relaxed), data, packed: data }
     }
 }
 

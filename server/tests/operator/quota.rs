@@ -1,6 +1,6 @@
-//! A quota holds as much data as in etcd, for any value size.
+//! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start};
+use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start, until};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
@@ -81,4 +81,71 @@ async fn a_restored_database_fits() {
         caller.put(&format!("big{n}"), value.clone()).await.unwrap();
     }
     assert!(caller.alarms().await.is_empty());
+}
+
+/// Writes `n_txns` transactions of 100 values. Returns the status once it includes them.
+async fn fill(caller: &Caller, n_txns: usize, value: &[u8]) -> pb::StatusResponse {
+    for txn in 0..n_txns {
+        let put = |n| {
+            let (key, value) = (format!("{txn}/{n}").into(), Bytes::copy_from_slice(value));
+            let put = pb::PutRequest { key, value, ..Default::default() };
+            pb::RequestOp { request: Some(pb::request_op::Request::RequestPut(put)) }
+        };
+        let success = (0..100).map(put).collect();
+        caller.kv().txn(pb::TxnRequest { success, ..Default::default() }).await.unwrap();
+    }
+    // Starting a snapshot flushes the database.
+    let snapshot = caller.maintenance().snapshot(pb::SnapshotRequest {}).await.unwrap();
+    snapshot.into_inner().message().await.unwrap();
+    caller.status().await
+}
+
+/// `tar` and `cp` fill the holes of a file. Compressing file systems make new ones, as `cp --sparse=always` does.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_size_survives_copying() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = ours(dir.path(), 1, &[QUOTA, FLUSH_EVERY_WRITE, "--storage-layout=inline"]);
+    let url = cluster.client_urls()[0].clone();
+    let before = fill(&Caller::to(&url).await, 13, &[0; 7900]).await.db_size;
+    let (data, old) = (dir.path().join("m1"), dir.path().join("old"));
+    let member = &mut cluster.members[0].process;
+    for sparse in ["--sparse=never", "--sparse=always"] {
+        member.stop(TIMEOUT).unwrap();
+        std::fs::rename(&data, &old).unwrap();
+        assert!(
+            Command::new("cp").args(["-a", sparse]).args([&old, &data]).status().unwrap().success()
+        );
+        std::fs::remove_dir_all(&old).unwrap();
+        member.start().unwrap();
+        member.wait_ready(TIMEOUT).unwrap();
+        let caller = Caller::to(&url).await;
+        let after = caller.status().await.db_size;
+        assert!((after - before).abs() < before / 25, "{sparse}: {before} became {after}");
+        caller.put("more", "x").await.unwrap();
+    }
+}
+
+/// Tools defragment when the size in use is much lower than the size, so it must predict what that leaves.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_size_in_use_is_what_a_defragmentation_leaves() {
+    for (layout, n_txns, value) in [("inline", 8, 4200), ("value-log", 150, 10)] {
+        let dir = tempfile::tempdir().unwrap();
+        let cluster = ours(dir.path(), 1, &[&format!("--storage-layout={layout}")]);
+        let caller = Caller::to(&cluster.client_urls()[0]).await;
+        fill(&caller, n_txns, &vec![b'x'; value]).await;
+        let full = fill(&caller, n_txns, &vec![b'y'; value]).await;
+        let compaction =
+            pb::CompactionRequest { revision: full.header.unwrap().revision, physical: true };
+        caller.kv().compact(compaction).await.unwrap();
+        let in_use = until("the compaction", || async {
+            Some(fill(&caller, 0, &[]).await.db_size_in_use)
+                .filter(|it| *it < full.db_size_in_use * 2 / 3)
+        })
+        .await;
+        caller.maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();
+        let after = caller.status().await;
+        let size = after.db_size;
+        assert!(after.db_size_in_use > size * 9 / 10, "{layout}: {after:?}");
+        assert!((size - in_use).abs() < size / 5, "{layout}: {in_use} were in use, {size} remain");
+    }
 }

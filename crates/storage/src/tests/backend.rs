@@ -1,8 +1,8 @@
 //! The backend's guarantees on each engine: visibility, ordering, marks, views, flushes and poisoning.
 
 use crate::{
-    AppliedMark, Backend, BackendOptions, Batch, EngineKind, Keyspace, StorageError,
-    fault_engine::Faults,
+    AppliedMark, Backend, BackendOptions, Batch, DefragmentReport, EngineKind, Keyspace,
+    StorageError, SyncPolicy, ValueLayout, fault_engine::Faults,
 };
 use bytes::Bytes;
 use std::ops::ControlFlow;
@@ -364,7 +364,7 @@ fn closed_backend_returns_an_error() {
     assert!(matches!(backend.flush(), Err(StorageError::Closed)));
 }
 
-/// After a rewrite and a restart, the reported size is never less than the data.
+/// After a rewrite and a restart, the reported size is never less than the data, and nearly all in use.
 fn sizes_survive_a_rewrite(engine: EngineKind) {
     let dir = tempfile::tempdir().unwrap();
     let backend = Backend::open(dir.path(), options(engine)).unwrap();
@@ -378,11 +378,46 @@ fn sizes_survive_a_rewrite(engine: EngineKind) {
         let sizes = backend.sizes();
         assert!(sizes.in_use_bytes >= 10_000_000, "{sizes:?}");
         assert!(sizes.total_bytes >= sizes.in_use_bytes, "{sizes:?}");
+        assert!(sizes.in_use_bytes >= sizes.total_bytes / 10 * 9, "{sizes:?}");
         backend
     };
     let backend = reopened(backend);
     backend.defragment().unwrap();
     reopened(backend);
+}
+
+/// The size in use predicts the result of a defragmentation, also of the first one.
+#[test]
+fn the_size_in_use_is_what_a_defragmentation_leaves() {
+    let mixed: Vec<usize> = (1..=61).map(|n| n * 5_003 % 8_000).collect();
+    let all = [&[30][..], &[300], &[1_400], &[2_100], &[4_200], &[9_000], &[70_000], &mixed];
+    for layout in [ValueLayout::Log, ValueLayout::Inline] {
+        for lengths in all {
+            let dir = tempfile::tempdir().unwrap();
+            let (value_layout, sync) = (Some(layout), SyncPolicy::Never);
+            let options = BackendOptions { value_layout, sync, ..options(EngineKind::Redb) };
+            let backend = Backend::open(dir.path(), options).unwrap();
+            let n_rows = 6_000_000 * lengths.len() / lengths.iter().map(|n| n + 60).sum::<usize>();
+            let mut batch = Batch::applied(mark(1));
+            for (main, length) in (0..n_rows as u64).zip(lengths.iter().cycle()) {
+                batch.put(Keyspace::Key, revision_key(main), vec![7; *length]);
+            }
+            backend.write(batch).unwrap();
+            for round in 0..2 {
+                backend.flush().unwrap();
+                let mut batch = Batch::housekeeping();
+                let removed = (round..n_rows as u64).step_by(3);
+                removed.for_each(|main| batch.delete(Keyspace::Key, revision_key(main)));
+                backend.write(batch).unwrap();
+                let DefragmentReport { before, after, .. } = backend.defragment().unwrap();
+                let case = format!("{layout}, {} bytes: {before:?}, {after:?}", lengths[0]);
+                let error = before.in_use_bytes.abs_diff(after.total_bytes);
+                println!("{case}");
+                assert!(error < before.total_bytes / 10, "{case}");
+                assert_eq!(after.in_use_bytes, after.total_bytes, "{case}");
+            }
+        }
+    }
 }
 
 /// A cancelled defragmentation or replacement leaves no file, and later writes still reach the disk.

@@ -306,7 +306,7 @@ fn long_values_shrink_and_grow(fixture: &Fixture) {
     }
     commit(&engine, &[delete(Keyspace::Key, b"k")]);
     assert_eq!(get(&engine, Keyspace::Key, b"k"), None);
-    assert_eq!(engine.sizes().in_use, 0);
+    assert_eq!(engine.sizes().data, 0);
 }
 
 /// Runs of new rows before, between and after existing ones, including long values and removals, affect no other row.
@@ -329,7 +329,7 @@ fn neighbours_are_written_between_rows(fixture: &Fixture) {
     }
     let removals: Vec<_> = (0..=255).map(|n| delete(Keyspace::Key, &[n])).collect();
     commit(&engine, &removals);
-    assert_eq!(engine.sizes().in_use, 0);
+    assert_eq!(engine.sizes().data, 0);
 }
 
 /// Each result has its key's position, whether the keys are sorted, unsorted, repeated or absent.
@@ -411,18 +411,18 @@ fn latest_view_never_mixes_commits(fixture: &Fixture) {
     }
 }
 
-/// The bytes in use equal the size of the live keys and values, after any overwrites and removals.
+/// The data size equals the size of the live keys and values, after any overwrites and removals.
 fn sizes_follow_the_rows(fixture: &Fixture) {
     let engine = fixture.make();
-    assert_eq!(engine.sizes().in_use, 0);
+    assert_eq!(engine.sizes().data, 0);
     commit(&engine, &[put(Keyspace::Key, b"aa", &[0; 100]), put(Keyspace::Lease, b"b", b"xyz")]);
-    assert_eq!(engine.sizes().in_use, 106);
+    assert_eq!(engine.sizes().data, 106);
     commit(&engine, &[put(Keyspace::Key, b"aa", &[0; 10_000])]);
-    assert_eq!(engine.sizes().in_use, 10_006);
+    assert_eq!(engine.sizes().data, 10_006);
     commit(&engine, &[put(Keyspace::Key, b"aa", b"-"), delete(Keyspace::Lease, b"b")]);
-    assert_eq!(engine.sizes().in_use, 3);
+    assert_eq!(engine.sizes().data, 3);
     let engine = fixture.reopen(engine);
-    assert_eq!(engine.sizes().in_use, 3);
+    assert_eq!(engine.sizes().data, 3);
     assert!(engine.sizes().total >= 3);
 }
 

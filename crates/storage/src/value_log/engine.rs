@@ -27,6 +27,8 @@ struct Commits {
     syncs: bool,
     /// Size of the keys and values in the `key` keyspace.
     row_bytes: u64,
+    /// Size of those values.
+    value_bytes: u64,
     /// Size of the rows that hold the leaves.
     index_bytes: u64,
 }
@@ -34,21 +36,28 @@ struct Commits {
 impl Commits {
     fn account(&mut self, difference: &Difference<'_>) {
         let stored_bytes = |leaf: &Leaf| (leaf.first_key().len() + leaf.encoded().len()) as u64;
+        let value_bytes =
+            |leaf: &Leaf| leaf.usage().iter().map(|(_, bytes)| u64::from(*bytes)).sum::<u64>();
         for leaf in &difference.added {
             self.row_bytes += leaf.row_bytes();
+            self.value_bytes += value_bytes(leaf);
             self.index_bytes += stored_bytes(leaf);
         }
         for leaf in &difference.removed {
             self.row_bytes -= leaf.row_bytes();
+            self.value_bytes -= value_bytes(leaf);
             self.index_bytes -= stored_bytes(leaf);
         }
     }
 
-    /// Counts the rows as in use, and the index only as overhead.
+    /// Counts the rows as data, and the index only as overhead.
     fn sizes(&self, tables: &dyn Engine) -> EngineSizes {
-        let EngineSizes { total, in_use } = tables.sizes();
-        let in_use = in_use.saturating_sub(self.index_bytes) + self.row_bytes;
-        EngineSizes { total: total + self.writer.file_len(), in_use }
+        let EngineSizes { total, data, packed } = tables.sizes();
+        EngineSizes {
+            total: total + self.writer.file_len(),
+            data: data.saturating_sub(self.index_bytes) + self.row_bytes,
+            packed: packed + self.value_bytes,
+        }
     }
 }
 
@@ -77,6 +86,7 @@ impl ValueLogEngine {
             is_last_durable: true,
             syncs,
             row_bytes: 0,
+            value_bytes: 0,
             index_bytes: 0,
         };
         commits.account(&index.diff(&Index::default()));

@@ -109,7 +109,7 @@ fn the_file_stays_below_twice_its_values() {
         let file_len = file_len(&disk);
         assert!(file_len < 2 * LIVE_BYTES as u64, "{file_len} with values to {value_bytes_max}");
         let in_use: usize = churn.rows.iter().map(|(key, value)| key.len() + value.len()).sum();
-        assert_eq!(engine.sizes().in_use, in_use as u64);
+        assert_eq!(engine.sizes().data, in_use as u64);
         drop(engine);
         assert!(rows_of(&*open(&disk).unwrap().pin().unwrap()).unwrap() == churn.rows);
     }
