@@ -79,7 +79,7 @@ impl Applier {
         let observer = Box::new(NoApplyObserver);
         let v2 = quorate_v2::Machine::default();
         let mut applier = Applier { state, writer, v2, membership, mark, compactions, observer };
-        applier.load_components()?;
+        applier.load_components(&applier.state.store())?;
         applier.schedule(compaction);
         Ok(applier)
     }
@@ -103,7 +103,7 @@ impl Applier {
     }
 
     /// Loads leases, alarms, auth, the v2 store and the cluster from their rows.
-    fn load_components(&mut self) -> Result<(), Fatal> {
+    fn load_components(&mut self, store: &Store) -> Result<(), Fatal> {
         let state = self.state.clone();
         state.lessor.clear();
         state.alarms.clear();
@@ -114,7 +114,7 @@ impl Applier {
             state.lessor.restore(lease.id, lease.ttl, lease.remaining_ttl);
             Ok(())
         })?;
-        state.store().for_each_leased(|key, id| state.lessor.move_key(key, 0, id));
+        store.for_each_leased(|key, id| state.lessor.move_key(key, 0, id));
         for_each_row(&state.backend, Keyspace::Alarm, |key, _| {
             state.alarms.restore(key).map_err(|error| error.to_string())
         })?;
@@ -322,13 +322,18 @@ impl Applier {
     fn install_snapshot(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
         let backend = self.state.backend.clone();
         // From here on, reads of the old store fail and its compactions have no effect.
-        self.state.store().retire();
+        let old = self.state.store();
+        old.retire();
         image::install(&backend, state, file)?;
-        let Opened { store, writer, compaction } = Store::open(backend).map_err(Fatal::new)?;
+        let Opened { store, writer, compaction } =
+            old.open_successor(backend).map_err(Fatal::new)?;
         self.writer = writer;
         self.mark = Some(state.mark.clone());
+        // The snapshot's permissions must apply before anyone can see its keys or events. The watches go before the
+        // reads, so that no progress notification is older than a revision that its client has read.
+        self.load_components(&store)?;
+        store.resume_watches();
         self.state.replace_store(store);
-        self.load_components()?;
         self.membership = state.membership.clone();
         self.schedule(compaction);
         Ok(())

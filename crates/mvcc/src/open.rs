@@ -8,7 +8,7 @@ use super::compaction::Compaction;
 use super::index::{Index, Run, Sorter};
 use super::rows::{FINISHED_COMPACT, Rows, SCHEDULED_COMPACT};
 use super::store::{FIRST_REVISION, NEVER_COMPACTED};
-use super::watch::WatchLimits;
+use super::watch::{Hub, WatchLimits};
 use super::{Counters, KeyRange, MvccError, Revision, Store, Writer, parallel};
 use parking_lot::Mutex;
 use quorate_etcd_files::rows::PairMetadata;
@@ -48,8 +48,29 @@ impl Store {
     /// # Errors
     /// See [`Store::open`].
     pub fn open_with(backend: Arc<Backend>, limits: WatchLimits) -> Result<Opened, MvccError> {
-        let rows = Rows::new(backend);
         let counters = Arc::new(Counters::default());
+        let hub = Arc::new(Hub::new(limits, Arc::clone(&counters)));
+        let opened = Store::load(backend, hub, counters)?;
+        opened.store.hub.attach(&opened.store);
+        Ok(opened)
+    }
+
+    /// Opens the store that replaces this retired one, once a snapshot has replaced the rows of `backend`. It inherits
+    /// the counters and the watches, which wait for [`Store::resume_watches`].
+    ///
+    /// # Errors
+    /// See [`Store::open`].
+    pub fn open_successor(&self, backend: Arc<Backend>) -> Result<Opened, MvccError> {
+        debug_assert!(self.is_retired());
+        Store::load(backend, Arc::clone(&self.hub), Arc::clone(&self.counters))
+    }
+
+    fn load(
+        backend: Arc<Backend>,
+        hub: Arc<Hub>,
+        counters: Arc<Counters>,
+    ) -> Result<Opened, MvccError> {
+        let rows = Rows::new(backend);
         let (index, newest_row) = rebuild(&rows, &counters)?;
         let finished = rows.compact_mark(FINISHED_COMPACT)?.unwrap_or(NEVER_COMPACTED);
         let scheduled = rows.compact_mark(SCHEDULED_COMPACT)?.unwrap_or(NEVER_COMPACTED);
@@ -57,7 +78,7 @@ impl Store {
         // A restored backup can have a scheduled compaction above its newest row. The current revision is then the
         // compact revision.
         let current = newest_row.max(compact).max(FIRST_REVISION);
-        let store = Arc::new(Store::new(rows, index, current, compact, finished, limits, counters));
+        let store = Arc::new(Store::new(rows, index, current, compact, finished, hub, counters));
         let compaction =
             (scheduled > finished).then(|| Compaction::resumed(Arc::clone(&store), scheduled));
         let writer = Writer::new(Arc::clone(&store));

@@ -5,7 +5,7 @@ use super::bounded_read::Meter;
 use super::compact_hash::CompactHashes;
 use super::index::Index;
 use super::rows::Rows;
-use super::watch::{Hub, WatchLimits};
+use super::watch::Hub;
 use super::{Counters, EncodedPair, MvccError, RangeResult, ReadView};
 use quorate_proto::errors::EtcdError;
 use quorate_proto::etcdserverpb::RangeRequest;
@@ -32,7 +32,7 @@ pub struct Store {
     finished_compact: AtomicI64,
     is_retired: AtomicBool,
     pub(super) compact_hashes: CompactHashes,
-    pub(super) hub: Hub,
+    pub(super) hub: Arc<Hub>,
     pub(super) counters: Arc<Counters>,
 }
 
@@ -43,7 +43,7 @@ impl Store {
         current: i64,
         compact: i64,
         finished_compact: i64,
-        limits: WatchLimits,
+        hub: Arc<Hub>,
         counters: Arc<Counters>,
     ) -> Store {
         Store {
@@ -54,7 +54,7 @@ impl Store {
             finished_compact: AtomicI64::new(finished_compact),
             is_retired: AtomicBool::new(false),
             compact_hashes: CompactHashes::default(),
-            hub: Hub::new(current, limits, Arc::clone(&counters)),
+            hub,
             counters,
         }
     }
@@ -110,9 +110,15 @@ impl Store {
     }
 
     /// Retires this store before a snapshot replaces its rows. Reads then fail as if the member were stopping, and
-    /// compactions do nothing. The caller opens a new store on the new rows.
+    /// compactions do nothing. The caller then calls [`Store::open_successor`].
     pub fn retire(&self) {
         self.is_retired.store(true, Ordering::SeqCst);
+    }
+
+    /// Continues the watches of the retired store on this one, before the first write. They receive the events that
+    /// they have missed, unless those are compacted.
+    pub fn resume_watches(self: &Arc<Self>) {
+        self.hub.attach(self);
     }
 
     /// Whether [`Store::retire`] was called.

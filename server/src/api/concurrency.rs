@@ -3,11 +3,13 @@
 //! Follows `etcd:client/v3/concurrency` step by step, because users of that library share queues with users of these
 //! services. All reads and writes go through the KV and Lease handlers as the caller, so the caller's permissions apply.
 
+use super::auth_caller::Credentials;
 use super::context::SharedContext;
 use super::forward::is_transient;
 use super::kv::KvApi;
 use super::lease::LeaseApi;
 use super::status;
+use super::watch_auth::WatchAuth;
 use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody, WatchCreate};
 use bytes::Bytes;
 use prost::Message;
@@ -22,11 +24,11 @@ use quorate_proto::etcdserverpb::{
     Compare, DeleteRangeRequest, LeaseGrantRequest, PutRequest, RangeRequest, RangeResponse,
     RequestOp, ResponseHeader, TxnRequest, TxnResponse, WatchCreateRequest,
 };
-use quorate_proto::mvccpb::KeyValue;
+use quorate_proto::mvccpb::{Event, KeyValue};
 use quorate_proto::stored::kv_server::Kv;
 use std::future::Future;
 use std::time::Duration;
-use tokio::sync::{Semaphore, watch};
+use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use tonic::metadata::MetadataMap;
 use tonic::{Extensions, Request, Status};
@@ -41,27 +43,38 @@ const ABANDONED_MAX: usize = 4096;
 /// Pause between retries while the cluster has no leader.
 const RETRY_PAUSE: Duration = Duration::from_millis(200);
 
-/// Signals that a snapshot has replaced the state, or that users or roles have changed. After either event, the keys must
-/// be read again with the caller's permissions before anything more is returned.
-pub(super) struct Generation {
-    state: watch::Receiver<u64>,
-    auth: watch::Receiver<u64>,
+/// A watch on behalf of a caller. Like a client's watch, it ends if the caller loses its permission.
+pub(super) struct KeyWatch {
+    context: SharedContext,
+    stream: AsyncWatchStream,
+    auth: WatchAuth,
 }
 
-impl Generation {
-    pub(super) async fn changed(&mut self) {
-        // A dropped sender means that the member is stopping. No error is needed here, because the waiter's next read
-        // fails.
-        tokio::select! {
-            _ = self.state.changed() => {}
-            _ = self.auth.changed() => {}
+impl KeyWatch {
+    /// Waits for events. `None` means that the watch was cancelled or compacted, so the keys must be read again.
+    ///
+    /// # Errors
+    /// The member is stopping.
+    pub(super) async fn next(&mut self) -> Result<Option<Vec<Event>>, EtcdError> {
+        loop {
+            let delivery = tokio::select! {
+                delivery = self.stream.recv() => Some(delivery),
+                () = self.auth.changed() => None,
+                () = self.context.stopped() => return Err(EtcdError::Stopped),
+            };
+            // Events written after a permission was revoked must not be returned under the old permission.
+            self.auth.refresh(&self.stream).await;
+            let Some(delivery) = delivery else { continue };
+            match delivery.body {
+                DeliveryBody::Created | DeliveryBody::Progress => {}
+                DeliveryBody::Events { events, .. } if !self.auth.is_ended(delivery.watch_id) => {
+                    return Ok(Some(events.decode().unwrap_or_default()));
+                }
+                DeliveryBody::Events { .. }
+                | DeliveryBody::Canceled
+                | DeliveryBody::Compacted { .. } => return Ok(None),
+            }
         }
-    }
-
-    /// Whether a change is pending.
-    pub(super) fn has_changed(&self) -> bool {
-        let changed = |receiver: &watch::Receiver<u64>| receiver.has_changed().unwrap_or(true);
-        changed(&self.state) || changed(&self.auth)
     }
 }
 
@@ -272,8 +285,6 @@ impl Caller {
             ..first_created(prefix)
         };
         loop {
-            // Subscribe before the read, so that a store replaced in between is noticed.
-            let mut generation = self.generation();
             let answer = match self.range(before.clone()).await {
                 Err(status) if status.message() == EtcdError::LeaderChanged.text() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
@@ -283,19 +294,9 @@ impl Caller {
             };
             let Some(other) = answer.kvs.into_iter().next() else { return Ok(()) };
             let revision = answer.header.map_or(0, |header| header.revision);
-            let watch = self.watch(&other.key, &Bytes::new(), revision, true).await;
-            loop {
-                tokio::select! {
-                    delivery = watch.recv() => match delivery.body {
-                        DeliveryBody::Created | DeliveryBody::Progress => {}
-                        // A compaction may have discarded the delete event, so the keys are read again in that case too.
-                        DeliveryBody::Events { .. } | DeliveryBody::Canceled
-                        | DeliveryBody::Compacted { .. } => break,
-                    },
-                    () = generation.changed() => break,
-                    () = self.context.stopped() => return Err(EtcdError::Stopped.into()),
-                }
-            }
+            let mut watch = self.watch(&other.key, &Bytes::new(), revision, true).await?;
+            // A compaction may have discarded the delete event, so the keys are read again however the wait ends.
+            watch.next().await?;
         }
     }
 
@@ -319,7 +320,7 @@ impl Caller {
         range_end: &Bytes,
         start_revision: i64,
         only_deletes: bool,
-    ) -> AsyncWatchStream {
+    ) -> Result<KeyWatch, Status> {
         let stream = self.context.state.store().async_watch_stream();
         let filters = if only_deletes { vec![FilterType::Noput as i32] } else { Vec::new() };
         let request = WatchCreateRequest {
@@ -329,11 +330,14 @@ impl Caller {
             filters,
             ..WatchCreateRequest::default()
         };
+        let credentials = Credentials::of(&self.metadata, &self.extensions);
+        let mut auth = WatchAuth::new(self.context.clone(), credentials);
+        auth.authorize(&request).await.map_err(|error| without_code(error.into()))?;
         if let Ok(create) = WatchCreate::from_request(&request) {
             // A new stream has no watch IDs that could conflict.
             let _ = stream.create(create).await;
         }
-        stream
+        Ok(KeyWatch { context: self.context.clone(), stream, auth })
     }
 
     /// Replaces the value of a queue entry. Returns `None` if the entry no longer exists.
@@ -396,19 +400,8 @@ impl Caller {
         &self,
         prefix: &Bytes,
         start_revision: i64,
-    ) -> AsyncWatchStream {
+    ) -> Result<KeyWatch, Status> {
         self.watch(prefix, &prefix_end(prefix), start_revision, false).await
-    }
-
-    /// Waits until this member stops.
-    pub(super) async fn member_stopped(&self) {
-        self.context.stopped().await;
-    }
-
-    /// Subscribes to the changes after which keys must be read again.
-    pub(super) fn generation(&self) -> Generation {
-        let state = &self.context.state;
-        Generation { state: state.generation(), auth: state.auth.changed() }
     }
 
     pub(super) fn header(&self, revision: i64) -> Option<ResponseHeader> {

@@ -1,9 +1,8 @@
 //! The Election service. The first key in a name's queue is the leader, and observers see its value
 //! (`etcd:server/etcdserver/api/v3election`).
 
-use super::concurrency::{Caller, Generation, QueueEntry, prefix, run_to_completion};
+use super::concurrency::{Caller, KeyWatch, QueueEntry, prefix, run_to_completion};
 use super::context::SharedContext;
-use crate::mvcc::watch::{AsyncWatchStream, DeliveryBody};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb::ResponseHeader;
 use quorate_proto::mvccpb::event::EventType;
@@ -116,24 +115,21 @@ impl Observer {
 
     /// Sends the current leader and its updates until its key is deleted.
     async fn follow_leader(&self) -> Result<(), Break> {
-        // Subscribe before the read, so that a state replaced in between is noticed.
-        let mut generation = self.caller.generation();
-        let Ok(answer) = self.caller.oldest(&self.prefix).await else {
-            return Err(self.close().await);
-        };
+        let answer = self.or_close(self.caller.oldest(&self.prefix).await).await?;
         let (header, kv) = match answer.kvs.into_iter().next() {
             Some(kv) => (answer.header, kv),
             None => {
                 let seen = answer.header.map_or(0, |header| header.revision);
-                let kv = self.first_put(seen, &mut generation).await?;
+                let kv = self.first_put(seen).await?;
                 (self.caller.header(kv.mod_revision), kv)
             }
         };
         let (key, seen) = (kv.key.clone(), header.as_ref().map_or(0, |header| header.revision));
         self.send(header, kv).await?;
         let watch = self.caller.watch(&key, &Bytes::new(), seen + 1, false).await;
+        let mut watch = self.or_close(watch).await?;
         loop {
-            for event in self.events(&watch, &mut generation).await? {
+            for event in self.events(&mut watch).await? {
                 let Some(kv) = put(event) else { return Ok(()) };
                 self.send(self.caller.header(kv.mod_revision), kv).await?;
             }
@@ -141,35 +137,18 @@ impl Observer {
     }
 
     /// Waits for the first put under the prefix, which makes a leader.
-    async fn first_put(&self, seen: i64, generation: &mut Generation) -> Result<KeyValue, Break> {
-        let watch = self.caller.watch_prefix(&self.prefix, seen).await;
+    async fn first_put(&self, seen: i64) -> Result<KeyValue, Break> {
+        let mut watch = self.or_close(self.caller.watch_prefix(&self.prefix, seen).await).await?;
         loop {
-            let events = self.events(&watch, generation).await?;
+            let events = self.events(&mut watch).await?;
             if let Some(kv) = events.into_iter().find_map(put) {
                 return Ok(kv);
             }
         }
     }
 
-    async fn events(
-        &self,
-        watch: &AsyncWatchStream,
-        generation: &mut Generation,
-    ) -> Result<Vec<Event>, Break> {
-        let delivery = tokio::select! {
-            delivery = watch.recv() => delivery,
-            () = generation.changed() => return Err(Break::Reread),
-            () = self.caller.member_stopped() => return Err(self.close().await),
-        };
-        // Events written after a permission was revoked must not be sent under the old permission.
-        if generation.has_changed() {
-            return Err(Break::Reread);
-        }
-        match delivery.body {
-            DeliveryBody::Events { events, .. } => Ok(events.decode().unwrap_or_default()),
-            DeliveryBody::Created | DeliveryBody::Progress => Ok(Vec::new()),
-            DeliveryBody::Canceled | DeliveryBody::Compacted { .. } => Err(Break::Reread),
-        }
+    async fn events(&self, watch: &mut KeyWatch) -> Result<Vec<Event>, Break> {
+        self.or_close(watch.next().await).await?.ok_or(Break::Reread)
     }
 
     async fn send(&self, header: Option<ResponseHeader>, kv: KeyValue) -> Result<(), Break> {
@@ -177,11 +156,14 @@ impl Observer {
         self.answers.send(Ok(response)).await.map_err(|_| Break::Over)
     }
 
-    /// Ends the stream with etcd's error.
-    async fn close(&self) -> Break {
+    /// On any failure, ends the stream with etcd's error.
+    async fn or_close<T, E>(&self, outcome: Result<T, E>) -> Result<T, Break> {
+        if let Ok(value) = outcome {
+            return Ok(value);
+        }
         // The client may have disconnected already.
         let _ = self.answers.send(Err(Status::unknown("election: observe closed early"))).await;
-        Break::Over
+        Err(Break::Over)
     }
 }
 

@@ -102,7 +102,6 @@ struct Session {
     shares: Shares,
     progress: tokio::time::Interval,
     stop: watch::Receiver<bool>,
-    generation: watch::Receiver<u64>,
     is_over: bool,
     consecutive_deliveries: u32,
 }
@@ -139,8 +138,6 @@ impl Session {
         auth: WatchAuth,
         meter: Option<WatchMeter>,
     ) -> Session {
-        // Subscribe before taking the store, so that a store replaced in between ends the stream.
-        let generation = context.state.generation();
         Session {
             requests,
             has_requests: true,
@@ -151,7 +148,6 @@ impl Session {
             shares: Shares::of_resumable(),
             progress: interval(jittered(context.limits.progress_interval)),
             stop: context.stop.clone(),
-            generation,
             is_over: false,
             consecutive_deliveries: 0,
             context,
@@ -217,8 +213,6 @@ impl Session {
             _ = self.progress.tick() => Input::ProgressTick,
             () = self.auth.changed() => Input::AuthChanged,
             () = stopped(&mut self.stop) => Input::End,
-            // A snapshot replaced the state. The client resumes as it does after a lost connection.
-            _ = self.generation.changed() => Input::End,
         })
     }
 

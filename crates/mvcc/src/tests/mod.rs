@@ -64,6 +64,20 @@ impl Harness {
         self.compactions = opened.compaction.into_iter().collect();
     }
 
+    /// Skips ahead as a snapshot does: the store never publishes what `write` writes.
+    pub(super) fn install_snapshot(&mut self, write: impl FnOnce(&mut Harness)) {
+        let old = Arc::clone(&self.store);
+        old.retire();
+        self.reopen();
+        write(self);
+        let opened = old.open_successor(Arc::clone(&self.backend)).unwrap();
+        (self.store, self.writer) = (opened.store, opened.writer);
+        // A thread of the old store can run once more, before or after the switch.
+        old.hub.step_catch_up(&old);
+        self.store.resume_watches();
+        old.hub.step_catch_up(&old);
+    }
+
     pub(super) fn batch(&mut self) -> Batch {
         self.index += 1;
         Batch::applied(AppliedMark { term: 1, index: self.index, leader_member_id: 1 })

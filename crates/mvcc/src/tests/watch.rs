@@ -363,3 +363,58 @@ fn threads_wake_receivers() {
     assert_eq!(seen(&[next()]), [("a".to_owned(), 3)]);
     listening.join().unwrap();
 }
+
+/// Synced, unsynced and future watchers all continue, and the counters still include them.
+#[test]
+fn watchers_continue_after_a_snapshot() {
+    let mut harness = Harness::new();
+    harness.put("a", "2");
+    let streams = [0, 2, 5, 6].map(|start| {
+        let stream = harness.store.watch_stream();
+        create(&stream, &WatchCreateRequest { prev_kv: true, ..watch("a", "b", start) }).unwrap();
+        (stream, if start == 0 { 3 } else { start })
+    });
+    harness.put("a", "3");
+    harness.install_snapshot(|leader| {
+        leader.put("a", "4");
+        leader.delete("a", "");
+    });
+    harness.put("a", "6");
+    for (stream, start) in &streams {
+        let deliveries = receive(&harness, stream);
+        let wanted: Vec<_> = (*start..=6).map(|revision| ("a".to_owned(), revision)).collect();
+        assert_eq!(seen(&deliveries), wanted);
+        let mut all = deliveries[1..].iter().flat_map(events);
+        let deleted = all.find(|event| event.kv.as_ref().unwrap().mod_revision == 5);
+        assert!(deleted.is_none_or(|event| event.prev_kv.unwrap().value == "4"));
+    }
+    let counters = harness.store.counters();
+    assert_eq!((counters.watchers.get(), counters.slow_watchers.get()), (4, 0));
+}
+
+/// Only a watcher that needs a revision that the snapshot lacks is cancelled.
+#[test]
+fn a_compacted_snapshot_cancels_watchers() {
+    let mut harness = Harness::new();
+    harness.put("a", "2");
+    let [synced, unsynced, future] = [0, 2, 5].map(|start| {
+        let stream = harness.store.watch_stream();
+        create(&stream, &watch("a", "b", start)).unwrap();
+        stream
+    });
+    harness.install_snapshot(|leader| {
+        for value in ["3", "4", "5"] {
+            leader.put("a", value);
+        }
+        leader.compact(5);
+        leader.run_compactions();
+    });
+    for stream in [synced, unsynced] {
+        let bodies: Vec<_> = receive(&harness, &stream).into_iter().map(|it| it.body).collect();
+        assert_eq!(
+            bodies,
+            [DeliveryBody::Created, DeliveryBody::Compacted { compact_revision: 5 }]
+        );
+    }
+    assert_eq!(seen(&receive(&harness, &future)), [("a".to_owned(), 5)]);
+}

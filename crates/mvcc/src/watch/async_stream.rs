@@ -14,7 +14,7 @@ pub struct AsyncWatchStream(Option<Arc<WatchStream>>);
 
 impl Store {
     /// Opens a stream without watchers.
-    pub fn async_watch_stream(self: &Arc<Self>) -> AsyncWatchStream {
+    pub fn async_watch_stream(&self) -> AsyncWatchStream {
         AsyncWatchStream(Some(Arc::new(self.watch_stream())))
     }
 }

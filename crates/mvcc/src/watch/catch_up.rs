@@ -70,6 +70,10 @@ impl Hub {
         store: &Store,
     ) {
         let Some(watcher) = state.watchers.get_mut(&key) else { return };
+        if store.is_retired() {
+            // The rows may have come from a snapshot that lacks some of them. The next store's thread reads them again.
+            return self.enqueue_behind([key]);
+        }
         let compact = store.compact_revision();
         if watcher.next < compact {
             // A compaction may have removed rows during the read.
@@ -78,9 +82,6 @@ impl Hub {
         let (messages, reached) = match outcome {
             Ok(read) => read,
             Err(error) => {
-                if store.is_retired() {
-                    return;
-                }
                 // The backend has reported the failure, so the member stops and the client resumes on another.
                 tracing::error!(%error, watch_id = watcher.id, "cannot read history for a watcher");
                 return;

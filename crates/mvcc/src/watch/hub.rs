@@ -14,8 +14,8 @@ use crate::{Changes, Counters, KeyRange, Store};
 use parking_lot::Mutex;
 use quorate_threads::Condvar;
 use std::collections::{HashMap, VecDeque};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::sync::{Arc, Weak};
 use tokio::sync::Semaphore;
 
 /// Threads of the blocking pool that may wait for the hub's lock at a time.
@@ -25,6 +25,8 @@ const LOCK_WAITERS_MAX: usize = 4;
 pub(super) struct State {
     /// The revision up to which all synced watchers have their events queued.
     pub(super) served: i64,
+    /// The store that holds the history. Weak, because the store owns the hub.
+    store: Weak<Store>,
     pub(super) watchers: HashMap<WatcherKey, Watcher>,
     pub(super) synced: Registry,
     /// A stream is added on its first request, so that opening one needs no lock.
@@ -34,7 +36,7 @@ pub(super) struct State {
     pub(super) hits: Vec<Hit>,
 }
 
-/// The watch state of one store.
+/// The watch state of a member. It outlives a store that a snapshot replaces.
 #[derive(Debug)]
 pub(crate) struct Hub {
     pub(super) state: Mutex<State>,
@@ -49,16 +51,17 @@ pub(crate) struct Hub {
     has_behind: Condvar,
     /// Lets publishing skip the wakeup when there are no watchers.
     n_watchers: AtomicUsize,
-    is_closed: AtomicBool,
     pub(super) limits: WatchLimits,
     pub(super) counters: Arc<Counters>,
     budgets: SharedBudgets,
 }
 
 impl Hub {
-    pub(crate) fn new(head: i64, limits: WatchLimits, counters: Arc<Counters>) -> Hub {
+    /// Creates a hub that serves nothing until [`Hub::attach`] is called.
+    pub(crate) fn new(limits: WatchLimits, counters: Arc<Counters>) -> Hub {
         let state = State {
-            served: head,
+            served: 0,
+            store: Weak::new(),
             watchers: HashMap::new(),
             synced: Registry::default(),
             streams: HashMap::new(),
@@ -69,16 +72,24 @@ impl Hub {
             state: Mutex::new(state),
             lock_waiters: Arc::new(Semaphore::new(LOCK_WAITERS_MAX)),
             last_stream: AtomicU64::new(0),
-            recent: Mutex::new(Recent::new(head, limits)),
+            recent: Mutex::new(Recent::new(0, limits)),
             published: Condvar::new(),
             behind: Mutex::default(),
             has_behind: Condvar::new(),
             n_watchers: AtomicUsize::new(0),
-            is_closed: AtomicBool::new(false),
             limits,
             counters,
             budgets: SharedBudgets::new(&limits),
         }
+    }
+
+    /// Switches to `store`. The watchers read the revisions that they have missed from its history.
+    pub(crate) fn attach(&self, store: &Arc<Store>) {
+        let mut state = self.state.lock();
+        let head = store.revision();
+        state.store = Arc::downgrade(store);
+        *self.recent.lock() = Recent::new(head, self.limits);
+        self.mark_unsynced(&mut state, head);
     }
 
     /// The budgets that all queues share.
@@ -97,13 +108,15 @@ impl Hub {
         changes.into_iter().for_each(|changes| recent.push(RevisionEvents::new(changes)));
         drop(recent);
         if self.n_watchers.load(Ordering::SeqCst) > 0 {
-            self.published.notify_one();
+            // A thread of a retired store may still be waiting, and would swallow a single wakeup.
+            self.published.notify_all();
         }
     }
 
     /// Delivers all published revisions to the synced watchers.
-    pub(super) fn serve_all(&self, state: &mut State, store: &Store) {
-        while self.serve_some(state, store) {}
+    fn serve_all(&self, state: &mut State) {
+        let Some(store) = state.store.upgrade() else { return };
+        while self.serve_some(state, &store) {}
     }
 
     /// Delivers the next few revisions to the synced watchers. Returns false if none remain.
@@ -142,13 +155,14 @@ impl Hub {
         }
         self.counters.slow_watchers.add(behind.len() as i64);
         state.served = head;
+        behind.sort_unstable();
         self.enqueue_behind(behind);
     }
 
     /// Queues watchers for the catch-up thread.
     pub(super) fn enqueue_behind(&self, watchers: impl IntoIterator<Item = WatcherKey>) {
         self.behind.lock().extend(watchers);
-        self.has_behind.notify_one();
+        self.has_behind.notify_all();
     }
 
     /// Moves a watcher that has caught up with `State::served` into the registry.
@@ -181,13 +195,12 @@ impl Hub {
         stream: StreamKey,
         queue: &Arc<Queue>,
         request: WatchCreate,
-        store: &Store,
     ) -> Result<i64, WatchCreateError> {
         let mut state = self.state.lock();
         let state = &mut *state;
         // Count the watcher first, so that every publish from here on wakes the fan-out thread.
         self.n_watchers.fetch_add(1, Ordering::SeqCst);
-        self.serve_all(state, store);
+        self.serve_all(state);
         let Some(id) = state.streams.entry(stream).or_default().allocate(request.watch_id) else {
             self.n_watchers.fetch_sub(1, Ordering::SeqCst);
             return Err(WatchCreateError::DuplicateId);
@@ -216,12 +229,12 @@ impl Hub {
     }
 
     /// Cancels a watcher at the client's request. Returns false if the stream has no such ID.
-    pub(super) fn cancel(&self, stream: StreamKey, id: i64, queue: &Queue, store: &Store) -> bool {
+    pub(super) fn cancel(&self, stream: StreamKey, id: i64, queue: &Queue) -> bool {
         let mut state = self.state.lock();
         let ids = state.streams.get_mut(&stream);
         let Some(key) = ids.and_then(|ids| ids.watchers.remove(&id)) else { return false };
         self.remove_watcher(&mut state, key);
-        let revision = store.revision();
+        let revision = self.recent.lock().head();
         queue.push_control(Delivery { watch_id: id, revision, body: DeliveryBody::Canceled });
         true
     }
@@ -265,10 +278,10 @@ impl Hub {
 
     /// Handles a progress request. One message is sent for the whole stream, as soon as all its watchers are caught up
     /// (`etcd:server/etcdserver/api/v3rpc/watch.go`, deferredWatchProgress).
-    pub(super) fn request_progress(&self, stream: StreamKey, queue: &Queue, store: &Store) {
+    pub(super) fn request_progress(&self, stream: StreamKey, queue: &Queue) {
         let mut state = self.state.lock();
         let state = &mut *state;
-        self.serve_all(state, store);
+        self.serve_all(state);
         state.streams.entry(stream).or_default();
         Self::send_progress_if_due(state, stream, queue);
     }
@@ -289,10 +302,10 @@ impl Hub {
 
     /// Sends progress to each watcher of a stream that requested it, has been idle since the last call, and is caught
     /// up.
-    pub(super) fn tick_progress(&self, stream: StreamKey, queue: &Queue, store: &Store) {
+    pub(super) fn tick_progress(&self, stream: StreamKey, queue: &Queue) {
         let mut state = self.state.lock();
         let state = &mut *state;
-        self.serve_all(state, store);
+        self.serve_all(state);
         let Some(ids) = state.streams.get(&stream) else { return };
         for key in ids.watchers.values() {
             let Some(watcher) = state.watchers.get_mut(key) else { continue };
@@ -303,39 +316,36 @@ impl Hub {
         }
     }
 
-    /// Serves synced watchers until the hub is closed. Needs a dedicated thread.
-    pub(super) fn run_fan_out(&self, store: &Store) {
+    /// Serves synced watchers until `stop` is set or the store is retired. Needs a dedicated thread.
+    pub(super) fn run_fan_out(&self, store: &Store, stop: &AtomicBool) {
         let mut served = 0;
         loop {
             {
                 let mut recent = self.recent.lock();
-                while recent.head() <= served && !self.is_closed() {
+                while recent.head() <= served && !is_over(store, stop) {
                     self.published.wait(&mut recent);
                 }
             }
-            if self.is_closed() {
+            let mut state = self.state.lock();
+            // Checked under the lock, because the hub may have been attached to a newer store.
+            if is_over(store, stop) {
                 return;
             }
-            let mut state = self.state.lock();
             self.serve_some(&mut state, store);
             served = state.served;
         }
     }
 
-    /// Catches up unsynced watchers until the hub is closed. Needs a dedicated thread.
-    pub(super) fn run_catch_up(&self, store: &Store) {
-        while !self.is_closed() {
+    /// Catches up unsynced watchers until `stop` is set or the store is retired. Needs a dedicated thread.
+    pub(super) fn run_catch_up(&self, store: &Store, stop: &AtomicBool) {
+        while !is_over(store, stop) {
             if !self.catch_up_one(store) {
                 let mut behind = self.behind.lock();
-                if behind.is_empty() && !self.is_closed() {
+                if behind.is_empty() && !is_over(store, stop) {
                     self.has_behind.wait(&mut behind);
                 }
             }
         }
-    }
-
-    fn is_closed(&self) -> bool {
-        self.is_closed.load(Ordering::SeqCst)
     }
 
     /// Runs one iteration of the fan-out loop.
@@ -353,17 +363,20 @@ impl Hub {
     /// Runs both loops until they have no work.
     #[cfg(test)]
     pub(crate) fn settle(&self, store: &Store) {
-        self.serve_all(&mut self.state.lock(), store);
+        self.serve_all(&mut self.state.lock());
         while self.catch_up_one(store) {}
     }
 
-    /// Stops the fan-out and catch-up loops.
-    pub(super) fn close(&self) {
-        self.is_closed.store(true, Ordering::SeqCst);
+    /// Makes the fan-out and catch-up loops check their stop flag.
+    pub(super) fn wake_threads(&self) {
         // Take each lock, so that no thread is between checking the flag and waiting.
         drop(self.recent.lock());
         self.published.notify_all();
         drop(self.behind.lock());
         self.has_behind.notify_all();
     }
+}
+
+fn is_over(store: &Store, stop: &AtomicBool) -> bool {
+    stop.load(Ordering::SeqCst) || store.is_retired()
 }

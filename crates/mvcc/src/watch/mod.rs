@@ -7,6 +7,8 @@
 //! watcher whose queue is full, or that starts in the past, is unsynced: a second thread reads history for it
 //! ([`history`], `catch_up`) until it has caught up. A stream's memory is bounded by its queue.
 //!
+//! When a snapshot replaces the store, the hub moves to the new one, and its watchers become unsynced.
+//!
 //! Lock order: the hub's state, a stream's queue, then the recent log or the list of unsynced watchers. The apply
 //! thread takes only the recent log's lock.
 

@@ -1,8 +1,8 @@
 //! The hub's interface for one connection: create and cancel watchers, request progress, and receive messages.
 
-use super::Delivery;
 use super::queue::Queue;
 use super::watcher::{Interest, StreamKey};
+use super::{Delivery, Hub};
 use crate::{KeyRange, Store};
 use bytes::Bytes;
 use quorate_proto::errors::EtcdError;
@@ -69,22 +69,22 @@ pub enum WatchCreateError {
     NegativeRevision,
 }
 
-/// The watchers of one connection. Dropping the stream cancels them.
+/// The watchers of one connection. They continue when a snapshot replaces the store. Dropping the stream cancels them.
 ///
 /// Requests and [`WatchStream::recv`] may come from different tasks, but only one task may receive.
 #[derive(Debug)]
 pub struct WatchStream {
-    store: Arc<Store>,
+    hub: Arc<Hub>,
     key: StreamKey,
     queue: Arc<Queue>,
 }
 
 impl Store {
     /// Opens a stream without watchers.
-    pub fn watch_stream(self: &Arc<Self>) -> WatchStream {
+    pub fn watch_stream(&self) -> WatchStream {
         let queue =
             Arc::new(Queue::new(self.hub.limits, Arc::clone(&self.counters), self.hub.budgets()));
-        WatchStream { store: Arc::clone(self), key: self.hub.open_stream(), queue }
+        WatchStream { hub: Arc::clone(&self.hub), key: self.hub.open_stream(), queue }
     }
 }
 
@@ -95,31 +95,31 @@ impl WatchStream {
     /// # Errors
     /// The id is in use.
     pub fn create(&self, request: WatchCreate) -> Result<i64, WatchCreateError> {
-        self.store.hub.create(self.key, &self.queue, request, &self.store)
+        self.hub.create(self.key, &self.queue, request)
     }
 
     /// Cancels a watcher and queues [`super::DeliveryBody::Canceled`]. For an unknown ID, returns false and queues
     /// nothing.
     pub fn cancel(&self, watch_id: i64) -> bool {
-        self.store.hub.cancel(self.key, watch_id, &self.queue, &self.store)
+        self.hub.cancel(self.key, watch_id, &self.queue)
     }
 
     /// The ID and key range of each watcher.
     pub fn ranges(&self) -> Vec<(i64, KeyRange)> {
-        self.store.hub.ranges(self.key)
+        self.hub.ranges(self.key)
     }
 
     /// Requests one progress message for the whole stream. It is sent immediately, with the store's revision, if the
     /// stream has watchers and all are caught up and have reached their start revision. Otherwise it is deferred, and
     /// the condition is checked again whenever a watcher becomes synced.
     pub fn request_progress(&self) {
-        self.store.hub.request_progress(self.key, &self.queue, &self.store);
+        self.hub.request_progress(self.key, &self.queue);
     }
 
     /// Call this at every progress interval. Sends progress to each watcher that requested it, is caught up, and has
     /// had no events since the last call.
     pub fn tick_progress(&self) {
-        self.store.hub.tick_progress(self.key, &self.queue, &self.store);
+        self.hub.tick_progress(self.key, &self.queue);
     }
 
     /// Waits for the next message. Cancel-safe.
@@ -136,7 +136,7 @@ impl WatchStream {
     pub fn try_recv(&self) -> Option<Delivery> {
         let (delivery, starved) = self.queue.pop();
         if !starved.is_empty() {
-            self.store.hub.enqueue_behind(starved);
+            self.hub.enqueue_behind(starved);
         }
         delivery
     }
@@ -153,14 +153,14 @@ impl WatchStream {
         self.queue.len()
     }
 
-    pub(super) fn hub(&self) -> &super::Hub {
-        &self.store.hub
+    pub(super) fn hub(&self) -> &Hub {
+        &self.hub
     }
 }
 
 impl Drop for WatchStream {
     fn drop(&mut self) {
-        self.store.hub.close_stream(self.key);
+        self.hub.close_stream(self.key);
         self.queue.clear();
     }
 }

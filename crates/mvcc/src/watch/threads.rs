@@ -5,12 +5,14 @@ use crate::Store;
 use quorate_threads::JoinHandle;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
-/// Runs a store's hub. Dropping it stops and joins the threads.
+/// Runs the hub until the store is retired. Dropping it stops and joins the threads.
 #[derive(Debug)]
 #[must_use = "the threads end when this is dropped"]
 pub struct WatchThreads {
     store: Arc<Store>,
+    stop: Arc<AtomicBool>,
     threads: Vec<JoinHandle<()>>,
 }
 
@@ -20,15 +22,16 @@ impl WatchThreads {
     /// # Errors
     /// The operating system cannot create another thread.
     pub fn spawn(store: &Arc<Store>) -> io::Result<WatchThreads> {
-        let mut threads = WatchThreads { store: Arc::clone(store), threads: Vec::new() };
+        let mut threads =
+            WatchThreads { store: Arc::clone(store), stop: Arc::default(), threads: Vec::new() };
         threads.start("watch-fan-out", Hub::run_fan_out)?;
         threads.start("watch-catch-up", Hub::run_catch_up)?;
         Ok(threads)
     }
 
-    fn start(&mut self, name: &str, run: fn(&Hub, &Store)) -> io::Result<()> {
-        let store = Arc::clone(&self.store);
-        let thread = quorate_threads::spawn(name, move || run(&store.hub, &store))?;
+    fn start(&mut self, name: &str, run: fn(&Hub, &Store, &AtomicBool)) -> io::Result<()> {
+        let (store, stop) = (Arc::clone(&self.store), Arc::clone(&self.stop));
+        let thread = quorate_threads::spawn(name, move || run(&store.hub, &store, &stop))?;
         self.threads.push(thread);
         Ok(())
     }
@@ -36,7 +39,8 @@ impl WatchThreads {
 
 impl Drop for WatchThreads {
     fn drop(&mut self) {
-        self.store.hub.close();
+        self.stop.store(true, Ordering::SeqCst);
+        self.store.hub.wake_threads();
         for thread in self.threads.drain(..) {
             // The thread has already reported its panic.
             let _ = thread.join();
