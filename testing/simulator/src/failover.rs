@@ -14,9 +14,19 @@ use crate::world::{self, random};
 /// Longer than the server's request timeout, so that the server decides the outcome.
 const LONG_TIMEOUT: u64 = 8000;
 /// Milliseconds after the fault within which the other members must have a working leader.
-const FAILOVER: u64 = 10 * ELECTION;
+pub const FAILOVER: u64 = 10 * ELECTION;
 /// Seconds. The lease must outlive any failover.
 const LONG_TTL: i64 = 8;
+
+/// Faults after which a leader must be replaced.
+pub const LEADER_FAULTS: [Fault; 6] = [
+    Fault::Kill,
+    Fault::PowerLoss,
+    Fault::Pause,
+    Fault::Isolate,
+    Fault::Disk(DiskFault::Hung, WAL),
+    Fault::Disk(DiskFault::Hung, BACKEND),
+];
 
 pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) -> Result<()> {
     // A leader that has just been removed is about to exit anyway.
@@ -26,15 +36,7 @@ pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) 
         voters.iter().copied().filter(|voter| voter.number != leader.number).collect();
     let follower = random::pick(&others);
     let Ok(lease) = Lease::grant(follower, LONG_TTL).await else { return Ok(()) };
-    let hung = |devices| Fault::Disk(DiskFault::Hung, devices);
-    let fault = random::pick(&[
-        Fault::Kill,
-        Fault::PowerLoss,
-        Fault::Pause,
-        Fault::Isolate,
-        hung(WAL),
-        hung(BACKEND),
-    ]);
+    let fault = random::pick(&LEADER_FAULTS);
     let _active = Active::inject(fault, leader);
     let deadline = world::now() + FAILOVER;
 

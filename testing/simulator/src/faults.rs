@@ -25,14 +25,16 @@ pub enum Fault {
     /// The member and some others are cut off from the rest.
     Split,
     FlakyNetwork,
+    /// Entries and snapshots reach the member at a few kilobytes per second.
+    SlowLink,
     Disk(DiskFault, &'static [Device]),
 }
 
 pub const WAL: &[Device] = &[Device::Wal];
 pub const BACKEND: &[Device] = &[Device::Backend];
-const BOTH: &[Device] = &[Device::Wal, Device::Backend];
+pub const BOTH: &[Device] = &[Device::Wal, Device::Backend];
 
-const ALL: [Fault; 14] = [
+const ALL: [Fault; 15] = [
     Fault::Kill,
     Fault::PowerLoss,
     Fault::Blackout,
@@ -41,6 +43,7 @@ const ALL: [Fault; 14] = [
     Fault::PartialPartition,
     Fault::Split,
     Fault::FlakyNetwork,
+    Fault::SlowLink,
     Fault::Disk(DiskFault::Slow, BOTH),
     Fault::Disk(DiskFault::Hung, WAL),
     Fault::Disk(DiskFault::Hung, BACKEND),
@@ -97,6 +100,10 @@ impl Active {
                     .for_each(|one| rest.iter().for_each(|other| active.separate(*one, *other)));
             }
             Fault::FlakyNetwork => active.break_network(NetFault::Flaky),
+            Fault::SlowLink => active.break_network(NetFault::Throttle {
+                to: own,
+                bytes_per_second: between(2000..=30_000),
+            }),
             Fault::Disk(fault, devices) => devices.iter().for_each(|&device| {
                 target.disk.inject(device, fault);
                 active.repairs.push(Box::new(move || target.disk.repair(device, fault)));

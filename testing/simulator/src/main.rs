@@ -1,7 +1,7 @@
 //! Deterministic simulation of a Quorate cluster: the production server on a simulated clock, network and disk.
 //!
-//! Reading order: `scenario` (the phases of a run), `faults`, `workload`, `check`; then `cluster` and `world` for how the
-//! server is hosted. See `docs/simulation.md`.
+//! Reading order: `scenario` (the phases of a run), `faults`, `workload`, `check`, `targeted`; then `cluster` and `world`
+//! for how the server is hosted. See `docs/simulation.md`.
 
 mod check;
 mod cluster;
@@ -9,6 +9,7 @@ mod failover;
 mod faults;
 mod runner;
 mod scenario;
+mod targeted;
 mod workload;
 mod world;
 

@@ -1,4 +1,5 @@
-//! The phases of a run: random faults under load, recovery, one fault of a healthy cluster, and the final checks.
+//! The phases of most runs: random faults under load, recovery, one fault of a healthy cluster, and the final checks.
+//! The other seeds run a scenario of `targeted`.
 
 use anyhow::{Context, Result, ensure};
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
@@ -9,6 +10,7 @@ use crate::check::{self, HISTORY};
 use crate::cluster::{Channel, Cluster, Machine, Settings, call};
 use crate::failover;
 use crate::faults::Nemesis;
+use crate::targeted;
 use crate::workload::{self, Clients};
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, trace};
@@ -19,19 +21,29 @@ const RECOVERY: u64 = 10_000;
 pub const SHORT_TIMEOUT: u64 = 1000;
 
 pub async fn run() {
-    if let Err(error) = phases().await {
+    let result = match between(0..=99) {
+        0..=4 => targeted::sick_minority().await,
+        5..=7 => targeted::new_member().await,
+        8..=13 => targeted::lost_files().await,
+        14..=15 => targeted::refounding().await,
+        _ => random_faults().await,
+    };
+    if let Err(error) = result {
         trace::fail(&format!("{error:#}"));
     }
     check::history();
 }
 
-async fn phases() -> Result<()> {
-    let (size, settings) = (pick(&[1, 2, 2, 3, 3, 3, 3, 4, 5]), Settings::random());
-    trace::milestone(format!("{size} members, {settings:?}"));
+/// Returns once all members serve.
+pub async fn start(size: usize, settings: Settings) -> Result<&'static Cluster> {
     let cluster = Cluster::create(size, settings)?;
     tokio::spawn(cluster.supervise());
     eventually("the cluster did not start", || serving_voters(cluster)).await?;
+    Ok(cluster)
+}
 
+async fn random_faults() -> Result<()> {
+    let cluster = start(pick(&[1, 2, 2, 3, 3, 3, 3, 4, 5]), Settings::random()).await?;
     let (clients, nemesis) = (Clients::start(), Nemesis::random());
     tokio::select! {
         () = world::sleep(between(3000..=7000)) => {}
@@ -41,19 +53,27 @@ async fn phases() -> Result<()> {
     }
     nemesis.heal().await;
     trace::milestone("all faults have ended".to_owned());
-    let voters = eventually("the cluster did not recover", || serving_voters(cluster)).await?;
+    let voters = recovered(cluster).await?;
     if voters.len() >= 3 && chance(40) {
         failover::survives_one_fault(cluster, &voters).await?;
-        eventually("the cluster did not recover", || serving_voters(cluster)).await?;
+        recovered(cluster).await?;
     }
+    finish(cluster, clients).await
+}
 
+/// Waits until every voter serves, and returns the voters.
+pub async fn recovered(cluster: &Cluster) -> Result<Vec<&'static Machine>> {
+    eventually("the cluster did not recover", || serving_voters(cluster)).await
+}
+
+pub async fn finish(cluster: &Cluster, clients: Clients) -> Result<()> {
     trace::milestone("stopping the clients".to_owned());
     clients.stop_writing().await;
     eventually("the cluster did not settle", || is_settled(cluster)).await
 }
 
 /// Retries `attempt` for [`RECOVERY`].
-async fn eventually<T, F: Future<Output = Result<T>>>(
+pub async fn eventually<T, F: Future<Output = Result<T>>>(
     failure: &str,
     attempt: impl Fn() -> F,
 ) -> Result<T> {

@@ -97,6 +97,42 @@ const EDITS: &[Edit] = &[
         correct: "table.set_deadline(id, Some(deadline));\n        renewal",
         faulty: "if !BUG { table.set_deadline(id, Some(deadline)); } renewal",
     },
+    Edit {
+        bug: "a purge waits for a follower with a hung disk",
+        file: "crates/raft/src/retention.rs",
+        correct: "if is_cut_off {",
+        faulty: "if is_cut_off && !BUG {",
+    },
+    Edit {
+        bug: "the log is held without a limit in bytes",
+        file: "crates/raft/src/retention.rs",
+        correct: "> config.wal_limits.held_bytes_max",
+        faulty: "CORRECT && !BUG",
+    },
+    Edit {
+        bug: "the log is held until the disk is full",
+        file: "crates/raft/src/retention.rs",
+        correct: "self.free_bytes().await <",
+        faulty: "!BUG && CORRECT",
+    },
+    Edit {
+        bug: "the entries after a snapshot in transit are purged",
+        file: "crates/raft/src/retention.rs",
+        correct: "None => upto = upto.min(observed.position),",
+        faulty: "None if BUG => {} CORRECT",
+    },
+    Edit {
+        bug: "a member starts without its restored database",
+        file: "crates/raft/src/log/reconcile.rs",
+        correct: "state.reject_gap(dir, replay)?;",
+        faulty: "if !BUG { CORRECT }",
+    },
+    Edit {
+        bug: "members of different foundings accept each other",
+        file: "crates/raft/src/founding.rs",
+        correct: "let is_settled = is_from_a_leader(&self.log.committed());",
+        faulty: "CORRECT let is_settled = is_settled && !BUG;",
+    },
 ];
 
 fn plant(edit: &Edit, source: &str) -> Result<String> {

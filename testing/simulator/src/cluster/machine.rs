@@ -1,5 +1,6 @@
 //! One machine: a disk that outlives crashes, and the server process that runs on it.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
@@ -15,7 +16,7 @@ use quorate_server::storage::BackendOptions;
 use quorate_server::tasks::AutoCompaction;
 
 use super::transport::Transport;
-use super::{CLOCK_DRIFT, CLUSTER, Settings};
+use super::{CLOCK_DRIFT, CLUSTER, Settings, restore};
 use crate::check::record_revisions;
 use crate::world::disk::SimulatedDisk;
 use crate::world::{self, Process, random, trace};
@@ -31,8 +32,23 @@ pub struct Machine {
     pub held_down: AtomicU64,
     /// The highest term in which the member has sent a vote.
     pub(super) voted_in: AtomicU64,
+    /// The number of snapshot transfers that have reached the member.
+    pub snapshots_received: AtomicU64,
     is_removed: AtomicBool,
+    condition: Mutex<Condition>,
     server: Mutex<Server>,
+}
+
+/// What has happened to the data directory.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Condition {
+    Intact,
+    /// The next start writes the restored database first.
+    AwaitsRestore,
+    /// Files are missing, so the member may exit with an error. It then stays down.
+    Incomplete,
+    /// It belongs to a second cluster with the same IDs, whose revisions are not part of the history.
+    Refounded,
 }
 
 /// The latest process, with the components that have started so far.
@@ -52,16 +68,64 @@ impl Machine {
         cluster: &InitialCluster,
         settings: &Settings,
     ) -> Result<&'static Machine> {
-        let (disk, config) = (SimulatedDisk::default(), settings.config("new")?);
-        disk.direct().create_dir_all(&config.state_path())?;
-        let options = settings.wal_limits.segments;
-        create_log(disk.direct(), &config.wal_path(), cluster, member_id, false, options)?;
+        let is_restored = settings.is_restored && !cluster.members.is_empty();
+        let condition = if is_restored { Condition::AwaitsRestore } else { Condition::Intact };
         let process = Process::start(number, 1000);
         process.kill();
-        let server = Mutex::new(Server { process, context: None, router: None });
-        let (held_down, voted_in, is_removed) = Default::default();
-        let machine = Machine { number, member_id, disk, held_down, voted_in, is_removed, server };
+        let machine = Machine {
+            number,
+            member_id,
+            disk: SimulatedDisk::default(),
+            held_down: AtomicU64::new(0),
+            voted_in: AtomicU64::new(0),
+            snapshots_received: AtomicU64::new(0),
+            is_removed: AtomicBool::new(false),
+            condition: Mutex::new(condition),
+            server: Mutex::new(Server { process, context: None, router: None }),
+        };
+        machine.create_directory(cluster, settings, is_restored)?;
         Ok(Box::leak(Box::new(machine)))
+    }
+
+    fn create_directory(
+        &self,
+        cluster: &InitialCluster,
+        settings: &Settings,
+        is_restored: bool,
+    ) -> Result<()> {
+        let (disk, config) = (self.disk.direct(), settings.config("new")?);
+        disk.create_dir_all(&config.state_path())?;
+        let options = settings.wal_limits.segments;
+        create_log(disk, &config.wal_path(), cluster, self.member_id, is_restored, options)?;
+        Ok(())
+    }
+
+    /// Removes files of the member, which must be down.
+    pub fn lose_files(&self, paths: &[PathBuf]) -> Result<()> {
+        trace::milestone(format!("m{} loses {paths:?}", self.number));
+        *self.condition.lock() = Condition::Incomplete;
+        self.voted_in.store(0, Relaxed);
+        Ok(paths.iter().try_for_each(|path| self.disk.lose(path))?)
+    }
+
+    /// Gives the member, which must be down, what it would create in an empty directory with its original flags.
+    pub fn lose_directory(&self) -> Result<()> {
+        let cluster = CLUSTER.wait();
+        self.lose_files(&[cluster.config.data_dir.clone()])?;
+        self.create_directory(&cluster.initial, &cluster.settings, false)
+    }
+
+    /// Like [`Machine::lose_directory`], for each member of a majority.
+    pub fn refound(&self) -> Result<()> {
+        self.lose_directory()?;
+        *self.condition.lock() = Condition::Refounded;
+        Ok(())
+    }
+
+    /// Switches the machine off for good.
+    pub fn retire(&self) {
+        self.is_removed.store(true, Relaxed);
+        self.process().kill();
     }
 
     pub(super) fn server(&self) -> Server {
@@ -101,6 +165,10 @@ impl Machine {
                 Err(error) if format!("{error:#}").contains("no storage space") => {
                     trace::note(format!("m{}: {error:#}", self.number));
                 }
+                Err(error) if *self.condition.lock() == Condition::Incomplete => {
+                    trace::milestone(format!("m{}: {error:#}", self.number));
+                    self.held_down.fetch_add(1, Relaxed);
+                }
                 Err(error) => trace::fail(&format!("m{} stopped: {error:#}", self.number)),
             }
             trace::milestone(format!("m{} exits", self.number));
@@ -113,7 +181,7 @@ impl Machine {
         let cluster = CLUSTER.wait();
         let config = cluster.settings.config(&format!("m{}", self.number))?;
         let platform = Platform {
-            cluster_id: cluster.id,
+            cluster_id: cluster.initial.cluster_id,
             member_id: self.member_id,
             transport: Transport::start(self),
             clock: Arc::new(ProcessClock(process)),
@@ -126,11 +194,19 @@ impl Machine {
             cores: 2,
             metrics: Metrics::new(false),
         };
+        if *self.condition.lock() == Condition::AwaitsRestore {
+            let (config, options) = (config.clone(), platform.backend.clone());
+            let restore = move || restore::write_database(&config, options, &cluster.initial);
+            quorate_threads::spawn_blocking(restore).await??;
+            *self.condition.lock() = Condition::Intact;
+        }
         let login = LoginOptions { tokens: TokenKind::Simple, by_certificate: false };
         let member = Member::start(config, AutoCompaction::Off, login, platform).await?;
         let member = &*Box::leak(Box::new(member));
         let context = member.context().clone();
-        tokio::spawn(record_revisions(self.number, context.state.clone()));
+        if *self.condition.lock() != Condition::Refounded {
+            tokio::spawn(record_revisions(self.number, context.state.clone()));
+        }
         self.check_vote_survived(&context).await;
         self.server.lock().context = Some(context.clone());
         let serve = async {

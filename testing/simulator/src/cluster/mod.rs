@@ -2,6 +2,7 @@
 
 mod client;
 mod machine;
+mod restore;
 mod settings;
 mod supervisor;
 mod transport;

@@ -18,6 +18,8 @@ pub struct Settings {
     pub wal_limits: WalLimits,
     pub unflushed_bytes_max: usize,
     pub has_clock_drift: bool,
+    /// The first members start from a restored database, which their logs cannot rebuild.
+    pub is_restored: bool,
 }
 
 impl Settings {
@@ -35,10 +37,40 @@ impl Settings {
             wal::Options { segment_bytes: pick(&[8 << 10, 64 << 10]), prepare_ahead: false };
         Settings {
             flags,
-            wal_limits: WalLimits { segments, unsynced_bytes_max: pick(&[2 << 10, 1 << 20]) },
+            wal_limits: WalLimits {
+                segments,
+                unsynced_bytes_max: pick(&[2 << 10, 1 << 20]),
+                held_bytes_max: pick(&[16 << 10, WalLimits::default().held_bytes_max]),
+            },
             unflushed_bytes_max: pick(&[4 << 10, 1 << 20]),
             has_clock_drift: chance(50),
+            is_restored: false,
         }
+    }
+
+    /// Settings with which a healthy majority has no reason to reject a request or to hold an election.
+    pub fn steady() -> Settings {
+        let mut settings = Settings::random().with(&["--pre-vote=true"]);
+        settings.wal_limits.unsynced_bytes_max = 4 << 20;
+        settings.wal_limits.held_bytes_max = WalLimits::default().held_bytes_max;
+        settings.unflushed_bytes_max = 1 << 20;
+        settings.with(&["--backend-batch-interval=100ms"])
+    }
+
+    /// Keeps only the last few entries, unless the leader holds the log for a member.
+    pub fn with_short_log(self) -> Settings {
+        self.with(&[
+            "--snapshot-count=5",
+            pick(&["--snapshot-catchup-entries=1", "--snapshot-catchup-entries=10"]),
+        ])
+    }
+
+    fn with(mut self, flags: &[&str]) -> Settings {
+        for flag in flags {
+            self.flags.retain(|old| old.split('=').next() != flag.split('=').next());
+            self.flags.push((*flag).to_owned());
+        }
+        self
     }
 
     /// Parses the flags of a member, as its binary would.

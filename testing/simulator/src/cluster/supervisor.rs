@@ -7,6 +7,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use anyhow::{Context, Result};
 use parking_lot::Mutex;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_server::config::Config;
 
 use super::{Machine, Settings};
 use crate::world::{self, random, trace};
@@ -20,13 +21,16 @@ const UNSYNCED_SLACK: usize = 64 << 10;
 const PENDING_MAX: usize = 200;
 
 pub struct Cluster {
-    pub(super) id: u64,
+    pub(super) initial: InitialCluster,
+    /// For the paths, which are the same on every machine.
+    pub config: Config,
     pub(super) settings: Settings,
     machines: Mutex<Vec<&'static Machine>>,
 }
 
 impl Cluster {
     pub fn create(size: usize, settings: Settings) -> Result<&'static Cluster> {
+        trace::milestone(format!("{size} members, {settings:?}"));
         let urls: InitialUrls =
             (1..=size).map(|n| (format!("m{n}"), vec![format!("http://m{n}:2380")])).collect();
         let initial = InitialCluster::new(&urls, "simulation")?;
@@ -36,8 +40,8 @@ impl Cluster {
                 initial.member_named(&format!("m{number}")).context("a member is missing")?;
             machines.push(Machine::new(number, member.id, &initial, &settings)?);
         }
-        let machines = Mutex::new(machines);
-        Ok(CLUSTER.get_or_init(|| Cluster { id: initial.cluster_id, settings, machines }))
+        let (config, machines) = (settings.config("any")?, Mutex::new(machines));
+        Ok(CLUSTER.get_or_init(|| Cluster { initial, config, settings, machines }))
     }
 
     /// All machines except those whose member was removed and has exited. Never empty.
@@ -87,7 +91,8 @@ impl Cluster {
         for member in context.state.cluster.members() {
             // The random delay leaves time for a fault between adding a member and starting it.
             if self.machine(member.id).is_none() && random::chance(15) {
-                let joining = InitialCluster { members: Vec::new(), cluster_id: self.id };
+                let joining =
+                    InitialCluster { members: Vec::new(), cluster_id: self.initial.cluster_id };
                 let mut machines = self.machines.lock();
                 let machine =
                     Machine::new(machines.len() + 1, member.id, &joining, &self.settings)?;

@@ -2,16 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::future::ready;
-use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures::stream::{self, BoxStream};
 use futures::{FutureExt, StreamExt};
 use parking_lot::Mutex;
+use prost::Message;
 use quorate_proto::quoratepb as pb;
 use quorate_server::raft::{
-    Call, Lane, Membership, PeerError, PeerHandler, PeerStats, PeerTransport, ResponseStream,
+    Call, Caller, FoundingSource, Lane, Membership, PeerError, PeerHandler, PeerStats,
+    PeerTransport, ResponseStream,
 };
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -28,9 +30,17 @@ type Requests<T> = BoxStream<'static, Result<T, PeerError>>;
 
 pub(super) struct Transport {
     own: &'static Machine,
+    founding: Arc<OnceLock<FoundingSource>>,
     /// What the gRPC transport learns from probing, for each member whose address is known.
     peers: Mutex<BTreeMap<u64, PeerStats>>,
     watch_removed: watch::Sender<bool>,
+}
+
+/// The calling end of a stream.
+#[derive(Clone)]
+struct Origin {
+    member_id: u64,
+    founding: Arc<OnceLock<FoundingSource>>,
 }
 
 fn unreachable(reason: &str) -> PeerError {
@@ -43,20 +53,21 @@ fn flatten<T>(received: Result<Result<T, PeerError>, Reset>) -> Result<T, PeerEr
 
 /// Opens a stream. The first message in each direction is `None` and stands for the headers.
 fn open<Request: Send + 'static, Response: Send + 'static>(
-    from: &'static Machine,
+    from: &Origin,
     to: Option<&'static Machine>,
     requests: BoxStream<'static, Request>,
-    serve: impl FnOnce(Handler, Requests<Request>) -> ResponseStream<Response> + Send + 'static,
+    serve: impl FnOnce(Handler, Caller, Requests<Request>) -> ResponseStream<Response> + Send + 'static,
 ) -> Call<ResponseStream<Response>> {
     let Some(to) = to else { return ready(Err(unreachable("no such host"))).boxed() };
+    let caller = Caller { id: from.member_id, founding: from.founding.get().map(|own| own()) };
     let requests = stream::once(ready(None)).chain(requests.map(Some));
     let accept = async move |mut requests: net::Receiver<Option<Request>>| {
         flatten(requests.next().await.unwrap_or(Err(Reset)).map(Ok))?;
         let handler =
             to.context().ok_or_else(|| unreachable("connection refused"))?.raft.peer_handler();
-        handler.admit(from.member_id)?;
+        handler.admit(&caller)?;
         let requests = requests.filter_map(|request| ready(flatten(request.map(Ok)).transpose()));
-        let responses = serve(handler, requests.boxed()).map(|response| response.map(Some));
+        let responses = serve(handler, caller, requests.boxed()).map(|response| response.map(Some));
         Ok::<_, PeerError>(stream::once(ready(Ok(None))).chain(responses))
     };
     let mut responses = net::open(to.process(), requests, move |requests| {
@@ -66,6 +77,16 @@ fn open<Request: Send + 'static, Response: Send + 'static>(
         flatten(responses.next().await.unwrap_or(Err(Reset)))?;
         Ok(responses.filter_map(|response| ready(flatten(response).transpose())).boxed())
     })
+}
+
+fn throttled<T: Message + 'static>(
+    to: Option<&Machine>,
+    messages: BoxStream<'static, T>,
+) -> BoxStream<'static, T> {
+    match to {
+        Some(to) => net::throttled(to.number, messages, T::encoded_len),
+        None => messages,
+    }
 }
 
 /// The requests up to the first error, as the gRPC server passes them on.
@@ -92,7 +113,8 @@ impl Transport {
     /// Must be called in the member's process, where it starts the pings.
     pub(super) fn start(own: &'static Machine) -> Arc<Transport> {
         let watch_removed = watch::Sender::new(false);
-        let transport = Arc::new(Transport { own, peers: Mutex::default(), watch_removed });
+        let (founding, peers) = Default::default();
+        let transport = Arc::new(Transport { own, founding, peers, watch_removed });
         tokio::spawn(transport.clone().ping_until_removed());
         transport
     }
@@ -112,6 +134,10 @@ impl Transport {
         }
     }
 
+    fn origin(&self) -> Origin {
+        Origin { member_id: self.own.member_id, founding: self.founding.clone() }
+    }
+
     fn resolve(&self, member: u64) -> Option<&'static Machine> {
         CLUSTER.wait().machine(member).filter(|_| self.peers.lock().contains_key(&member))
     }
@@ -123,9 +149,9 @@ impl Transport {
         limit: Duration,
         serve: impl FnOnce(Handler, Request) -> Call<Response> + Clone + Send + 'static,
     ) -> Call<Response> {
-        let (from, to) = (self.own, self.resolve(to));
+        let (from, to) = (self.origin(), self.resolve(to));
         let send = move || {
-            let opening = open(from, to, stream::empty::<()>().boxed(), |handler, _| {
+            let opening = open(&from, to, stream::empty::<()>().boxed(), |handler, _, _| {
                 serve(handler, request).into_stream().boxed()
             });
             let response = tokio::time::timeout(limit, only_response(opening));
@@ -137,6 +163,10 @@ impl Transport {
 }
 
 impl PeerTransport for Transport {
+    fn introduce(&self, own: FoundingSource) {
+        self.founding.get_or_init(|| own);
+    }
+
     fn update_peers(&self, membership: &Membership) {
         let mut peers = self.peers.lock();
         peers.retain(|id, _| membership.members.contains_key(id));
@@ -151,14 +181,15 @@ impl PeerTransport for Transport {
         _: Lane,
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> Call<ResponseStream<pb::AppendResponse>> {
-        let (from, to) = (self.own, self.resolve(to));
+        let (from, to) = (self.origin(), self.resolve(to));
         let send = move |requests| {
-            open(from, to, requests, move |handler, requests| {
-                handler.append(from.member_id, until_error(requests))
+            open(&from, to, throttled(to, requests), |handler, caller, requests| {
+                handler.append(caller, until_error(requests))
             })
         };
+        let resend = send.clone();
         let duplicate = move |request: &pb::AppendRequest| {
-            let request = request.clone();
+            let (request, send) = (request.clone(), resend.clone());
             maybe_duplicate(move || {
                 only_response(send(stream::once(ready(request)).boxed())).boxed()
             });
@@ -195,9 +226,14 @@ impl PeerTransport for Transport {
         to: u64,
         chunks: BoxStream<'static, pb::SnapshotChunk>,
     ) -> Call<pb::SnapshotResponse> {
-        let serve =
-            |handler: Handler, chunks| handler.install_snapshot(chunks).into_stream().boxed();
-        only_response(open(self.own, self.resolve(to), chunks, serve)).boxed()
+        let to = self.resolve(to);
+        let serve = move |handler: Handler, caller, chunks| {
+            if let Some(to) = to {
+                to.snapshots_received.fetch_add(1, Relaxed);
+            }
+            handler.install_snapshot(caller, chunks).into_stream().boxed()
+        };
+        only_response(open(&self.origin(), to, throttled(to, chunks), serve)).boxed()
     }
 
     fn relay(
@@ -206,8 +242,8 @@ impl PeerTransport for Transport {
         requests: BoxStream<'static, pb::RelayRequest>,
     ) -> Call<ResponseStream<pb::RelayResponse>> {
         let from = self.own.member_id;
-        let serve = move |handler: Handler, requests| handler.relay(from, until_error(requests));
-        open(self.own, self.resolve(to), requests, serve)
+        let serve = move |handler: Handler, _, requests| handler.relay(from, until_error(requests));
+        open(&self.origin(), self.resolve(to), requests, serve)
     }
 
     fn forward(

@@ -5,7 +5,7 @@ use std::fmt::Debug;
 use tokio::task::JoinSet;
 use tonic::Status;
 
-use super::{kv, lease, lock, watch};
+use super::{bulk, kv, lease, lock, watch};
 use crate::check::LockKind;
 use crate::cluster::Machine;
 use crate::world::random::{between, pick};
@@ -26,6 +26,11 @@ impl Clients {
         }
         tokio::spawn(watch::run());
         Clients(writers)
+    }
+
+    /// Adds a client that writes at most this many bytes per second through `machines`.
+    pub fn add_bulk_writer(&mut self, machines: &[&'static Machine], bytes_per_second: u64) {
+        self.0.spawn(bulk::run(machines.to_vec(), bytes_per_second));
     }
 
     /// Stops all clients except the watcher.

@@ -18,7 +18,12 @@ pub(super) async fn run() {
     let mut next = 1;
     loop {
         let stay = Duration::from_millis(between(300..=2500));
-        drop(tokio::time::timeout(stay, follow(CLUSTER.wait().any(), &mut next)).await);
+        let machine = CLUSTER.wait().any();
+        let ended = tokio::time::timeout(stay, follow(machine, &mut next)).await;
+        // A simulated member never shuts down gracefully, so a snapshot must have ended the stream.
+        if matches!(ended, Ok(Err(status)) if status.message() == "etcdserver: server stopped") {
+            trace::fail(&format!("m{} ended a watch, although it is not stopping", machine.number));
+        }
         world::sleep(between(0..=200)).await;
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use quorate_etcd_files::disk::{Disk, File};
 use quorate_etcd_files::lossy_disk::{LossyDisk, PowerLoss};
 
@@ -35,6 +36,8 @@ pub struct SimulatedDisk {
     files: LossyDisk,
     /// The number of active faults, by device and kind.
     faults: Arc<[[AtomicU64; 3]; 2]>,
+    /// The directory at which the WAL's device is mounted, and its size in bytes.
+    wal_capacity: Arc<Mutex<Option<(PathBuf, u64)>>>,
 }
 
 impl SimulatedDisk {
@@ -53,6 +56,31 @@ impl SimulatedDisk {
 
     pub fn is_full(&self) -> bool {
         self.has(Device::Wal, DiskFault::Full) || self.has(Device::Backend, DiskFault::Full)
+    }
+
+    pub fn limit_wal(&self, directory: PathBuf, bytes: u64) {
+        *self.wal_capacity.lock() = Some((directory, bytes));
+    }
+
+    /// All files below `directory`.
+    pub fn files_in(&self, directory: &Path) -> Vec<PathBuf> {
+        let expand = |path: PathBuf| match self.files.open(&path) {
+            Ok(_) => vec![path],
+            Err(_) => self.files_in(&path),
+        };
+        self.files.list(directory).unwrap_or_default().into_iter().flat_map(expand).collect()
+    }
+
+    pub fn bytes_in(&self, directory: &Path) -> u64 {
+        let files = self.files_in(directory);
+        files.iter().filter_map(|path| self.files.open(path).ok()?.len().ok()).sum()
+    }
+
+    /// Makes a file or a directory disappear for good.
+    pub fn lose(&self, path: &Path) -> io::Result<()> {
+        // The underlying disk cannot remove a directory.
+        self.files.rename(path, Path::new(&format!("/lost-{:x}", random::next())))?;
+        self.files.sync_dir(Path::new("/"))
     }
 
     /// Loses all unsynced blocks, or a random part of them.
@@ -82,6 +110,13 @@ impl SimulatedDisk {
             true => Err(io::ErrorKind::StorageFull.into()),
             false => Ok(()),
         }
+    }
+
+    /// The free bytes of a device that has a limited size.
+    fn room(&self, device: Device) -> Option<u64> {
+        let (directory, bytes) =
+            self.wal_capacity.lock().clone().filter(|_| device == Device::Wal)?;
+        Some(bytes.saturating_sub(self.bytes_in(&directory)))
     }
 
     fn wrap(&self, path: &Path, file: Arc<dyn File>) -> Arc<dyn File> {
@@ -133,6 +168,14 @@ impl Disk for SimulatedDisk {
         self.wait_for_sync(device(path));
         self.files.sync_dir(path)
     }
+
+    fn free_bytes(&self, dir: &Path) -> io::Result<u64> {
+        require_worker_thread("asked for the free space");
+        Ok(match self.has(device(dir), DiskFault::Full) {
+            true => 0,
+            false => self.room(device(dir)).unwrap_or(u64::MAX),
+        })
+    }
 }
 
 #[derive(Debug)]
@@ -140,6 +183,17 @@ struct SimulatedFile {
     disk: SimulatedDisk,
     device: Device,
     file: Arc<dyn File>,
+}
+
+impl SimulatedFile {
+    /// Fails if the device has no room for the file to reach `length`.
+    fn grow(&self, length: u64) -> io::Result<()> {
+        let growth = length.saturating_sub(self.file.len()?);
+        match growth > 0 && self.disk.room(self.device).is_some_and(|room| room < growth) {
+            true => Err(io::ErrorKind::StorageFull.into()),
+            false => Ok(()),
+        }
+    }
 }
 
 impl File for SimulatedFile {
@@ -153,6 +207,7 @@ impl File for SimulatedFile {
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
+        self.grow(offset + data.len() as u64)?;
         if let Err(error) = self.disk.allocate(self.device) {
             // A write that runs out of space can be partial.
             let written = random::between(0..=data.len() as u64) as usize / 512 * 512;
@@ -168,6 +223,7 @@ impl File for SimulatedFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
+        self.grow(length)?;
         self.disk.allocate(self.device)?;
         self.file.set_len(length)
     }

@@ -13,10 +13,12 @@ use futures::task::AtomicWaker;
 use futures::{Stream, StreamExt};
 use parking_lot::Mutex;
 
-use super::{Process, now, random, wake_at};
+use super::{Process, now, random, sleep, wake_at};
 
 /// Messages in flight per direction before the sender waits, like a flow-control window.
 const WINDOW: usize = 32;
+/// Milliseconds for which a throttled stream waits before it sends its next share of bytes.
+const THROTTLE_STEP: u64 = 20;
 
 static FAULTS: Mutex<Vec<NetFault>> = Mutex::new(Vec::new());
 static STREAMS: Mutex<Vec<Weak<Link>>> = Mutex::new(Vec::new());
@@ -32,6 +34,8 @@ pub enum NetFault {
     Off(usize),
     /// Messages between members are delayed, lost and duplicated.
     Flaky,
+    /// Each [`throttled`] stream to this machine has limited bandwidth.
+    Throttle { to: usize, bytes_per_second: u64 },
 }
 
 pub fn inject(fault: NetFault) {
@@ -59,6 +63,35 @@ pub fn can_call(from: usize, to: usize) -> bool {
         NetFault::Mute { from: to, to: from },
     ];
     !blocks.into_iter().any(has)
+}
+
+/// Delays messages to machine `to` for as long as their `size` takes at the current bandwidth.
+pub fn throttled<T: Send + 'static>(
+    to: usize,
+    messages: BoxStream<'static, T>,
+    size: fn(&T) -> usize,
+) -> BoxStream<'static, T> {
+    let next = move |(mut messages, mut unsent): (BoxStream<'static, T>, u64)| async move {
+        let message = messages.next().await?;
+        unsent += size(&message) as u64;
+        while let Some(share) = bandwidth(to).map(|rate| rate * THROTTLE_STEP / 1000) {
+            if unsent < share {
+                return Some((message, (messages, unsent)));
+            }
+            sleep(THROTTLE_STEP).await;
+            unsent -= share;
+        }
+        Some((message, (messages, 0)))
+    };
+    futures::stream::unfold((messages, 0), next).boxed()
+}
+
+fn bandwidth(machine: usize) -> Option<u64> {
+    let limit = |fault: &NetFault| match *fault {
+        NetFault::Throttle { to, bytes_per_second } if to == machine => Some(bytes_per_second),
+        _ => None,
+    };
+    FAULTS.lock().iter().filter_map(limit).min()
 }
 
 /// Resets all streams between two machines, and so loses the messages in flight.

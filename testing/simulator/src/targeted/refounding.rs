@@ -1,0 +1,60 @@
+//! A majority loses its directories, and founds a second cluster with the same IDs. Then the survivor of the first
+//! returns. Neither side may disturb the other, because the survivor has the only copy of the old data.
+
+use anyhow::{Context, Result, ensure};
+
+use crate::cluster::{ELECTION, Machine, Settings};
+use crate::faults::{Active, Fault};
+use crate::world::random::{between, pick};
+use crate::{scenario, workload, world};
+
+/// Milliseconds after which an idle member has flushed what it applied.
+const FLUSH: u64 = 1000;
+
+pub async fn run() -> Result<()> {
+    let cluster = scenario::start(3, Settings::steady()).await?;
+    let mut wiped = cluster.machines();
+    write(&wiped, between(0..=40)).await?;
+    world::sleep(FLUSH).await;
+    let survivor = wiped.remove(between(0..=2) as usize);
+    let before = contents(survivor)?;
+    let survivor_down = Active::inject(Fault::Kill, survivor);
+    for machine in &wiped {
+        let _down = Active::inject(Fault::Kill, machine);
+        machine.refound()?;
+    }
+    for machine in &wiped {
+        scenario::eventually("the second cluster did not start", || {
+            write(std::slice::from_ref(machine), 1)
+        })
+        .await?;
+    }
+    // Either log may be the longer one.
+    write(&wiped, pick(&[0, 80])).await?;
+    world::sleep(FLUSH).await;
+
+    drop(survivor_down);
+    for _ in 0..8 {
+        world::sleep(ELECTION).await;
+        write(&wiped, 1).await.context("the survivor disturbs the second cluster")?;
+    }
+    let after = contents(survivor)?;
+    ensure!(
+        after == before,
+        "the survivor's last index and revision went from {before:?} to {after:?}"
+    );
+    Ok(())
+}
+
+/// These writes are not checked against the history, which describes only the first cluster.
+async fn write(machines: &[&'static Machine], count: u64) -> Result<()> {
+    for _ in 0..count {
+        workload::put_bulk(pick(machines), 100).await?;
+    }
+    Ok(())
+}
+
+fn contents(machine: &Machine) -> Result<(u64, i64)> {
+    let context = machine.context().context("the survivor is down")?;
+    Ok((context.raft.status().last_index, context.state.store().revision()))
+}
