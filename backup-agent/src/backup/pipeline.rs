@@ -310,7 +310,7 @@ fn report_proof(manifest: &Manifest) {
         tracing::error!(
             endpoint = %member.endpoint,
             member = %member.member_id,
-            "this member's data is corrupt: it differs from the majority. Remove the member and add it again with an empty data directory"
+            "this member's data is corrupt: it differs from the majority. Remove the member, move its data directory aside, and add it again"
         );
     }
 }

@@ -165,14 +165,18 @@ impl StorageError {
             EngineError::Io(error) if is_no_space(error) => {
                 "Free disk space, then try again. Restart the member if it has stopped"
             }
+            EngineError::Io(error) if error.kind() == io::ErrorKind::NotFound => {
+                "Put the missing file back, or remove this member from the cluster, move its data directory aside, \
+                 and add it again. If no other member is left, restore a backup into a new directory"
+            }
             EngineError::Io(_) => "Check the disk and the permissions, then restart the member",
             EngineError::Corrupt(_) => {
-                "If the other members have a quorum, remove this member and add it again with an empty data \
-                 directory. Otherwise keep the directory, and restore a backup into a new one"
+                "If the other members have a quorum, remove this member, move its data directory aside, and \
+                 add it again. Otherwise keep the directory, and restore a backup into a new one"
             }
             EngineError::DamagedValue(_) => {
-                "If the other members have a quorum, remove this member and add it again with an empty data \
-                 directory. Otherwise keep the directory, and recover from an intact member. If there is none, \
+                "If the other members have a quorum, remove this member, move its data directory aside, and \
+                 add it again. Otherwise keep the directory, and recover from an intact member. If there is none, \
                  restore a backup into a new directory, or save the intact revisions with \
                  `quoratectl snapshot export DATA_DIR FILE --with-tail --skip-damaged`"
             }

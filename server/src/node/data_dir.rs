@@ -3,11 +3,10 @@
 //! The layout is etcd's: `member/wal` holds the WAL and `member/snap` the database. If `member/snap/db` is an etcd database,
 //! whether from a stopped member or a restore, the directory is migrated first (see `migration`).
 
-use super::error::{Context as _, NodeError, Result, refuse};
+use super::error::{Context as _, NodeError, REPLACE_MEMBER, Result, refuse};
 use super::state::backend_options;
-use super::{discovery, join, migration, srv};
+use super::{discovery, incomplete, join, migration, srv};
 use crate::config::{Config, Discovery};
-use crate::storage::engine_of;
 use crate::tls::TlsDialer;
 use quorate_etcd_files::datadir::{self, InitialCluster, InitialUrls};
 use quorate_etcd_files::disk::{Disk, OsDisk};
@@ -35,32 +34,23 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
     let root = &config.data_dir;
     let (wal_dir, snap_dir) = (config.wal_path(), config.state_path());
     warn_unknown_files(config)?;
-    let (migration_layout, options) = (migration::Layout::of(config), backend_options(config)?);
-    let layout = migration_layout.clone();
-    tokio::task::spawn_blocking(move || migration::migrate(&migration_layout, &options))
+    let (layout, options) = (migration::Layout::of(config), backend_options(config)?);
+    tokio::task::spawn_blocking(move || migration::migrate(&layout, &options))
         .await
         .context("the in-place migration was interrupted")??;
+    incomplete::reject_copied_snapshot(&snap_dir)?;
     let has_log = has_log(&wal_dir)?;
     if has_log {
-        migration::reject_orphan_wal(&layout)?;
-    }
-    if !has_log && engine_of(&snap_dir.join("state")).context("cannot open the database")?.is_some()
-    {
-        refuse!(
-            "no WAL found in {}, but {} contains a database. Pass the --wal-dir that this member last used, or mount its \
-             disk. If the WAL is lost, the member has forgotten its votes and acknowledged entries and must not rejoin as it is: \
-             remove it from the cluster and add it again with an empty data directory.",
-            wal_dir.display(),
-            snap_dir.display()
-        );
+        incomplete::reject_missing_database(&wal_dir, &snap_dir)?;
+    } else {
+        incomplete::reject_missing_wal(&wal_dir, &snap_dir)?;
     }
     let unfinished = root.join(datadir::UNFINISHED);
     if !has_log && unfinished.exists() {
         refuse!(
-            "a restore into {} was interrupted and left {} behind. Starting now would create an empty member. Remove {} \
-             and restore again.",
+            "a restore into {} was interrupted and left {} behind. Starting now would create an empty member. Move it \
+             aside and restore again.",
             root.display(),
-            unfinished.display(),
             unfinished.display()
         );
     }
@@ -168,8 +158,7 @@ fn lock(root: &Path) -> Result<File> {
 /// The error for an unreadable WAL. The member does not try to repair it, because a wrong guess could lose entries.
 fn unreadable(error: &quorate_etcd_files::Error) -> NodeError {
     NodeError::Refused(format!(
-        "failed to read the WAL: {error}. Restore a snapshot into a new directory, or remove this member from the \
-         cluster and add it again with an empty data directory."
+        "failed to read the WAL: {error}. Restore a snapshot into a new directory, or {REPLACE_MEMBER}."
     ))
 }
 

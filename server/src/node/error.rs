@@ -2,6 +2,10 @@
 
 use std::error::Error;
 
+/// The remedy for a data directory that cannot be used. It is never deleted, because it may be the only copy.
+pub(super) const REPLACE_MEMBER: &str =
+    "remove this member from the cluster, move its data directory aside, and add it again";
+
 /// Why a member cannot start or continue.
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {

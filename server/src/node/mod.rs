@@ -6,6 +6,7 @@ mod discovery;
 mod error;
 mod force_new;
 mod forwarding;
+mod incomplete;
 mod join;
 mod listeners;
 mod login;

@@ -29,7 +29,8 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(7);
 #[derive(Debug, thiserror::Error)]
 #[error(
     "found data inconsistency with peers: this member's hash at revision {revision} differs from that of {differing} of \
-     {asked} members that responded. Remove this member, delete its data directory and add it again. The other members keep running."
+     {asked} members that responded. Remove this member from the cluster, move its data directory aside, and add it \
+     again. The other members keep running."
 )]
 pub struct Inconsistent {
     revision: i64,
@@ -87,6 +88,13 @@ impl CorruptionCheck {
         let asked = comparable.clone().count();
         let differing = comparable.filter(|(_, hash)| hash.hash != own.hash).count();
         let agreeing = 1 + asked - differing;
+        if asked == 0 {
+            tracing::info!(
+                revision,
+                "skipped the initial data check: no peer has a comparable hash"
+            );
+            return Ok(());
+        }
         if differing == 0 {
             tracing::info!(revision, asked, "no data inconsistency with peers");
             return Ok(());

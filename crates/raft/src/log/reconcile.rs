@@ -36,18 +36,59 @@ pub struct StateSide<'a> {
     pub members: BTreeSet<u64>,
 }
 
+impl StateSide<'_> {
+    /// Verifies that applying the log to this state yields all of the member's data.
+    ///
+    /// # Errors
+    /// The state is empty or outdated, and the log does not hold what it lacks.
+    pub fn reject_gap(&self, dir: &Path, replay: &Replay) -> Result<(), Fatal> {
+        let (required, found) = match self.applied.index {
+            0 => (last_unreplayable(replay), "is missing or empty".to_owned()),
+            index => {
+                (replay.first_index - 1, format!("is an older copy that ends at entry {index}"))
+            }
+        };
+        if self.applied.index >= required {
+            return Ok(());
+        }
+        Err(Fatal::new(format_args!(
+            "the write-ahead log in {} requires a database at entry {required}, but the one in member/snap {found}. \
+             Put the files of member/snap back, or remove this member from the cluster, move its data directory aside, \
+             and add it again. If no other member is left, restore a snapshot into a new directory.",
+            dir.display(),
+        )))
+    }
+}
+
+/// The last index whose state cannot be rebuilt by applying the log to an empty state, or 0 if there is none.
+///
+/// A log that begins at entry 1 is not enough: a restore writes such a log, but its keys are only in the database. Its
+/// snapshot record looks like any of etcd's. Only the records of Quorate's local snapshots, which have both a leader and
+/// a membership, are known to add nothing to the entries before them.
+fn last_unreplayable(replay: &Replay) -> u64 {
+    let is_local =
+        |record: &walpb::Snapshot| record.leader_member_id.is_some() && record.conf_state.is_some();
+    let purged = match replay.is_purged && replay.entries.is_empty() {
+        true => replay.hard_state.commit(),
+        false => 0,
+    };
+    let received = replay.snapshots.iter().filter(|record| !is_local(record));
+    received.map(walpb::Snapshot::index).fold(purged.max(replay.first_index - 1), u64::max)
+}
+
 /// Verifies that the log and the state belong together. If an installed snapshot has superseded the log, restarts the
 /// log after it.
 ///
 /// # Errors
-/// The log and the state are from different times or different members, or the log has lost its tail. Nothing is
-/// modified in that case.
+/// The log and the state are from different times or different members, the state is missing, or the log has lost its
+/// tail. Nothing is modified in that case.
 pub fn join_log_and_state(
     dir: &Path,
     writer: &mut Writer,
     replay: &mut Replay,
     state: &StateSide<'_>,
 ) -> Result<(), Fatal> {
+    state.reject_gap(dir, replay)?;
     let applied = state.applied;
     let logged = match replay.entry_ref(applied.index) {
         Some(found_ref) => {
@@ -89,9 +130,9 @@ fn reject_lost_tail(
     }
     Err(Fatal::new(format_args!(
         "the write-ahead log in {} has lost its tail: it was synced up to entry {} of term {}, but ends at entry \
-         {}. Restore the missing WAL files, or remove this member from the cluster and add it again with an \
-         empty directory. If no other member is left, restore a snapshot; `quoratectl snapshot export` creates \
-         one from the remaining data.",
+         {}. Restore the missing WAL files, or remove this member from the cluster, move its data directory \
+         aside, and add it again. If no other member is left, restore a snapshot; `quoratectl snapshot export` \
+         creates one from the remaining data.",
         dir.display(),
         synced.index,
         synced.term,

@@ -3,7 +3,7 @@
 use super::journal::{Origin, failed, fingerprint};
 use super::layout::Layout;
 use crate::apply::{ImportError, Imported, import};
-use crate::node::error::{Context as _, Result, refuse};
+use crate::node::error::{Context as _, REPLACE_MEMBER, Result, refuse};
 use crate::raft::{Membership, Peer, StoredMembership};
 use crate::storage::{AppliedMark, Backend, BackendOptions};
 use crate::types::ETCD_VERSION;
@@ -95,7 +95,7 @@ fn reject_newer_version(database: &Database) -> Result<String> {
 fn reject_truncated_wal(survivor: &Survivor) -> Result<()> {
     let Some(lost) = survivor.lost() else { return Ok(()) };
     refuse!(
-        "{lost}. Nothing was changed. Remove this member from the cluster and add it again with an empty data directory. If \
+        "{lost}. Nothing was changed. If other members are left, {REPLACE_MEMBER}. If \
          it is the only member, save the remaining data with `quoratectl snapshot export`, or restore a snapshot."
     );
 }
@@ -124,8 +124,8 @@ fn check_structure(database: &Database) -> Result<()> {
     let check = database.check().context("failed to read etcd's database")?;
     let Some(first) = check.findings.first() else { return Ok(()) };
     refuse!(
-        "etcd's database {} is damaged at offset {}: {} ({} problems in total). Nothing was changed. Remove this member \
-         from the cluster and add it again with an empty data directory, or restore a snapshot.",
+        "etcd's database {} is damaged at offset {}: {} ({} problems in total). Nothing was changed. Either \
+         {REPLACE_MEMBER}, or restore a snapshot.",
         database.path().display(),
         first.offset,
         first.what,
@@ -180,8 +180,8 @@ fn build_state(survivor: &Survivor, path: &Path, options: &BackendOptions) -> Re
     let backend = Backend::open(path, options.clone()).context("failed to create the database")?;
     match import(&backend, survivor.database(), &imported) {
         Err(ImportError::Row(damaged)) => refuse!(
-            "{damaged}. Nothing was changed; etcd cannot start on this database either. Remove this member from the cluster and add \
-             it again with an empty data directory, or restore a snapshot."
+            "{damaged}. Nothing was changed; etcd cannot start on this database either. If other members are left, \
+             {REPLACE_MEMBER}. Otherwise restore a snapshot."
         ),
         done => done.context("failed to copy the rows of etcd's database")?,
     }

@@ -1,7 +1,8 @@
 //! A damaged etcd directory is rejected on every attempt, before anything is moved.
 
 use super::tests::{etcd_data_dir, options, original};
-use super::{Layout, migrate, reject_orphan_wal};
+use super::{Layout, migrate};
+use crate::node::incomplete::reject_missing_database;
 use quorate_etcd_files::disk::OsDisk;
 use std::sync::Arc;
 
@@ -71,15 +72,15 @@ fn truncated_wal_is_rejected_before_the_rename() {
 fn wal_without_database_is_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let layout = etcd_data_dir(dir.path(), None);
-    reject_orphan_wal(&layout).unwrap();
+    let check = || reject_missing_database(&layout.data_dir().wal(), &layout.data_dir().snap());
     let (db, moved_db) = (layout.member().join("snap").join("db"), dir.path().join("db"));
     std::fs::rename(&db, &moved_db).unwrap();
     let was = original(&layout.member(), None);
-    let error = reject_orphan_wal(&layout).unwrap_err().to_string();
+    let error = check().unwrap_err().to_string();
     assert!(error.contains("requires a database at entry 3"), "{error}");
     assert_eq!(original(&layout.member(), None), was);
     std::fs::rename(&moved_db, &db).unwrap();
     migrate(&layout, &options(Arc::new(OsDisk))).unwrap();
     assert!(!layout.is_etcd_dir());
-    reject_orphan_wal(&layout).unwrap();
+    check().unwrap();
 }

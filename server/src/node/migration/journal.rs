@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-const ORIGIN: &str = "ORIGIN";
+pub(in crate::node) const ORIGIN: &str = "ORIGIN";
 
 /// Describes the original directory and where it is kept. The file stays in `member` as a record for the operator.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

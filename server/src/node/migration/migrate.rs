@@ -6,6 +6,7 @@ use super::layout::Layout;
 use crate::node::error::{Context as _, NodeError, Result, refuse};
 use crate::storage::BackendOptions;
 use quorate_etcd_files::disk::Disk;
+use quorate_etcd_files::snapfile::SnapshotFile;
 use std::fs::{File, TryLockError};
 use std::path::Path;
 
@@ -31,6 +32,7 @@ pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Res
     if !layout.is_etcd_dir() {
         return Ok(());
     }
+    reject_snapshot_file(&layout.data_dir().database())?;
     layout.check()?;
     if !layout.data_dir().wal().is_dir() {
         refuse!(
@@ -58,6 +60,19 @@ pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Res
         }
     };
     finish(&origin, layout, options)
+}
+
+/// A database that still matches its trailing digest was copied here from `snapshot save`, and no server has opened it.
+/// The WAL next to it is from another time or another cluster, so its entries must not be applied to it.
+fn reject_snapshot_file(path: &Path) -> Result<()> {
+    if SnapshotFile::open(path).and_then(|file| file.verify_digest()).is_ok() {
+        refuse!(
+            "{} is a snapshot file. Copying a snapshot there does not restore it. Move the file aside. To serve its data, \
+             run `quorate-server restore FILE` with a new --data-dir.",
+            path.display()
+        );
+    }
+    Ok(())
 }
 
 /// Adds to the error that the directory is unchanged, for operators who read only the last log line.

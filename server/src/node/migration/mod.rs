@@ -17,10 +17,9 @@ mod damage_tests;
 mod journal;
 mod layout;
 mod migrate;
-mod orphan_wal;
 #[cfg(test)]
 mod tests;
 
+pub(super) use journal::ORIGIN;
 pub(super) use layout::{Layout, STAGING, is_kept_original};
 pub(super) use migrate::migrate;
-pub(super) use orphan_wal::reject_orphan_wal;
