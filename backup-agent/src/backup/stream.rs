@@ -1,15 +1,18 @@
-//! Streams Maintenance.Snapshot into a private file, hashing as it goes. Memory is bounded by one chunk.
+//! Streams Maintenance.Snapshot into a private file, hashing as it goes. Memory is bounded by a short queue.
 //!
 //! The member keeps a read transaction open while it streams. To keep that transaction short, the bytes are written
 //! straight to the local disk, and all other processing happens afterwards.
 
+use std::fs::File;
+use std::io::{self, Write};
 use std::path::Path;
 use std::time::Duration;
 
+use bytes::Bytes;
 use jiff::Timestamp;
-use quorate_client::MaintenanceClient;
+use quorate_client::{MaintenanceClient, PacedFile};
 use sha2::{Digest, Sha256};
-use tokio::io::AsyncWriteExt;
+use tokio::sync::mpsc;
 
 use crate::error::{AgentError, Result};
 use crate::system::durable::{create_private_file, free_bytes};
@@ -18,7 +21,10 @@ use crate::system::progress::Progress;
 
 /// Idle timeout of the snapshot stream.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(60);
-const BUFFER_BYTES: usize = 1 << 20;
+/// Members send chunks of 32 KiB. Waking the writer for each would compete with a member on this host for the CPU.
+const BATCH_CHUNKS: usize = 32;
+/// Batches that wait for the disk, so that the stream continues during a sync.
+const QUEUE_BATCHES: usize = 4;
 
 /// A whole snapshot on the local disk, its digest checked.
 #[derive(Clone, Debug)]
@@ -49,11 +55,12 @@ pub async fn stream(
     let cluster =
         |what: String| AgentError::Cluster { what: format!("snapshot of {endpoint}: {what}") };
     let mut snapshot = member.snapshot().await.map_err(|error| cluster(error.to_string()))?;
-    let file = tokio::fs::File::from_std(create_private_file(target)?);
-    let mut file = tokio::io::BufWriter::with_capacity(BUFFER_BYTES, file);
+    let file = create_private_file(target)?;
+    let (batches, queue) = mpsc::channel(QUEUE_BATCHES);
+    let writing = tokio::task::spawn_blocking(move || write_chunks(&file, queue));
     let mut hasher = Sha256::new();
     let progress = Progress::bytes("receiving the snapshot", expected_bytes);
-    let mut captured_at = None;
+    let (mut captured_at, mut batch) = (None, Vec::new());
     loop {
         let next = tokio::time::timeout(IDLE_TIMEOUT, snapshot.next());
         let chunk = match next.await {
@@ -65,10 +72,16 @@ pub async fn stream(
         captured_at.get_or_insert_with(Timestamp::now);
         hasher.update(&chunk);
         progress.add(chunk.len() as u64);
-        file.write_all(&chunk).await.map_err(AgentError::io("write", target))?;
+        batch.push(chunk);
+        // The queue closes only if the writer has failed.
+        if batch.len() == BATCH_CHUNKS && batches.send(std::mem::take(&mut batch)).await.is_err() {
+            break;
+        }
     }
-    file.flush().await.map_err(AgentError::io("write", target))?;
-    file.get_ref().sync_all().await.map_err(AgentError::io("sync", target))?;
+    // The writer's result reports a failure.
+    let _ = batches.send(batch).await;
+    drop(batches);
+    writing.await.map_err(|_| AgentError::Cancelled)?.map_err(AgentError::io("write", target))?;
     let Some(database_sha256) = snapshot.sha256().map(str::to_owned) else {
         return Err(cluster("the stream ended without a digest".into()));
     };
@@ -79,6 +92,14 @@ pub async fn stream(
         storage_version: snapshot.version().to_owned(),
         captured_at: captured_at.unwrap_or_else(Timestamp::now),
     })
+}
+
+fn write_chunks(file: &File, mut queue: mpsc::Receiver<Vec<Bytes>>) -> io::Result<()> {
+    let mut paced = PacedFile::new(file);
+    while let Some(batch) = queue.blocking_recv() {
+        paced.write_all(&batch.concat())?;
+    }
+    file.sync_all()
 }
 
 fn check_free_space(target: &Path, expected_bytes: u64) -> Result<()> {

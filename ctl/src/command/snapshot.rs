@@ -119,9 +119,10 @@ async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(Str
         _ => Failure::from(error).with_code(exit::INTERRUPTED),
     };
     let mut stream = session.client.maintenance().snapshot().await.map_err(failed)?;
+    let mut file = quorate_client::PacedFile::new(&part.file);
     let mut progress = Progress::new("saving", Unit::Bytes);
     while let Some(chunk) = stream.next().await.map_err(failed)? {
-        (&part.file).write_all(&chunk).map_err(|error| part.failed("write", &error))?;
+        file.write_all(&chunk).map_err(|error| part.failed("write", &error))?;
         let received = stream.received();
         progress.show(received, received + stream.remaining());
     }
