@@ -16,7 +16,7 @@ use crate::service::ClientService;
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::io;
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::{Duration, Instant};
@@ -232,7 +232,9 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 };
             }
         }
-        cx.waker().wake_by_ref();
+        // A task that wakes itself runs dozens of times before tokio looks at the other sockets, so one download would
+        // delay every other client. This wakes it only after they have been polled.
+        let _ = pin!(tokio::task::yield_now()).poll(cx);
         Poll::Pending
     }
 

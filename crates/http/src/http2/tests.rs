@@ -92,6 +92,37 @@ async fn all_sizes_echo_with_any_window() {
 }
 
 #[tokio::test]
+async fn a_fast_download_does_not_starve_other_sockets() {
+    let mut input = BytesMut::new();
+    let mut put = |kind, flags, stream, payload: &[u8]| {
+        put_frame_header(&mut input, payload.len(), kind, flags, stream);
+        input.extend_from_slice(payload);
+    };
+    // Windows of 1 GiB, so that flow control never pauses the responses.
+    put(SETTINGS, 0, 0, &[0, 4, 0x40, 0, 0, 0]);
+    put(WINDOW_UPDATE, 0, 0, &[0x40, 0, 0, 0]);
+    for stream in [1, 3, 5, 7] {
+        put(HEADERS, END_HEADERS, stream, b"\x83\x86\x04\x06/large");
+        put(DATA, END_STREAM, stream, MESSAGE_MAX.to_string().as_bytes());
+    }
+    let serve = async move {
+        let ((_open, silence), mut sent) = (duplex(1), Vec::new());
+        let socket = tokio::io::join(AsyncReadExt::chain(&input[..], silence), &mut sent);
+        let mut connection = Connection::new(socket, Echo::new(64 << 20), &LIMITS);
+        let (other, _) = tokio::net::UnixStream::pair().unwrap();
+        tokio::select! {
+            biased;
+            ready = other.readable() => ready.unwrap(),
+            () = poll_fn(|cx| connection.poll(cx)) => panic!("the connection ended"),
+        }
+        drop(connection);
+        sent.len()
+    };
+    let sent = tokio::spawn(serve).await.unwrap();
+    assert!((1 << 20..2 * MESSAGE_MAX).contains(&sent), "{sent}");
+}
+
+#[tokio::test]
 async fn a_truncated_prefix_fails_only_its_rpc() {
     let client = client(1 << 20).await;
     for bytes in 1..5 {
