@@ -12,6 +12,7 @@ use std::time::Duration;
 use async_trait::async_trait;
 use bytes::Bytes;
 use jiff::Timestamp;
+use quorate_client::PacedFile;
 use sha2::{Digest, Sha256};
 
 use super::directory_write::write_object;
@@ -122,7 +123,7 @@ impl SnapshotStore for DirectoryStore {
         self.copying(move |moved| {
             let mut input = File::open(&source).map_err(AgentError::io("open", &source))?;
             write_object(&root, &target, |output, part| {
-                match copy((&mut input, &source), (output, part), moved)? {
+                match copy((&mut input, &source), (&mut PacedFile::new(output), part), moved)? {
                     copied if copied == size => Ok(()),
                     copied => Err(AgentError::damaged(format!(
                         "{} has {copied} bytes, but {size} were verified",

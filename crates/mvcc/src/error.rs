@@ -14,15 +14,15 @@ pub enum MvccError {
     Storage(#[from] StorageError),
     /// A row that the index refers to is missing from storage.
     #[error(
-        "row {}_{} is missing from the state. Stop this member and let it rejoin with an empty data directory, or \
-         restore a backup",
+        "row {}_{} is missing from the state. Remove this member, move its data directory aside and add it again, \
+         or restore a backup",
         .0.main, .0.sub
     )]
     MissingRow(Revision),
     /// A row is not in the format that etcd and Quorate write.
     #[error(
-        "row {key} of keyspace {keyspace} is damaged. Stop this member and let it rejoin with an empty data \
-         directory, or restore a backup"
+        "row {key} of keyspace {keyspace} is damaged. Remove this member, move its data directory aside and add it \
+         again, or restore a backup"
     )]
     DamagedRow {
         keyspace: &'static str,

@@ -23,8 +23,10 @@ pub const REJECTED_PAUSE: Duration = Duration::from_millis(25);
 pub const READ_QUEUE: usize = 16_384;
 /// An unanswered read index request is retried after this time (etcd's readIndexRetryTime).
 pub const READ_RETRY: Duration = Duration::from_millis(500);
-/// Maximum size of a snapshot chunk on the wire, in bytes.
-pub const SNAPSHOT_CHUNK: usize = 1 << 20;
+/// Maximum size of a snapshot chunk on the wire, in bytes. Small, so that even a slow link shows progress.
+pub const SNAPSHOT_CHUNK: usize = 64 << 10;
+/// Maximum number of snapshot chunks that wait for the network, or for the receiver's disk.
+pub const SNAPSHOT_CHUNKS: usize = 32;
 
 /// Receives raft's measurements, which the `metrics` crate exports under etcd's names. Methods must not block.
 pub trait Observer: Send + Sync + 'static {
@@ -62,11 +64,17 @@ pub struct WalLimits {
     pub segments: wal::Options,
     /// New entries are rejected while this many bytes wait for the disk.
     pub unsynced_bytes_max: usize,
+    /// A leader holds at most this many bytes of entries for a lagging follower, beyond those that it keeps anyway.
+    pub held_bytes_max: u64,
 }
 
 impl Default for WalLimits {
     fn default() -> WalLimits {
-        WalLimits { segments: wal::Options::default(), unsynced_bytes_max: 32 << 20 }
+        WalLimits {
+            segments: wal::Options::default(),
+            unsynced_bytes_max: 32 << 20,
+            held_bytes_max: 2 << 30,
+        }
     }
 }
 
@@ -106,5 +114,11 @@ impl RaftConfig {
     /// How long a proposal may take: 5 s for the disk plus two elections (etcd's ReqTimeout).
     pub fn request_timeout(&self) -> Duration {
         Duration::from_secs(5) + 2 * self.election
+    }
+
+    /// How long a follower or a snapshot transfer may make no progress. By default, this equals etcd's
+    /// releaseDelayAfterSnapshot.
+    pub(crate) fn progress_timeout(&self) -> Duration {
+        30 * self.election
     }
 }

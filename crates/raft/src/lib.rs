@@ -10,6 +10,7 @@ mod batching;
 mod config;
 mod disk_health;
 mod error;
+mod founding;
 pub mod grpc;
 mod handle;
 mod leadership;
@@ -18,9 +19,11 @@ mod membership;
 mod peer;
 mod proposal;
 mod read;
+mod retention;
 mod runtime;
 mod start;
 mod state_machine;
+mod tasks;
 #[cfg(test)]
 mod tests;
 mod type_config;
@@ -28,14 +31,15 @@ mod type_config;
 pub use config::{NoObserver, Observer, RaftConfig, WalLimits};
 pub use disk_health::Stall;
 pub use error::{Fatal, ForwardError, ProposeError, ReadIndexError, TimeoutCause, TransferError};
+pub use founding::{Founding, FoundingSource};
 pub use handle::{Raft, RaftStatus};
 pub use leadership::tracker::{LeaderInfo, Role};
 pub use log::{StateSide, join_log_and_state};
 pub use membership::{Membership, Peer, StoredMembership};
 pub use peer::inbound::IsRemoved;
 pub use peer::transport::{
-    Call, ForwardHandler, Lane, PeerError, PeerHandler, PeerStats, PeerTransport, ResponseStream,
-    SharedTransport,
+    Call, Caller, ForwardHandler, Lane, PeerError, PeerHandler, PeerStats, PeerTransport,
+    ResponseStream, SharedTransport,
 };
 pub use proposal::entry_builder::{EntryBuilder, Received};
 pub use start::Environment;

@@ -5,8 +5,6 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use futures::FutureExt as _;
-use openraft::async_runtime::WatchReceiver;
 use openraft::{Config, SnapshotPolicy};
 use quorate_etcd_files::disk::Disk;
 use quorate_state::clock::SharedClock;
@@ -16,28 +14,26 @@ use tokio_util::sync::CancellationToken;
 
 use crate::batching;
 use crate::config::{Observer, PROPOSE_QUEUE, READ_QUEUE, RaftConfig};
-use crate::disk_health::{StallMonitor, step_down_on_bad_disk};
+use crate::disk_health::StallMonitor;
 use crate::error::Fatal;
+use crate::founding::OwnFounding;
 use crate::handle::{Raft, Shared};
-use crate::leadership::leader_ops::{LeaderOpError, LeaderOps};
-use crate::leadership::reachability;
-use crate::leadership::tracker::{LastContact, LeaderInfo, LeaderWatch, Role};
+use crate::leadership::leader_ops::LeaderOps;
+use crate::leadership::tracker::{LastContact, LeaderInfo};
 use crate::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
 use crate::membership::Membership;
 use crate::peer::addresses::Addresses;
 use crate::peer::inbound::{Inbound, IsRemoved};
 use crate::peer::outbound::Network;
-use crate::peer::relay::{Relay, RelayItem, RelayListener};
 use crate::peer::snapshot_file::remove_temp_files;
-use crate::peer::transport::{PeerError, SharedTransport};
-use crate::proposal::dispatch::{self, Submission};
-use crate::proposal::waiters::{Notice, RequestIds, Waiters};
-use crate::read::quorum_check::{self, QuorumChecker};
-use crate::read::read_index;
+use crate::peer::transport::SharedTransport;
+use crate::proposal::waiters::{RequestIds, Waiters};
+use crate::read::quorum_check;
+use crate::retention::{Followers, Retention};
 use crate::state_machine::apply_thread::{self, Progress};
 use crate::state_machine::interface::{AppliedState, Machine};
+use crate::tasks::Tasks;
 use crate::type_config::Core;
-use crate::type_config::{FailureSink, SubmitFailure};
 use quorate_storage::SyncedLog;
 
 /// The dependencies that a member is started with.
@@ -67,8 +63,18 @@ impl<O: Send + 'static> Raft<O> {
     ) -> Result<Raft<O>, Fatal> {
         let commits = machine.commits();
         let addresses = Arc::new(Addresses::new(environment.transport.clone()));
-        let components = start_components(&config, machine, &environment, &addresses).await?;
-        let Components { core, log, progress, waiters, removed, threads } = components;
+        let applied = machine.applied().unwrap_or_default();
+        let Components {
+            core,
+            log,
+            founding,
+            followers,
+            is_quiet,
+            progress,
+            waiters,
+            removed,
+            threads,
+        } = start_components(&config, machine, &environment, &addresses).await?;
         let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
         let contact = Arc::new(LastContact::default());
@@ -90,8 +96,10 @@ impl<O: Send + 'static> Raft<O> {
             contact: contact.clone(),
             leader_ops: leader_ops.clone(),
             is_removed,
+            founding,
+            progress_timeout: config.progress_timeout(),
             forward: forward.clone(),
-            disk,
+            disk: disk.clone(),
             snap_dir: config.snap_dir.clone(),
             observer: observer.clone(),
             progress: progress.clone(),
@@ -120,13 +128,20 @@ impl<O: Send + 'static> Raft<O> {
             threads: parking_lot::Mutex::new(threads),
             config,
         });
-        Tasks { contact, leader_info, submissions, relay_items, read_waiters, checks, addresses }
-            .spawn(&shared);
-        spawn_until(
-            shared.stopping.clone().cancelled_owned(),
-            monitor.run(shared.heartbeats(), shared.log.stall().clone()),
-        );
-        Ok(Raft { shared })
+        let raft = Raft { shared };
+        let retention = Retention::new(raft.clone(), disk, followers, applied.mark.index);
+        Tasks {
+            contact,
+            is_quiet,
+            leader_info,
+            submissions,
+            relay_items,
+            read_waiters,
+            checks,
+            addresses,
+        }
+        .spawn(&raft.shared, monitor, retention);
+        Ok(raft)
     }
 }
 
@@ -134,6 +149,9 @@ impl<O: Send + 'static> Raft<O> {
 struct Components<O> {
     core: Core,
     log: LogStore,
+    founding: Arc<OwnFounding>,
+    followers: Followers,
+    is_quiet: Arc<AtomicBool>,
     progress: Arc<Progress>,
     waiters: Arc<Waiters<O>>,
     removed: watch::Sender<bool>,
@@ -146,12 +164,22 @@ async fn start_components<M: Machine>(
     environment: &Environment,
     addresses: &Arc<Addresses>,
 ) -> Result<Components<M::Outcome>, Fatal> {
-    let Environment { transport, observer, .. } = environment;
+    let Environment { transport, observer, disk, .. } = environment;
     let opened = open_log(config, machine.applied(), addresses, environment).await?;
-    let Opened { store: log, thread: writer_thread, applied, newest } = opened;
+    let Opened { store: log, thread: writer_thread, applied, newest, is_restored } = opened;
+    let progress = Arc::new(Progress::new(&applied));
+    let founding = OwnFounding::open(
+        disk.clone(),
+        config.wal_dir.clone(),
+        log.clone(),
+        progress.clone(),
+        is_restored,
+    );
+    let founding = Arc::new(founding.await?);
+    let own = founding.clone();
+    transport.introduce(Arc::new(move || own.current()));
     addresses.applied(&applied.membership.membership);
     addresses.seen(&newest);
-    let progress = Arc::new(Progress::new(&applied));
     let waiters = Arc::new(Waiters::new());
     let started = Arc::new(AtomicBool::new(false));
     let (state_machine, apply_thread) = apply_thread::start(
@@ -163,11 +191,16 @@ async fn start_components<M: Machine>(
         started.clone(),
     )?;
     let removed = watch::Sender::new(false);
+    let (followers, is_quiet) = (Followers::default(), Arc::<AtomicBool>::default());
     let network = Network {
         transport: transport.clone(),
         observer: observer.clone(),
         removed: removed.clone(),
         heartbeat_interval: config.heartbeat,
+        log: log.clone(),
+        election: config.election,
+        is_quiet: is_quiet.clone(),
+        followers: followers.clone(),
         acknowledged: BTreeMap::new(),
     };
     let is_alone = newest.counting().eq([config.member_id]);
@@ -189,7 +222,7 @@ async fn start_components<M: Machine>(
         });
     }
     let threads = vec![writer_thread, apply_thread];
-    Ok(Components { core, log, progress, waiters, removed, threads })
+    Ok(Components { core, log, founding, followers, is_quiet, progress, waiters, removed, threads })
 }
 
 async fn open_log(
@@ -247,7 +280,7 @@ fn first_cause(progress: &Progress, log: &LogStore, error: &dyn std::fmt::Displa
 /// times etcd's election timeout. A follower therefore campaigns after 1.05 to 1.4 of etcd's timeouts (an etcd
 /// follower: after 1 to 2).
 ///
-/// openraft's heartbeat interval is also its response timeout, so it is set long, and [`LeaderWatch`] sends heartbeats
+/// openraft's heartbeat interval is also its response timeout, so it is set long, and `LeaderWatch` sends heartbeats
 /// at etcd's interval.
 pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
     let election = (config.election.as_millis() as u64).max(20);
@@ -261,8 +294,8 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
         install_snapshot_timeout: Duration::from_secs(3600).as_millis() as u64,
         max_payload_entries: 4096,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(config.snapshot_count.max(1)),
-        max_in_snapshot_log_to_keep: config.snapshot_catchup_entries,
-        purge_batch_size: 1,
+        // [`crate::retention`] purges the log.
+        max_in_snapshot_log_to_keep: u64::MAX,
         // A follower that has lost its log exits ([`crate::peer::lost_log`]). The leader must keep running.
         allow_log_reversion: Some(true),
         // Without tick advance, elections are enabled only after one full election timeout. A single voter has no one
@@ -270,173 +303,7 @@ pub(crate) fn core_config(config: &RaftConfig, is_alone: bool) -> Config {
         enable_elect: config.initial_election_tick_advance || is_alone,
         enable_pre_vote: Some(config.pre_vote),
         enable_leader_restore: Some(false),
-        // A leader that has lost its quorum stops sending for this long. Otherwise its heartbeats would keep the
-        // members that still receive them from electing a new leader, which takes up to 1.4 timeouts.
-        quorum_loss_probe_interval: Some(2 * election),
         backoff: "20ms 50ms 100ms 200ms ...500ms".to_owned(),
         ..Config::default()
-    }
-}
-
-/// What the background tasks own.
-struct Tasks {
-    contact: Arc<LastContact>,
-    leader_info: watch::Sender<LeaderInfo>,
-    relay_items: mpsc::Receiver<RelayItem>,
-    submissions: batching::Receiver<Submission>,
-    read_waiters: batching::Receiver<read_index::ReadWaiter>,
-    checks: mpsc::Receiver<quorum_check::ConfirmRequest>,
-    addresses: Arc<Addresses>,
-}
-
-impl Tasks {
-    fn spawn<O: Send + 'static>(self, shared: &Arc<Shared<O>>) {
-        let config = &shared.config;
-        let answers = Arc::new(RelayResults {
-            waiters: shared.waiters.clone(),
-            removed: shared.removed.clone(),
-        });
-        let relay = Relay {
-            member_id: config.member_id,
-            transport: shared.transport.clone(),
-            leader: self.leader_info.subscribe(),
-            log: shared.log.clone(),
-            answers,
-            time_limit: config.request_timeout(),
-        };
-        let checker = QuorumChecker::new(
-            shared.core.clone(),
-            config.member_id,
-            shared.transport.clone(),
-            config.election,
-        );
-        let leader_watch = LeaderWatch {
-            core: shared.core.clone(),
-            member_id: config.member_id,
-            contact: self.contact,
-            election: config.election,
-            info: self.leader_info,
-        };
-        let stop = || shared.stopping.clone().cancelled_owned();
-        spawn_until(stop(), leader_watch.run(shared.heartbeats()));
-        spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
-        spawn_until(stop(), relay.run(self.relay_items));
-        spawn_until(stop(), checker.run(self.checks));
-        spawn_until(stop(), read_index::collect(shared.clone(), self.read_waiters));
-        spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
-        spawn_until(stop(), watch_removal(shared.clone()));
-        spawn_until(stop(), watch_fatal(shared.clone()));
-        spawn_until(stop(), activate_joining_voters(shared.clone()));
-        spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
-        spawn_until(stop(), reachability::watch(Raft { shared: shared.clone() }));
-    }
-}
-
-fn spawn_until(
-    stop: impl Future<Output = ()> + Send + 'static,
-    task: impl Future<Output = ()> + Send + 'static,
-) {
-    tokio::spawn(async move {
-        tokio::select! {
-            () = stop => {}
-            () = task => {}
-        }
-    });
-}
-
-/// Passes each applied membership to the transport.
-async fn watch_membership<O>(shared: Arc<Shared<O>>, addresses: Arc<Addresses>) {
-    let mut membership = shared.progress.membership.subscribe();
-    loop {
-        let stored = membership.borrow_and_update().clone();
-        addresses.applied(&stored.membership);
-        if membership.changed().await.is_err() {
-            return;
-        }
-    }
-}
-
-/// Propagates the transport's notice that this member has been removed.
-async fn watch_removal<O>(shared: Arc<Shared<O>>) {
-    let mut removed_rx = shared.transport.watch_removed();
-    if removed_rx.wait_for(|removed| *removed).await.is_ok() {
-        shared.removed.send_replace(true);
-    }
-    std::future::pending::<()>().await;
-}
-
-/// Propagates errors of the log and of openraft to [`Raft::fatal`]. A log error is reported immediately. openraft's
-/// metrics change with every entry, so they are polled instead.
-async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
-    let mut log = shared.log.fatal();
-    let mut metrics = shared.core.metrics();
-    let mut ticker = shared.heartbeats();
-    loop {
-        tokio::select! {
-            _ = log.changed() => {}
-            _ = ticker.tick() => {}
-        }
-        if let Some(fatal) = log.borrow_and_update().clone() {
-            shared.progress.fail(&fatal);
-            return;
-        }
-        let running = metrics.borrow_watched().running_state.clone();
-        if let Err(error) = running {
-            if !shared.stopping.is_cancelled() {
-                shared.progress.fail(&Fatal::new(error));
-            }
-            return;
-        }
-        // A core that panicked reports no error, but its metrics channel closes.
-        let is_gone = metrics.changed().now_or_never();
-        if is_gone.is_some_and(|changed| changed.is_err()) {
-            if !shared.stopping.is_cancelled() {
-                let text = "raft stopped unexpectedly; see the preceding panic. Restart the member. If it \
-                    happens again, its log and state do not match: remove it from the cluster and add it again \
-                    with an empty directory";
-                shared.progress.fail(&Fatal::new(text));
-            }
-            return;
-        }
-    }
-}
-
-/// On the leader: makes joining voters count towards the quorum once they have caught up.
-async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
-    let mut ticks = shared.heartbeats();
-    loop {
-        ticks.tick().await;
-        if shared.leader.borrow().role != Role::Leader {
-            continue;
-        }
-        match shared.leader_ops.activate_joining().await {
-            Ok(()) | Err(LeaderOpError::Unavailable | LeaderOpError::Unknown) => {}
-            Err(LeaderOpError::Invalid(reason)) => {
-                tracing::debug!(reason, "a joining voter cannot count towards the quorum yet");
-            }
-            Err(LeaderOpError::Stopped) => return,
-        }
-    }
-}
-
-/// Delivers the relay's responses to this member's callers.
-struct RelayResults<O> {
-    waiters: Arc<Waiters<O>>,
-    removed: watch::Sender<bool>,
-}
-
-impl<O: Send + 'static> RelayListener for RelayResults<O> {
-    fn submit_failed(&self, request_id: u64, failure: SubmitFailure) {
-        self.waiters.submit_failed(request_id, failure);
-    }
-
-    fn refused(&self, request_id: u64, reason: String) {
-        self.waiters.notify(request_id, Notice::Refused(reason));
-    }
-
-    fn peer_error(&self, error: &PeerError) {
-        if *error == PeerError::Removed {
-            self.removed.send_if_modified(|removed| !std::mem::replace(removed, true));
-        }
     }
 }

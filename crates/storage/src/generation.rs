@@ -113,14 +113,16 @@ pub(super) fn open(directory: &Path, options: &BackendOptions) -> Result<Generat
         let synced = options.disk.sync_dir(directory);
         synced.map_err(|error| StorageError::engine("sync", directory, error.into()))?;
     }
-    remove_strays(directory, options, &path)?;
     if number == NO_GENERATION {
+        remove_strays(directory, options, &path)?;
         let generation = create(directory, options, 1, ValueLayout::default())?;
         make_current(directory, options, 1)?;
         return Ok(generation);
     }
     let engine = catch_panic(|| open_engine(&path, options))
         .map_err(|error| StorageError::engine("open", path.clone(), error))?;
+    // Only now: if the live database is missing or damaged, another one may be the only copy.
+    remove_strays(directory, options, &path)?;
     Ok(Generation { baseline, ..generation(engine, number, path, options) })
 }
 
@@ -166,8 +168,8 @@ fn require_empty(directory: &Path, options: &BackendOptions) -> Result<(), Stora
         Some(path) => Err(StorageError::Refused {
             path,
             found: format!("the directory has no {CURRENT} file but is not empty"),
-            advice: "Check --data-dir. If the file was lost, remove the member and add it again with an empty data \
-                     directory",
+            advice: "Check --data-dir. If the file was lost, remove the member, move its data directory aside, \
+                     and add it again",
         }),
     }
 }
@@ -318,8 +320,8 @@ fn read_current(
         return Err(StorageError::Refused {
             path: directory.join(CURRENT),
             found: format!("it was written by engine {engine}, not {}", options.engine),
-            advice: "Start with the --storage-engine that wrote it; to change engines, remove the member and add it \
-                     again with an empty data directory",
+            advice: "Start with the --storage-engine that wrote it; to change engines, remove the member, move \
+                     its data directory aside, and add it again",
         });
     }
     Ok(Some(pointer))
@@ -358,7 +360,7 @@ fn read_text(directory: &Path, options: &BackendOptions) -> Result<Option<Pointe
     let damaged = || {
         refused(
             "the file is damaged (its checksum does not match)".to_owned(),
-            "Remove the member and add it again with an empty data directory",
+            "Remove the member, move its data directory aside, and add it again",
         )
     };
     parse_current(&text).map(Some).ok_or_else(damaged)

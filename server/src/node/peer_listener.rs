@@ -4,7 +4,7 @@
 
 use super::join::CLUSTER_ID_HEADER;
 use crate::cluster::{ClusterState, Member};
-use crate::raft::grpc::PeerService;
+use crate::raft::grpc::PeerEndpoint;
 use crate::tls::Acceptor;
 use bytes::Bytes;
 use http::{Request, Response, StatusCode};
@@ -13,7 +13,6 @@ use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::conn::auto;
 use quorate_http::Listener;
-use quorate_proto::quoratepb::peer_server::PeerServer;
 use std::convert::Infallible;
 use std::future::Future;
 use std::pin::Pin;
@@ -38,7 +37,7 @@ type Body = UnsyncBoxBody<Bytes, Status>;
 
 #[derive(Clone)]
 struct PeerRouter {
-    service: PeerServer<PeerService>,
+    service: PeerEndpoint,
     cluster: Arc<ClusterState>,
 }
 
@@ -46,7 +45,7 @@ struct PeerRouter {
 pub(super) fn open(
     tasks: &mut JoinSet<()>,
     listeners: Vec<(Listener, Acceptor)>,
-    service: PeerServer<PeerService>,
+    service: PeerEndpoint,
     cluster: &Arc<ClusterState>,
 ) {
     let router = PeerRouter { service, cluster: cluster.clone() };

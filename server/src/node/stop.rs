@@ -7,8 +7,6 @@ use crate::apply::Outcome;
 use crate::raft::{Fatal, Raft};
 use std::time::Duration;
 
-/// Timeout for the leadership transfer on SIGTERM.
-const TRANSFER_TIMEOUT: Duration = Duration::from_millis(500);
 /// How long a member keeps running after applying its own removal, so that the others learn of it. As in etcd, a member
 /// that learns of its removal from a peer exits immediately.
 const REMOVED_TIME: Duration = Duration::from_secs(1);
@@ -82,13 +80,7 @@ pub(super) async fn drain_requests(raft: &Raft<Outcome>) {
 
 /// If this member is the leader, transfers leadership to the best follower.
 pub(super) async fn transfer_leadership(raft: &Raft<Outcome>) {
-    if !raft.is_leader() {
-        return;
-    }
-    let Some(successor) = raft.best_successor() else { return };
-    match tokio::time::timeout(TRANSFER_TIMEOUT, raft.transfer_leader(successor)).await {
-        Ok(Ok(())) => {}
-        Ok(Err(error)) => tracing::warn!(%error, "failed to transfer leadership"),
-        Err(_) => tracing::warn!("leadership transfer timed out"),
+    if let Err(error) = raft.step_down().await {
+        tracing::warn!(%error, "failed to transfer leadership");
     }
 }

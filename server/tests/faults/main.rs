@@ -26,5 +26,6 @@ mod power_loss;
 mod query;
 mod raft_logging;
 mod rpc;
+mod sick_member;
 mod slow_disk;
 mod stalled_disk;

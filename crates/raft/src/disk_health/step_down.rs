@@ -8,9 +8,10 @@ use futures::future::join_all;
 use tokio::time::{Instant, timeout};
 
 use super::slow::Damping;
-use crate::error::ForwardError;
 use crate::handle::Raft;
 use crate::log::LogStore;
+use crate::peer::transport::SharedTransport;
+use quorate_proto::quoratepb as pb;
 use quorate_state::types::MemberId;
 
 /// The kind of forwarded request that asks for a [`DiskReport`]. Raft answers it without the forward handler.
@@ -27,6 +28,23 @@ impl DiskReport {
     pub(crate) fn of(log: &LogStore) -> DiskReport {
         let is_stalled = log.stall().borrow().is_some();
         DiskReport { is_stalled, median_sync: log.sync_times().median() }
+    }
+
+    /// The report of a member that responds in time and is not stalled.
+    pub(crate) async fn if_healthy(
+        transport: &SharedTransport,
+        id: MemberId,
+        limit: Duration,
+    ) -> Option<DiskReport> {
+        let request = pb::ForwardRequest { kind: DISK_REPORT, body: Bytes::new() };
+        let answer = transport.forward(id, request, limit).await.ok()?;
+        // An older release does not know this request. Assume that its disk is not stalled.
+        let report = if answer.is_refusal {
+            DiskReport::default()
+        } else {
+            DiskReport::decode(answer.body)?
+        };
+        (!report.is_stalled).then_some(report)
     }
 
     /// One byte for the stall, then the median in microseconds if it is known.
@@ -100,14 +118,9 @@ async fn healthy_followers<O: Send + 'static>(raft: &Raft<O>) -> Vec<(MemberId, 
         return Vec::new();
     }
     let fetch_report = async |id| {
-        let limit = raft.shared.config.election;
-        let report = match raft.forward(id, DISK_REPORT, Bytes::new(), limit).await {
-            Ok(bytes) => DiskReport::decode(bytes)?,
-            // The follower runs an older release that does not know this request. Assume that its disk is not stalled.
-            Err(ForwardError::Refused(_)) => DiskReport::default(),
-            Err(ForwardError::Unreachable(_)) => return None,
-        };
-        (!report.is_stalled).then_some((id, report))
+        let report =
+            DiskReport::if_healthy(&raft.shared.transport, id, raft.shared.config.election);
+        Some((id, report.await?))
     };
     join_all(raft.successors().into_iter().map(fetch_report)).await.into_iter().flatten().collect()
 }

@@ -9,9 +9,10 @@ use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Buf;
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
-use futures::{FutureExt, Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryFutureExt};
 use parking_lot::RwLock;
 use quorate_proto::quoratepb as pb;
 use quorate_proto::quoratepb::peer_client::PeerClient;
@@ -22,12 +23,18 @@ use tonic::metadata::AsciiMetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status, Streaming};
 
+use super::connection::{Connection, close_when_dead};
 use super::dialer::{ChannelSettings, Dialer};
-use super::peer::{PeerLink, Route};
+use super::peer::PeerLink;
 use super::prober::Prober;
-use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TARGET};
+use super::wire::{
+    BULK, CALLER, CLUSTER, FOUNDING, Identity, KIND_PING, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
+};
 use crate::Membership;
-use crate::peer::transport::{Call, Lane, PeerError, PeerStats, PeerTransport, ResponseStream};
+use crate::founding::FoundingSource;
+use crate::peer::transport::{
+    Call, Lane, PeerError, PeerStats, PeerTransport, ResponseStream, until_failure,
+};
 use quorate_state::types::MemberId;
 
 /// Minimum interval between two pings of a peer.
@@ -44,6 +51,7 @@ pub struct GrpcTransport {
 
 struct Inner {
     identity: Identity,
+    founding: OnceLock<FoundingSource>,
     dialer: Arc<dyn Dialer>,
     heartbeat: Duration,
     election: Duration,
@@ -76,9 +84,18 @@ impl GrpcTransport {
     ) -> GrpcTransport {
         let (runtime, peers) = (Handle::current(), RwLock::default());
         let removed = watch::Sender::new(false);
-        let round_trips = OnceLock::new();
-        let inner =
-            Inner { identity, dialer, heartbeat, election, runtime, peers, removed, round_trips };
+        let (founding, round_trips) = (OnceLock::new(), OnceLock::new());
+        let inner = Inner {
+            identity,
+            founding,
+            dialer,
+            heartbeat,
+            election,
+            runtime,
+            peers,
+            removed,
+            round_trips,
+        };
         GrpcTransport { inner: Arc::new(inner) }
     }
 }
@@ -89,26 +106,35 @@ impl Inner {
         self.peers.read().get(&id).cloned().ok_or_else(unknown)
     }
 
-    fn client(
-        &self,
+    fn connect(
+        self: &Arc<Self>,
         peer: &PeerLink,
         lane: Lane,
-    ) -> Result<(PeerClient<Channel>, Route), PeerError> {
+        url: &str,
+    ) -> Result<Arc<Connection>, PeerError> {
         let time_limit = self.election.max(Duration::from_millis(500));
         let settings = ChannelSettings {
             lane,
             connect_timeout: time_limit,
-            // Drop a dead connection before TCP would, because TCP's retransmission backoff keeps growing while no
-            // packets get through. Bulk traffic can delay a ping, so the bulk connection gets a longer timeout.
             ping_interval: time_limit,
-            ping_timeout: match lane {
-                Lane::Control => 2 * time_limit,
-                Lane::Bulk => 5 * time_limit,
-            },
+            ping_timeout: 2 * time_limit,
         };
-        let (channel, route) = peer.channel(self.dialer.as_ref(), &settings)?;
-        let client = PeerClient::new(channel).max_decoding_message_size(MESSAGE_MAX);
-        Ok((client.max_encoding_message_size(MESSAGE_MAX), route))
+        let connection = Connection::new(self.dialer.dial(url, &settings)?);
+        if lane == Lane::Bulk {
+            let (inner, to, bytes) = (Arc::downgrade(self), peer.id, peer.delivered_bytes.clone());
+            let ping = move |channel| {
+                let request = inner.upgrade().map(|inner| inner.request(to, ping_request()));
+                async move {
+                    let Some(request) = request else { return false };
+                    PeerClient::new(channel).forward(request).await.is_ok()
+                }
+                .boxed()
+            };
+            let delivered = move || bytes.load(Ordering::Relaxed);
+            let watched = Arc::downgrade(&connection);
+            self.runtime.spawn(close_when_dead(watched, time_limit, ping, delivered));
+        }
+        Ok(connection)
     }
 
     fn request<T>(&self, to: MemberId, message: T) -> Request<T> {
@@ -117,12 +143,21 @@ impl Inner {
         metadata.insert(CLUSTER, AsciiMetadataValue::from(self.identity.cluster_id));
         metadata.insert(CALLER, AsciiMetadataValue::from(self.identity.member_id));
         metadata.insert(TARGET, AsciiMetadataValue::from(to));
+        if let Some(founding) = self.founding.get().map(|own| own()) {
+            metadata.insert(FOUNDING, AsciiMetadataValue::from(founding.id));
+            if founding.is_settled {
+                metadata.insert(SETTLED, AsciiMetadataValue::from_static("1"));
+            }
+        }
         request
     }
 
     fn error(&self, status: &Status) -> PeerError {
         if status.metadata().contains_key(REMOVED) {
             return PeerError::Removed;
+        }
+        if status.metadata().contains_key(FOUNDING) {
+            return PeerError::OtherFounding;
         }
         if let Some(theirs) = status.metadata().get(CLUSTER) {
             let theirs = theirs.to_str().ok().and_then(|text| text.parse::<u64>().ok());
@@ -137,66 +172,72 @@ impl Inner {
         }
     }
 
-    /// Makes one RPC with an optional timeout, and records the result in the peer's state.
-    fn call<Q, A>(
+    /// Makes one RPC, and returns its response.
+    fn call<Q: Send + 'static, A: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         lane: Lane,
         message: Q,
         limit: Option<Duration>,
-        send: impl FnOnce(
-            PeerClient<Channel>,
-            Request<Q>,
-        ) -> BoxFuture<'static, Result<Response<A>, Status>>
-        + Send
-        + 'static,
-    ) -> Call<A>
-    where
-        Q: Send + 'static,
-        A: Send + 'static,
-    {
-        let inner = self.clone();
-        Box::pin(async move {
-            let peer = inner.peer(to)?;
-            let (client, route) = inner.client(&peer, lane)?;
-            let sending = send(client, inner.request(to, message));
-            let answer = match limit {
-                None => sending.await,
-                Some(limit) => match timeout(limit, sending).await {
-                    Ok(answer) => answer,
-                    Err(_) => Err(Status::deadline_exceeded("no response within the timeout")),
-                },
-            };
-            let answer = answer.map(Response::into_inner).map_err(|status| inner.error(&status));
-            peer.record(route, answer.as_ref().err());
-            answer.inspect_err(|_| peer.count_failure())
-        })
+        send: Method<Q, A>,
+    ) -> Call<A> {
+        let sending = self.clone().send(to, lane, message, limit, send);
+        Box::pin(async move { Ok(sending.await?.0) })
+    }
+
+    /// Makes one RPC with an optional timeout, and records the result in the peer's state.
+    async fn send<Q, A>(
+        self: Arc<Self>,
+        to: MemberId,
+        lane: Lane,
+        message: Q,
+        limit: Option<Duration>,
+        send: Method<Q, A>,
+    ) -> Result<(A, Arc<Connection>), PeerError> {
+        let peer = self.peer(to)?;
+        let (connection, route) = peer.connection(lane, |url| self.connect(&peer, lane, url))?;
+        let client = PeerClient::new(connection.channel.clone())
+            .max_decoding_message_size(MESSAGE_MAX)
+            .max_encoding_message_size(MESSAGE_MAX);
+        let mut request = self.request(to, message);
+        if lane == Lane::Bulk {
+            request.metadata_mut().insert(BULK, AsciiMetadataValue::from_static("1"));
+        }
+        let sending = send(client, request).map_err(|status| self.error(&status));
+        let answer = match limit {
+            Some(limit) => timeout(limit, sending).await.unwrap_or(Err(PeerError::Timeout)),
+            None => tokio::select! {
+                answer = sending => answer,
+                error = closed(connection.clone()) => Err(error),
+            },
+        };
+        peer.record(route, answer.as_ref().err());
+        Ok((answer.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
     }
 
     fn answers<A: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
-        answers: Streaming<A>,
+        (answers, connection): (Streaming<A>, Arc<Connection>),
         size: fn(&A) -> usize,
     ) -> ResponseStream<A> {
         let inner = self.clone();
         let peer = self.peer(to).ok();
-        answers
-            .map(move |answer| match answer {
-                Ok(answer) => {
-                    if let Some(peer) = &peer {
-                        peer.received_bytes.fetch_add(size(&answer) as u64, Ordering::Relaxed);
-                    }
-                    Ok(answer)
+        let answers = answers.map(move |answer| match answer {
+            Ok(answer) => {
+                if let Some(peer) = &peer {
+                    peer.received_bytes.fetch_add(size(&answer) as u64, Ordering::Relaxed);
                 }
-                Err(status) => {
-                    if let Some(peer) = &peer {
-                        peer.count_failure();
-                    }
-                    Err(inner.error(&status))
+                Ok(answer)
+            }
+            Err(status) => {
+                if let Some(peer) = &peer {
+                    peer.count_failure();
                 }
-            })
-            .boxed()
+                Err(inner.error(&status))
+            }
+        });
+        until_failure(answers.boxed(), closed(connection).boxed())
     }
 
     /// Adds the size of each request to the peer's sent bytes.
@@ -237,13 +278,17 @@ impl Inner {
                 return;
             }
             let start = Instant::now();
-            let message = pb::ForwardRequest { kind: KIND_PING, ..Default::default() };
-            let ping =
-                self.call(peer.id, Lane::Control, message, Some(limit), |mut client, request| {
-                    async move { client.forward(request).await }.boxed()
-                });
+            let ping = self.call(
+                peer.id,
+                Lane::Control,
+                ping_request(),
+                Some(limit),
+                |mut client, request| async move { client.forward(request).await }.boxed(),
+            );
             match ping.await {
-                Ok(_) => {
+                Ok(mut answer) => {
+                    let delivered = answer.body.try_get_u64().unwrap_or_default();
+                    peer.delivered_bytes.store(delivered, Ordering::Relaxed);
                     let round_trip = start.elapsed();
                     if let Some(observer) = self.round_trips.get() {
                         observer(peer.id, round_trip);
@@ -259,6 +304,19 @@ impl Inner {
             }
         }
     }
+}
+
+/// A method of the generated client.
+type Method<Q, A> =
+    fn(PeerClient<Channel>, Request<Q>) -> BoxFuture<'static, Result<Response<A>, Status>>;
+
+fn ping_request() -> pb::ForwardRequest {
+    pb::ForwardRequest { kind: KIND_PING, ..Default::default() }
+}
+
+async fn closed(connection: Arc<Connection>) -> PeerError {
+    connection.closed.cancelled().await;
+    PeerError::Unreachable("the connection has stopped delivering data".to_owned())
 }
 
 /// Tonic reports most connection failures as just "transport error"; the reason is at the end of the source chain.
@@ -297,6 +355,10 @@ pub(super) fn relay_size(request: &pb::RelayRequest) -> usize {
 }
 
 impl PeerTransport for GrpcTransport {
+    fn introduce(&self, own: FoundingSource) {
+        let _ = self.inner.founding.set(own);
+    }
+
     fn update_peers(&self, membership: &Membership) {
         let mut peers = self.inner.peers.write();
         peers.retain(|id, _| membership.members.contains_key(id));
@@ -321,7 +383,7 @@ impl PeerTransport for GrpcTransport {
     ) -> Call<ResponseStream<pb::AppendResponse>> {
         let inner = self.inner.clone();
         let requests = Outgoing(inner.counted(to, requests, append_size));
-        let opening = inner.call(to, lane, requests, None, |mut client, request| {
+        let opening = inner.clone().send(to, lane, requests, None, |mut client, request| {
             async move { client.append(request).await }.boxed()
         });
         Box::pin(async move { Ok(inner.answers(to, opening.await?, |_| 24)) })
@@ -367,7 +429,7 @@ impl PeerTransport for GrpcTransport {
     ) -> Call<ResponseStream<pb::RelayResponse>> {
         let inner = self.inner.clone();
         let requests = Outgoing(inner.counted(to, requests, relay_size));
-        let opening = inner.call(to, Lane::Bulk, requests, None, |mut client, request| {
+        let opening = inner.clone().send(to, Lane::Bulk, requests, None, |mut client, request| {
             async move { client.relay(request).await }.boxed()
         });
         Box::pin(async move { Ok(inner.answers(to, opening.await?, |_| 16)) })

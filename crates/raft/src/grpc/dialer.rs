@@ -20,9 +20,9 @@ pub struct ChannelSettings {
     pub lane: Lane,
     /// Limit for connecting to one address, and for the TLS handshake. Name lookups have a separate limit.
     pub connect_timeout: Duration,
-    /// Interval between keepalive pings on an idle connection.
+    /// Interval between keepalive pings on the control connection.
     pub ping_interval: Duration,
-    /// The connection is closed if a ping gets no response within this time.
+    /// The control connection is closed if a ping gets no response within this time.
     pub ping_timeout: Duration,
 }
 
@@ -36,12 +36,12 @@ pub trait Dialer: Send + Sync + 'static {
 }
 
 fn endpoint(uri: Uri, settings: &ChannelSettings) -> Endpoint {
-    let endpoint = Endpoint::from(uri)
-        .http2_keep_alive_interval(settings.ping_interval)
-        .keep_alive_timeout(settings.ping_timeout)
-        .keep_alive_while_idle(true);
+    let endpoint = Endpoint::from(uri);
     match settings.lane {
-        Lane::Control => endpoint,
+        Lane::Control => endpoint
+            .http2_keep_alive_interval(settings.ping_interval)
+            .keep_alive_timeout(settings.ping_timeout)
+            .keep_alive_while_idle(true),
         Lane::Bulk => endpoint
             .initial_stream_window_size(STREAM_WINDOW)
             .initial_connection_window_size(CONNECTION_WINDOW),

@@ -5,6 +5,8 @@
 //! plain or TLS connection.
 
 mod client;
+mod connection;
+mod delivery;
 mod dialer;
 mod peer;
 mod prober;
@@ -12,6 +14,7 @@ mod server;
 mod wire;
 
 pub use client::{GrpcTransport, RoundTripObserver};
+pub use delivery::PeerEndpoint;
 pub use dialer::{ChannelSettings, Dialer};
-pub use server::{PeerService, peer_service};
+pub use server::peer_service;
 pub use wire::Identity;

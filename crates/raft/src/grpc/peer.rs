@@ -7,9 +7,8 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tonic::transport::Channel;
 
-use super::dialer::{ChannelSettings, Dialer};
+use super::connection::Connection;
 use crate::peer::transport::{Lane, PeerError, PeerStats};
 use quorate_state::types::MemberId;
 
@@ -20,8 +19,8 @@ struct Connections {
     current: usize,
     /// Whether a request to the current URL has succeeded.
     has_responded: bool,
-    control: Option<Channel>,
-    bulk: Option<Channel>,
+    control: Option<Arc<Connection>>,
+    bulk: Option<Arc<Connection>>,
 }
 
 /// Identifies the URL that a request used, so that a late result does not count against the URL that replaced it.
@@ -52,6 +51,7 @@ pub(super) struct PeerLink {
     /// Notified when the peer closes a stream. A removed member gets no other signal from its leader.
     pub(super) hung_up: Notify,
     pub(super) sent_bytes: AtomicU64,
+    pub(super) delivered_bytes: Arc<AtomicU64>,
     pub(super) received_bytes: AtomicU64,
     failures: AtomicU64,
     received_failures: AtomicU64,
@@ -68,6 +68,7 @@ impl PeerLink {
             appeared: Notify::new(),
             hung_up: Notify::new(),
             sent_bytes: AtomicU64::new(0),
+            delivered_bytes: Arc::default(),
             received_bytes: AtomicU64::new(0),
             failures: AtomicU64::new(0),
             received_failures: AtomicU64::new(0),
@@ -88,31 +89,25 @@ impl PeerLink {
         self.connections.lock().urls.clone()
     }
 
-    /// Returns the lane's channel, creating it if necessary.
-    pub(super) fn channel(
+    /// Returns the lane's connection. If it has none, `connect` creates one to the given URL.
+    pub(super) fn connection(
         &self,
-        dialer: &dyn Dialer,
-        settings: &ChannelSettings,
-    ) -> Result<(Channel, Route), PeerError> {
+        lane: Lane,
+        connect: impl FnOnce(&str) -> Result<Arc<Connection>, PeerError>,
+    ) -> Result<(Arc<Connection>, Route), PeerError> {
         let mut connections = self.connections.lock();
-        let route = Route(connections.current);
-        let slot = match settings.lane {
-            Lane::Control => &connections.control,
-            Lane::Bulk => &connections.bulk,
+        let Connections { urls, current, control, bulk, .. } = &mut *connections;
+        let slot = match lane {
+            Lane::Control => control,
+            Lane::Bulk => bulk,
         };
-        if let Some(channel) = slot {
-            return Ok((channel.clone(), route));
+        if let Some(connection) = slot.as_ref().filter(|it| !it.closed.is_cancelled()) {
+            return Ok((connection.clone(), Route(*current)));
         }
-        let count = connections.urls.len().max(1);
-        let url = connections.urls.get(connections.current % count).ok_or_else(|| {
+        let url = urls.get(*current % urls.len().max(1)).ok_or_else(|| {
             PeerError::Unreachable("no peer URL is known for the member".to_owned())
         })?;
-        let channel = dialer.dial(url, settings)?;
-        let slot = match settings.lane {
-            Lane::Control => &mut connections.control,
-            Lane::Bulk => &mut connections.bulk,
-        };
-        Ok((slot.insert(channel).clone(), route))
+        Ok((slot.insert(connect(url)?).clone(), Route(*current)))
     }
 
     /// Counts a failed request or a broken stream.
@@ -200,6 +195,7 @@ impl PeerLink {
             active_since: liveness.active_since,
             last_request_at: liveness.last_request_at,
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
+            delivered_bytes: self.delivered_bytes.load(Ordering::Relaxed),
             received_bytes: self.received_bytes.load(Ordering::Relaxed),
             failures: self.failures.load(Ordering::Relaxed),
             received_failures: self.received_failures.load(Ordering::Relaxed),

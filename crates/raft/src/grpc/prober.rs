@@ -44,15 +44,8 @@ impl Prober {
                 "peer became inactive (message send to peer failed)"
             );
         }
-        if let PeerError::ClusterMismatch { ours, theirs } = error
-            && self.outage.as_ref().is_none_or(|outage| outage.reason != *error)
-        {
-            tracing::error!(
-                peer = id,
-                local_cluster_id = format_args!("{ours:x}"),
-                remote_cluster_id = theirs,
-                "request sent was ignored by remote peer due to cluster ID mismatch"
-            );
+        if self.outage.as_ref().is_none_or(|outage| outage.reason != *error) {
+            log_mismatch(&id, error);
         }
         let now = Instant::now();
         let outage = self.outage.get_or_insert_with(|| Outage {
@@ -75,5 +68,24 @@ impl Prober {
                 "prober detected unhealthy status"
             );
         }
+    }
+}
+
+fn log_mismatch(peer: &str, error: &PeerError) {
+    match error {
+        PeerError::ClusterMismatch { ours, theirs } => tracing::error!(
+            peer,
+            local_cluster_id = format_args!("{ours:x}"),
+            remote_cluster_id = theirs,
+            "request sent was ignored by remote peer due to cluster ID mismatch"
+        ),
+        PeerError::OtherFounding => tracing::error!(
+            peer,
+            "cluster ID mismatch: this member and its peer hold different data, from two clusters that were founded \
+             with the same flags. Some members were bootstrapped or restored again without the others. Both sides keep \
+             their data. To continue with one side, save a snapshot of it, move every data directory aside, and \
+             restore the snapshot on all members"
+        ),
+        _ => {}
     }
 }

@@ -12,9 +12,13 @@ use tonic::metadata::{AsciiMetadataValue, MetadataMap};
 use tonic::{Request, Response, Status, Streaming};
 
 use super::client::{GrpcTransport, append_size, relay_size};
+use super::delivery::{Deliveries, PeerEndpoint};
 use super::peer::PeerLink;
-use super::wire::{CALLER, CLUSTER, Identity, KIND_PING, MESSAGE_MAX, REMOVED, TARGET};
-use crate::peer::transport::{PeerError, PeerHandler, ResponseStream};
+use super::wire::{
+    CALLER, CLUSTER, FOUNDING, Identity, KIND_PING, MESSAGE_MAX, REMOVED, SETTLED, TARGET,
+};
+use crate::founding::Founding;
+use crate::peer::transport::{Caller, PeerError, PeerHandler, ResponseStream};
 use quorate_state::types::MemberId;
 
 /// Minimum interval between log lines about requests from another cluster.
@@ -26,6 +30,7 @@ pub struct PeerService {
     handler: Arc<dyn PeerHandler>,
     /// Holds the per-peer traffic counters.
     transport: GrpcTransport,
+    deliveries: Deliveries,
     mismatch_logged: Mutex<Option<Instant>>,
 }
 
@@ -34,11 +39,19 @@ pub fn peer_service(
     identity: Identity,
     handler: Arc<dyn PeerHandler>,
     transport: GrpcTransport,
-) -> PeerServer<PeerService> {
-    let service = PeerService { identity, handler, transport, mismatch_logged: Mutex::default() };
-    PeerServer::new(service)
+) -> PeerEndpoint {
+    let (deliveries, mismatch_logged) = (Deliveries::default(), Mutex::default());
+    let service = PeerService {
+        identity,
+        handler,
+        transport,
+        deliveries: deliveries.clone(),
+        mismatch_logged,
+    };
+    let server = PeerServer::new(service)
         .max_decoding_message_size(MESSAGE_MAX)
-        .max_encoding_message_size(MESSAGE_MAX)
+        .max_encoding_message_size(MESSAGE_MAX);
+    PeerEndpoint { server, deliveries }
 }
 
 type Output<T> = Pin<Box<dyn Stream<Item = Result<T, Status>> + Send>>;
@@ -54,6 +67,11 @@ fn status(error: &PeerError) -> Status {
             status.metadata_mut().insert(REMOVED, AsciiMetadataValue::from_static("1"));
             status
         }
+        PeerError::OtherFounding => {
+            let mut status = Status::failed_precondition(error.to_string());
+            status.metadata_mut().insert(FOUNDING, AsciiMetadataValue::from_static("1"));
+            status
+        }
         PeerError::Timeout => Status::deadline_exceeded(error.to_string()),
         PeerError::Refused(reason) => Status::aborted(reason.clone()),
         PeerError::Unreachable(_) | PeerError::ClusterMismatch { .. } => {
@@ -63,8 +81,8 @@ fn status(error: &PeerError) -> Status {
 }
 
 impl PeerService {
-    /// Checks the cluster and member IDs of a request, and returns the caller's member ID.
-    fn admit<T>(&self, request: &Request<T>) -> Result<MemberId, Status> {
+    /// Checks the cluster, member and founding IDs of a request.
+    fn admit<T>(&self, request: &Request<T>) -> Result<Caller, Status> {
         let metadata = request.metadata();
         let ours = self.identity.cluster_id;
         let theirs = id(metadata, CLUSTER);
@@ -82,11 +100,14 @@ impl PeerService {
                 self.identity.member_id
             )));
         }
-        self.handler.admit(from).map_err(|error| status(&error))?;
+        let is_settled = metadata.contains_key(SETTLED);
+        let founding = id(metadata, FOUNDING).map(|id| Founding { id, is_settled });
+        let caller = Caller { id: from, founding };
+        self.handler.admit(&caller).map_err(|error| status(&error))?;
         if let Some(link) = self.transport.link(from) {
             link.record_request();
         }
-        Ok(from)
+        Ok(caller)
     }
 
     fn log_cluster_mismatch(&self, from: MemberId, theirs: Option<u64>) {
@@ -157,10 +178,10 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::AppendRequest>>,
     ) -> Result<Response<Self::AppendStream>, Status> {
-        let from = self.admit(&request)?;
-        let link = self.transport.link(from);
+        let caller = self.admit(&request)?;
+        let link = self.transport.link(caller.id);
         let requests = until_broken(request.into_inner(), link.clone(), append_size);
-        Ok(output(self.handler.append(from, requests), link))
+        Ok(output(self.handler.append(caller, requests), link))
     }
 
     async fn vote(
@@ -185,10 +206,10 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::SnapshotChunk>>,
     ) -> Result<Response<pb::SnapshotResponse>, Status> {
-        self.admit(&request)?;
+        let caller = self.admit(&request)?;
         let broken = |status: Status| PeerError::Unreachable(status.message().to_owned());
         let chunks = request.into_inner().map(move |chunk| chunk.map_err(broken)).boxed();
-        let answer = self.handler.install_snapshot(chunks).await;
+        let answer = self.handler.install_snapshot(caller, chunks).await;
         answer.map(Response::new).map_err(|error| status(&error))
     }
 
@@ -196,7 +217,7 @@ impl Peer for PeerService {
         &self,
         request: Request<Streaming<pb::RelayRequest>>,
     ) -> Result<Response<Self::RelayStream>, Status> {
-        let from = self.admit(&request)?;
+        let from = self.admit(&request)?.id;
         let link = self.transport.link(from);
         let requests = until_broken(request.into_inner(), link.clone(), relay_size);
         Ok(output(self.handler.relay(from, requests), link))
@@ -206,10 +227,11 @@ impl Peer for PeerService {
         &self,
         request: Request<pb::ForwardRequest>,
     ) -> Result<Response<pb::ForwardResponse>, Status> {
-        let from = self.admit(&request)?;
+        let from = self.admit(&request)?.id;
         let request = request.into_inner();
         if request.kind == KIND_PING {
-            return Ok(Response::new(pb::ForwardResponse::default()));
+            let body = self.deliveries.bytes_from(from).to_be_bytes().to_vec().into();
+            return Ok(Response::new(pb::ForwardResponse { body, is_refusal: false }));
         }
         let answer = self.handler.forward(from, request).await;
         answer.map(Response::new).map_err(|error| status(&error))

@@ -8,11 +8,18 @@ pub(super) const CLUSTER: &str = "quorate-cluster-id";
 pub(super) const CALLER: &str = "quorate-member-id";
 /// Metadata key: the intended recipient's member ID.
 pub(super) const TARGET: &str = "quorate-target-id";
+/// Metadata key: the caller's founding ID. On an error: the caller belongs to another founding.
+pub(super) const FOUNDING: &str = "quorate-founding-id";
+/// Metadata key that is present if the caller's founding ID is settled.
+pub(super) const SETTLED: &str = "quorate-founding-settled";
+/// Metadata key that is present on streams of bulk data.
+pub(super) const BULK: &str = "quorate-bulk";
 /// Metadata key on an error: the caller has been removed from the cluster.
 pub(super) const REMOVED: &str = "quorate-removed";
 /// Maximum message size. A single entry may hold the largest request that an operator allows.
 pub(super) const MESSAGE_MAX: usize = 512 << 20;
-/// The kind of forwarded request that serves as a ping. The transport answers it immediately.
+/// The kind of forwarded request that serves as a ping. The transport answers it immediately, with the amount of
+/// bulk data that it has received from the caller.
 pub(super) const KIND_PING: u32 = 0;
 
 /// The IDs that a member presents to its peers.

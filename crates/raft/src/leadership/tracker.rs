@@ -3,7 +3,9 @@
 //! openraft reports a leader until it sees a new vote. Here a leader counts only while there is recent contact: appends
 //! on a follower, responses from a quorum on the leader. Clients therefore get `no leader` after one election timeout.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -78,13 +80,15 @@ pub(crate) struct LeaderWatch {
     pub(crate) contact: Arc<LastContact>,
     pub(crate) election: Duration,
     pub(crate) info: watch::Sender<LeaderInfo>,
+    /// Tells the links to send no heartbeats. Reads trigger heartbeats too, so skipping the timer would not be enough.
+    pub(crate) is_quiet: Arc<AtomicBool>,
 }
 
 impl LeaderWatch {
     /// Runs until openraft stops. A leader sends a heartbeat at each of `ticks`.
     pub(crate) async fn run(self, mut ticks: Interval) {
         let mut metrics = self.core.server_metrics();
-        let mut first_seen = None;
+        let (mut first_seen, mut silent) = (None, BTreeSet::new());
         loop {
             let is_tick = tokio::select! {
                 _ = ticks.tick() => true,
@@ -96,6 +100,7 @@ impl LeaderWatch {
                 }
             };
             let info = self.current_info(&mut first_seen);
+            self.is_quiet.store(self.should_be_quiet(&info), Ordering::Relaxed);
             let old = *self.info.borrow();
             log_change(self.member_id, &old, &info);
             self.info.send_if_modified(|old| {
@@ -106,12 +111,40 @@ impl LeaderWatch {
             // Trigger heartbeats here instead of relying on openraft's timer. openraft uses its heartbeat interval as
             // the response timeout too, so that interval is set longer than `--heartbeat-interval` to allow for slow
             // networks.
-            if is_tick
-                && info.role == Role::Leader
-                && self.core.trigger().heartbeat().await.is_err()
-            {
-                return;
+            if is_tick && info.role == Role::Leader {
+                self.resume_replication(&mut silent).await;
+                if self.core.trigger().heartbeat().await.is_err() {
+                    return;
+                }
             }
+        }
+    }
+
+    /// A leader without a quorum alternates between silence and heartbeats. Otherwise it would keep the members that
+    /// still hear it from electing a new leader, which takes up to 1.4 timeouts. openraft's own version of this starts
+    /// after 0.7 timeouts, and would turn a pause that etcd survives into an election.
+    fn should_be_quiet(&self, info: &LeaderInfo) -> bool {
+        if info.role != Role::Leader || info.leader.is_some() {
+            return false;
+        }
+        let age = self.since_quorum_responded().or(info.elected_at.map(|at| at.elapsed()));
+        let without_quorum = age.unwrap_or_default().saturating_sub(self.election);
+        (without_quorum.div_duration_f64(2 * self.election) as u64).is_multiple_of(2)
+    }
+
+    /// Ends the replication backoff towards the members that were `silent` and answer heartbeats again, as etcd does.
+    async fn resume_replication(&self, silent: &mut BTreeSet<MemberId>) {
+        let were_silent = std::mem::take(silent);
+        for (id, at) in self.core.data_metrics().borrow_watched().heartbeat.iter().flatten() {
+            if at.as_ref().is_none_or(|at| at.elapsed() > self.election / 4) {
+                silent.insert(*id);
+            }
+        }
+        let returned: Vec<_> = were_silent.difference(silent).copied().collect();
+        // An empty list would mean all members.
+        if !returned.is_empty() {
+            // The caller notices if openraft has stopped.
+            let _ = self.core.trigger().reset_backoff(returned).await;
         }
     }
 
@@ -150,8 +183,10 @@ impl LeaderWatch {
         if server.borrow_watched().membership_config.voter_ids().eq([leader]) {
             return true;
         }
-        let metrics = self.core.data_metrics();
-        let acked = metrics.borrow_watched().last_quorum_acked.as_ref().map(|at| **at);
-        acked.is_some_and(|at| at.elapsed() <= self.election)
+        self.since_quorum_responded().is_some_and(|age| age <= self.election)
+    }
+
+    fn since_quorum_responded(&self) -> Option<Duration> {
+        self.core.data_metrics().borrow_watched().last_quorum_acked.as_ref().map(|at| at.elapsed())
     }
 }

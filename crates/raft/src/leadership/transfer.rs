@@ -54,8 +54,29 @@ impl<O: Send + 'static> Raft<O> {
         }
     }
 
+    /// Transfers leadership to the best voter that has caught up. Does nothing if this member does not lead.
+    ///
+    /// # Errors
+    /// The error of the last transfer that was tried, or a timeout after two election timeouts.
+    pub async fn step_down(&self) -> Result<(), TransferError> {
+        let successors = if self.is_leader() { self.successors() } else { Vec::new() };
+        let transfer = async {
+            let mut result = Ok(());
+            for successor in successors {
+                result = self.transfer_leader(successor).await;
+                if !matches!(result, Err(TransferError::TargetLags | TransferError::BadTarget)) {
+                    break;
+                }
+            }
+            result
+        };
+        // One for a successor that turns out to lag, and one for the next.
+        let limit = 2 * self.shared.config.election;
+        timeout(limit, transfer).await.unwrap_or(Err(TransferError::Timeout))
+    }
+
     /// The first of [`Raft::successors`].
-    pub fn best_successor(&self) -> Option<MemberId> {
+    pub(crate) fn best_successor(&self) -> Option<MemberId> {
         self.successors().first().copied()
     }
 

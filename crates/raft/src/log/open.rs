@@ -61,6 +61,8 @@ pub(crate) struct Opened {
     pub(crate) applied: AppliedState,
     /// The newest membership in the log, committed or not.
     pub(crate) newest: Membership,
+    /// The log starts from a database, not from an empty state.
+    pub(crate) is_restored: bool,
 }
 
 /// Opens the log for a state machine that has applied entries up to `applied`.
@@ -117,14 +119,14 @@ pub(crate) fn open(
     let (stall, unsynced_bytes_max) =
         (watch::Sender::new(None), identity.limits.unsynced_bytes_max);
     let store = LogStore { view, writer, reader: boot.reader, seen, stall, unsynced_bytes_max };
-    Ok(Opened { store, thread, applied, newest })
+    Ok(Opened { store, thread, applied, newest, is_restored: first_state(&boot.replay) > 0 })
 }
 
 /// A damaged log is never repaired by guessing.
 fn unreadable(error: &quorate_etcd_files::Error) -> Fatal {
     Fatal::new(format_args!(
-        "{error}. Remove this member from the cluster and add it again with an empty directory, or restore a snapshot \
-         into a new one."
+        "{error}. Remove this member from the cluster, move its data directory aside, and add it again. Or \
+         restore a snapshot into a new directory."
     ))
 }
 

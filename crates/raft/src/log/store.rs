@@ -91,6 +91,21 @@ impl LogStore {
         commit_index(self.view.lock().committed.as_ref())
     }
 
+    /// The last entry that is known to be committed, or that a snapshot has replaced.
+    pub(crate) fn committed(&self) -> LogId {
+        let view = self.view.lock();
+        view.committed.map_or(view.purged, |committed| committed.max(view.purged))
+    }
+
+    pub(crate) fn purged_index(&self) -> u64 {
+        self.view.lock().purged.index
+    }
+
+    /// The size of the entries after `after` and up to `upto`.
+    pub(crate) fn bytes_between(&self, after: u64, upto: u64) -> u64 {
+        self.view.lock().bytes_between(after, upto)
+    }
+
     /// The last entry, which may not be on disk yet.
     pub(crate) fn last(&self) -> LogId {
         self.view.lock().last

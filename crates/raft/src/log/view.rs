@@ -13,12 +13,16 @@ use crate::type_config::{Entry, LogId, ORIGIN, Vote};
 /// Bytes of already written entries to keep cached: a quarter of a second at peak write throughput. Entries for a
 /// follower that lags further are read from the files.
 const CACHE_BYTES: usize = 4 << 20;
+/// An entry counts as at least this many bytes, so that a limit in bytes also bounds the memory of the slots.
+const ENTRY_BYTES_MIN: u64 = 1024;
 
 #[derive(Debug)]
 struct Slot {
     /// A number that increases with each appended entry, so that the file position of a truncated entry is not assigned
     /// to its replacement.
     sequence: u64,
+    /// The total size of the entries before this one, from an arbitrary start.
+    offset: u64,
     entry: Option<Entry>,
     entry_ref: Option<EntryRef>,
 }
@@ -50,6 +54,7 @@ pub(super) struct View {
     /// [`CACHE_BYTES`], or less in tests.
     pub(super) cache_max: usize,
     next_sequence: u64,
+    next_offset: u64,
 }
 
 impl View {
@@ -60,7 +65,12 @@ impl View {
         entry_refs: impl IntoIterator<Item = EntryRef>,
         known: BTreeMap<u64, Membership>,
     ) -> View {
-        let slot = |entry_ref| Slot { sequence: 0, entry: None, entry_ref: Some(entry_ref) };
+        let mut next_offset = 0;
+        let slot = |entry_ref: EntryRef| {
+            let offset = next_offset;
+            next_offset += ENTRY_BYTES_MIN.max(entry_ref.position.length.into());
+            Slot { sequence: 0, offset, entry: None, entry_ref: Some(entry_ref) }
+        };
         let slots: VecDeque<Slot> = entry_refs.into_iter().map(slot).collect();
         debug_assert_eq!(purged.index + slots.len() as u64, last.index);
         View {
@@ -74,6 +84,7 @@ impl View {
             cached_bytes: 0,
             cache_max: CACHE_BYTES,
             next_sequence: 1,
+            next_offset,
         }
     }
 
@@ -94,7 +105,14 @@ impl View {
             self.last = entry.log_id;
             let sequence = self.next_sequence;
             self.next_sequence += 1;
-            self.slots.push_back(Slot { sequence, entry: Some(entry.clone()), entry_ref: None });
+            let offset = self.next_offset;
+            self.next_offset += ENTRY_BYTES_MIN.max(size(entry) as u64);
+            self.slots.push_back(Slot {
+                sequence,
+                offset,
+                entry: Some(entry.clone()),
+                entry_ref: None,
+            });
         }
         Ok(first_sequence)
     }
@@ -140,6 +158,7 @@ impl View {
         while self.last.index > keep.index {
             let Some(slot) = self.slots.pop_back() else { break };
             self.cached_bytes -= slot.entry.as_ref().map_or(0, size);
+            self.next_offset = slot.offset;
             self.last.index -= 1;
         }
         self.last = keep;
@@ -185,6 +204,15 @@ impl View {
             });
         }
         found
+    }
+
+    /// The size of the available entries after `after` and up to `upto`.
+    pub(super) fn bytes_between(&self, after: u64, upto: u64) -> u64 {
+        let end_of = |index: u64| {
+            let next = self.position(index.max(self.purged.index).saturating_add(1));
+            next.map_or(self.next_offset, |position| self.slots[position].offset)
+        };
+        end_of(upto).saturating_sub(end_of(after))
     }
 
     fn position(&self, index: u64) -> Option<usize> {

@@ -1,6 +1,6 @@
 //! Handles messages from peers: decodes them, passes them to openraft or to the leader operations, and responds.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -12,19 +12,23 @@ use quorate_etcd_files::disk::Disk;
 use quorate_proto::quoratepb as pb;
 use quorate_threads::{Interrupted, spawn_blocking};
 use tokio::sync::mpsc;
+use tokio::time::timeout;
 use tokio_stream::wrappers::ReceiverStream;
 
 use crate::batching;
-use crate::config::{Observer, PROPOSALS_MAX};
+use crate::config::{Observer, PROPOSALS_MAX, SNAPSHOT_CHUNKS};
 use crate::disk_health::{DISK_REPORT, DiskReport};
 use crate::error::Fatal;
+use crate::founding::OwnFounding;
 use crate::leadership::leader_ops::{LeaderOpError, LeaderOps};
 use crate::leadership::tracker::LastContact;
 use crate::log::LogStore;
 use crate::membership::StoredMembership;
 use crate::peer::lost_log::AckClaim;
 use crate::peer::snapshot_file::{ReceiveError, SnapshotFile};
-use crate::peer::transport::{Call, ForwardHandler, PeerError, PeerHandler, ResponseStream};
+use crate::peer::transport::{
+    Call, Caller, ForwardHandler, PeerError, PeerHandler, ResponseStream,
+};
 use crate::peer::wire;
 use crate::proposal::dispatch::{Origin, Submission};
 use crate::read::quorum_check;
@@ -48,6 +52,7 @@ const ROOM_POLL: Duration = Duration::from_millis(10);
 pub type IsRemoved = Arc<dyn Fn(MemberId) -> bool + Send + Sync>;
 
 /// This member's [`PeerHandler`].
+#[derive(Clone)]
 pub(crate) struct Inbound {
     pub(crate) core: Core,
     pub(crate) proposals: batching::Sender<Submission>,
@@ -55,6 +60,8 @@ pub(crate) struct Inbound {
     pub(crate) contact: Arc<LastContact>,
     pub(crate) leader_ops: Arc<LeaderOps>,
     pub(crate) is_removed: IsRemoved,
+    pub(crate) founding: Arc<OwnFounding>,
+    pub(crate) progress_timeout: Duration,
     pub(crate) forward: Arc<OnceLock<Arc<dyn ForwardHandler>>>,
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) snap_dir: PathBuf,
@@ -68,28 +75,35 @@ fn stopped() -> PeerError {
 }
 
 impl PeerHandler for Inbound {
-    fn admit(&self, from: MemberId) -> Result<(), PeerError> {
-        if (self.is_removed)(from) { Err(PeerError::Removed) } else { Ok(()) }
+    fn admit(&self, caller: &Caller) -> Result<(), PeerError> {
+        // First, because a removal in one founding says nothing about the member with that ID in another.
+        self.founding.admit(caller)?;
+        if (self.is_removed)(caller.id) { Err(PeerError::Removed) } else { Ok(()) }
     }
 
     fn append(
         &self,
-        from: MemberId,
+        caller: Caller,
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> ResponseStream<pb::AppendResponse> {
-        let log = self.log.clone();
+        let (log, founding) = (self.log.clone(), self.founding.clone());
         let (core, contact, progress) =
             (self.core.clone(), self.contact.clone(), self.progress.clone());
         let answers = async move {
             let (Some(first), rest) = requests.into_future().await else {
                 return stream::empty().boxed();
             };
+            if let Err(error) =
+                founding.follow(caller, wire::ballot_from(first.ballot).leader_id).await
+            {
+                return stream::once(ready(Err(error))).boxed();
+            }
             let only_asks = first.only_asks;
             let requests = stream::once(ready(first)).chain(rest).boxed();
             if only_asks {
                 return quorum_check::answers(log, requests);
             }
-            append(core, from, contact, progress, admitted(log, requests))
+            append(core, caller.id, contact, progress, admitted(log, requests))
         };
         answers.flatten_stream().boxed()
     }
@@ -125,20 +139,19 @@ impl PeerHandler for Inbound {
 
     fn install_snapshot(
         &self,
+        caller: Caller,
         chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
     ) -> Call<pb::SnapshotResponse> {
-        let (core, disk, dir) = (self.core.clone(), self.disk.clone(), self.snap_dir.clone());
-        let (observer, contact) = (self.observer.clone(), self.contact.clone());
-        let progress = self.progress.clone();
+        let inbound = self.clone();
         Box::pin(async move {
-            let result = receive(&core, disk, &dir, &contact, &*observer, chunks).await;
+            let result = receive(&inbound, caller, chunks).await;
             result.map_err(|error| match error {
                 ReceiveError::Transfer(error) => {
                     tracing::warn!(%error, "could not receive a snapshot");
                     error
                 }
                 ReceiveError::Disk(fatal) => {
-                    progress.fail(&fatal);
+                    inbound.progress.fail(&fatal);
                     PeerError::Refused(fatal.to_string())
                 }
             })
@@ -314,13 +327,11 @@ async fn answer_change(
 
 /// Receives a snapshot into a temporary file and installs it.
 async fn receive(
-    core: &Core,
-    disk: Arc<dyn Disk>,
-    dir: &Path,
-    contact: &LastContact,
-    observer: &dyn Observer,
+    inbound: &Inbound,
+    caller: Caller,
     mut chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
 ) -> Result<pb::SnapshotResponse, ReceiveError> {
+    let Inbound { core, contact, observer, snap_dir, .. } = inbound;
     let refused = |reason: &str| PeerError::Refused(reason.to_owned());
     let first = chunks.next().await.ok_or_else(|| refused("the snapshot stream is empty"))??;
     let header = first.header.ok_or_else(|| refused("the snapshot has no header"))?;
@@ -329,17 +340,22 @@ async fn receive(
         header.last.ok_or_else(|| refused("the snapshot header has no last log ID"))?,
     );
     let membership = StoredMembership::from_message(header.membership.unwrap_or_default());
-    let from = vote.leader_id.node_id;
+    inbound.founding.clone().follow(caller, vote.leader_id).await?;
+    let (from, disk) = (vote.leader_id.node_id, inbound.disk.clone());
     tracing::info!(from = format_args!("{from:x}"), index = last.index, "receiving a snapshot");
-    let mut arrival = SnapshotTransfer::new(observer, from);
-    let path = dir.join(format!("tmp{:016x}{:08x}", last.index, quorate_threads::random() >> 32));
+    let mut arrival = SnapshotTransfer::new(&**observer, from);
+    let path =
+        snap_dir.join(format!("tmp{:016x}{:08x}", last.index, quorate_threads::random() >> 32));
     let interrupted = |error: Interrupted| PeerError::Refused(error.to_string());
     let mut incoming =
         spawn_blocking(move || SnapshotFile::create(disk, path)).await.map_err(interrupted)??;
-    while let Some(chunk) = chunks.next().await {
-        contact.note(vote.leader_id.node_id);
-        let chunk = chunk?;
-        incoming = spawn_blocking(move || incoming.take(&chunk)).await.map_err(interrupted)??;
+    let mut batches = chunks.ready_chunks(SNAPSHOT_CHUNKS);
+    // Without a limit, a leader that vanishes would leave its partial file on this disk.
+    let limit = inbound.progress_timeout;
+    while let Some(batch) = timeout(limit, batches.next()).await.map_err(|_| PeerError::Timeout)? {
+        contact.note(from);
+        let write = move || batch.into_iter().try_fold(incoming, |file, chunk| file.take(&chunk?));
+        incoming = spawn_blocking(write).await.map_err(interrupted)??;
     }
     let file = incoming.finish()?;
     observer.snapshot_saved(arrival.start.elapsed(), file.sync);

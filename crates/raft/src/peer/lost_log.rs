@@ -59,8 +59,8 @@ impl AckClaim {
             format!(
                 "this member has lost entries that it had acknowledged: the leader recorded its acknowledgement \
                  of entry {} of term {}, but entry {} is not in its log. Its data directory was emptied, \
-                 damaged, or replaced with an older copy. Remove this member from the cluster and add it again \
-                 with an empty directory.",
+                 damaged, or replaced with an older copy. Remove this member from the cluster, move its data \
+                 directory aside, and add it again.",
                 claimed.index, claimed.term, conflict.index
             )
         })

@@ -5,10 +5,12 @@
 
 pub(crate) mod addresses;
 pub(crate) mod inbound;
+mod lent_stream;
 pub(crate) mod lost_log;
 pub(crate) mod outbound;
 pub(crate) mod relay;
 pub(crate) mod request_stream;
 pub(crate) mod snapshot_file;
+pub(crate) mod snapshot_sender;
 pub(crate) mod transport;
 pub(crate) mod wire;

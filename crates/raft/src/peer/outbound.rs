@@ -1,42 +1,35 @@
-//! openraft's network traits, implemented on a [`PeerTransport`]: pipelined append streams, heartbeats on a separate
-//! lane, and chunked snapshots. The transport manages connections and addresses.
+//! openraft's network traits, implemented on a [`PeerTransport`]: pipelined append streams, and heartbeats on a
+//! separate lane. [`super::snapshot_sender`] adds snapshots. The transport manages connections and addresses.
 
 use std::collections::BTreeMap;
-use std::future::Future;
-use std::io::{self, Write};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use futures::future::BoxFuture;
 use futures::stream::{self, BoxStream};
-use futures::{Stream, StreamExt};
+use futures::{FutureExt, Stream, StreamExt, TryStreamExt};
 use openraft::RaftNetworkFactory;
-use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable};
+use openraft::errors::{NetworkError, RPCError, Unreachable};
 use openraft::network::{
-    Backoff, NetBackoff, NetSnapshot, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
+    Backoff, NetBackoff, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, SnapshotResponse, StreamAppendResult, TransferLeaderError,
-    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
+    TransferLeaderResponse, VoteRequest, VoteResponse,
 };
-use quorate_proto::quoratepb as pb;
-use quorate_threads::block_on;
-use tokio::sync::mpsc;
 use tokio::time::Instant;
-use tokio_stream::wrappers::ReceiverStream;
 
-use crate::config::{Observer, SNAPSHOT_CHUNK};
+use crate::config::Observer;
+use crate::log::LogStore;
+use crate::peer::lent_stream::lend;
 use crate::peer::lost_log::Acknowledged;
 use crate::peer::request_stream::RequestStream;
-use crate::peer::transport::{Lane, PeerError, SharedTransport};
+use crate::peer::transport::{Lane, PeerError, SharedTransport, until_failure};
 use crate::peer::wire;
-use crate::state_machine::apply_thread::Image;
-use crate::type_config::{CoreSnapshot, LogId, TypeConfig, Vote};
+use crate::retention::{Follower, Followers};
+use crate::type_config::TypeConfig;
 use quorate_state::types::MemberId;
-
-/// Maximum number of snapshot chunks queued in memory.
-const CHUNKS: usize = 4;
 
 /// Creates a [`Link`] for each peer.
 pub(crate) struct Network {
@@ -45,6 +38,11 @@ pub(crate) struct Network {
     /// Set when a peer reports that this member has been removed.
     pub(crate) removed: tokio::sync::watch::Sender<bool>,
     pub(crate) heartbeat_interval: Duration,
+    pub(crate) log: LogStore,
+    pub(crate) election: Duration,
+    /// No heartbeats are sent while this is set.
+    pub(crate) is_quiet: Arc<AtomicBool>,
+    pub(crate) followers: Followers,
     pub(crate) acknowledged: BTreeMap<MemberId, Acknowledged>,
 }
 
@@ -54,9 +52,13 @@ impl Network {
             acknowledged: self.acknowledged.entry(target).or_default().clone(),
             target,
             lane,
+            log: self.log.clone(),
             transport: self.transport.clone(),
             observer: self.observer.clone(),
             removed: self.removed.clone(),
+            follower: self.followers.get(target),
+            election: self.election,
+            is_quiet: self.is_quiet.clone(),
             heartbeats: None,
             heartbeat_interval: self.heartbeat_interval,
             last_heartbeat: None,
@@ -81,14 +83,18 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 
 /// openraft's client for one peer and one lane.
 pub(crate) struct Link {
-    target: MemberId,
+    pub(super) target: MemberId,
     lane: Lane,
+    log: LogStore,
     acknowledged: Acknowledged,
-    transport: SharedTransport,
-    observer: Arc<dyn Observer>,
-    removed: tokio::sync::watch::Sender<bool>,
+    pub(super) follower: Arc<Follower>,
+    pub(super) transport: SharedTransport,
+    pub(super) observer: Arc<dyn Observer>,
+    pub(super) removed: tokio::sync::watch::Sender<bool>,
+    pub(super) election: Duration,
+    is_quiet: Arc<AtomicBool>,
     heartbeats: Option<RequestStream>,
-    heartbeat_interval: Duration,
+    pub(super) heartbeat_interval: Duration,
     last_heartbeat: Option<Instant>,
     /// When the previous heartbeat was answered, if it was.
     last_response: Option<Instant>,
@@ -108,6 +114,9 @@ impl Link {
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
         self.warn_if_late();
+        if self.is_quiet.load(Ordering::Relaxed) {
+            return Err(PeerError::Timeout);
+        }
         // Take the stream, so that it is discarded if this future is cancelled midway.
         let heartbeats = match self.heartbeats.take() {
             Some(heartbeats) => heartbeats,
@@ -141,7 +150,14 @@ impl Link {
     }
 }
 
-fn note_removal(removed: &tokio::sync::watch::Sender<bool>, error: &PeerError) {
+/// Completes when [`crate::retention`] gives up on the follower.
+pub(super) fn cut_off(follower: &Follower) -> BoxFuture<'static, PeerError> {
+    let error =
+        |()| PeerError::Unreachable("the member is too slow or makes no progress".to_owned());
+    follower.cut_off.clone().notified_owned().map(error).boxed()
+}
+
+pub(super) fn note_removal(removed: &tokio::sync::watch::Sender<bool>, error: &PeerError) {
     if *error == PeerError::Removed {
         removed.send_if_modified(|removed| !std::mem::replace(removed, true));
     }
@@ -188,17 +204,17 @@ impl NetStreamAppend<TypeConfig> for Link {
                 return Ok(stream::empty().boxed());
             };
             let (vote, known) = (first.vote, acknowledged.clone());
-            let requests = stream::once(std::future::ready(first)).chain(input);
+            let requests = stream::once(std::future::ready(first)).chain(input).boxed();
+            let requests = until_purged(requests, self.log.clone());
             let requests =
                 requests.map(move |request| wire::append_to(&request, known.under(&request.vote)));
-            let requests = requests.boxed();
-            let answers = self
-                .transport
-                .append(self.target, Lane::Bulk, requests)
-                .await
-                .map_err(|error| self.error(&error))?;
+            let (owner, requests) = lend(requests.boxed());
+            let opening = self.transport.append(self.target, Lane::Bulk, requests);
+            let answers =
+                until_failure(stream::once(opening).try_flatten().boxed(), cut_off(&self.follower));
             let removed = self.removed.clone();
             let answers = answers.map(move |answer| {
+                let _lives_as_long_as_the_answers = &owner;
                 let answer = answer.map(wire::append_response_from).map_err(|error| {
                     note_removal(&removed, &error);
                     rpc_error(&error)
@@ -211,6 +227,21 @@ impl NetStreamAppend<TypeConfig> for Link {
             Ok(answers.boxed())
         })
     }
+}
+
+type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
+
+/// Ends `requests` after one that follows a purged entry. openraft can resume an outdated stream. It would send empty
+/// requests on it forever, and never notice that a snapshot has since moved the follower on.
+fn until_purged(requests: AppendRequests, log: LogStore) -> AppendRequests {
+    let next = |open: Option<(AppendRequests, LogStore)>| async {
+        let (mut requests, log) = open?;
+        let request = requests.next().await?;
+        let previous = request.prev_log_id.map_or(0, |log_id| log_id.index);
+        let is_outdated = request.entries.is_empty() && previous < log.purged_index();
+        Some((request, (!is_outdated).then_some((requests, log))))
+    };
+    stream::unfold(Some((requests, log)), next).boxed()
 }
 
 impl NetVote<TypeConfig> for Link {
@@ -254,111 +285,5 @@ impl NetTransferLeader<TypeConfig> for Link {
         );
         let expected = request.last_log_id().copied();
         Ok(Err(TransferLeaderError::LogNotFlushed { expected, actual: None }))
-    }
-}
-
-impl NetSnapshot<TypeConfig> for Link {
-    type SnapshotData = Image;
-
-    async fn full_snapshot(
-        &mut self,
-        vote: Vote,
-        snapshot: CoreSnapshot<Image>,
-        cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
-        _option: RPCOption,
-    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
-        let Image::Source(source) = snapshot.snapshot else {
-            let error = PeerError::Refused("the snapshot is not ready to be sent".to_owned());
-            return Err(StreamingError::Network(NetworkError::new(&error)));
-        };
-        let start = Instant::now();
-        let last = crate::type_config::log_id(&source.state.mark);
-        let header = header(&vote, &last, &source.state.membership);
-        let (to, index) = (self.target, last.index);
-        tracing::info!(to = format_args!("{to:x}"), index, "sending a snapshot");
-        let (sender, chunks) = mpsc::channel(CHUNKS);
-        quorate_threads::spawn("snapshot-send", move || produce(header, source.write, &sender))
-            .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
-        let sending = self.transport.install_snapshot(to, ReceiverStream::new(chunks).boxed());
-        self.observer.snapshot_sending(to);
-        let result = tokio::select! {
-            closed = cancel => {
-                self.observer.snapshot_sent(to, start.elapsed(), true);
-                return Err(StreamingError::Closed(closed));
-            }
-            result = sending => result,
-        };
-        self.observer.snapshot_sent(to, start.elapsed(), result.is_err());
-        match result {
-            Ok(answer) => {
-                tracing::info!(to = format_args!("{to:x}"), index, "sent database snapshot");
-                Ok(SnapshotResponse::new(wire::ballot_from(answer.ballot)))
-            }
-            Err(error) => {
-                tracing::warn!(to = format_args!("{to:x}"), index, %error, "could not send the snapshot");
-                note_removal(&self.removed, &error);
-                Err(StreamingError::Unreachable(Unreachable::new(&error)))
-            }
-        }
-    }
-}
-
-fn header(
-    vote: &Vote,
-    last: &LogId,
-    membership: &crate::membership::StoredMembership,
-) -> pb::SnapshotHeader {
-    pb::SnapshotHeader {
-        ballot: Some(wire::ballot_to(vote)),
-        last: Some(wire::log_id_to(last)),
-        membership: Some(membership.to_message()),
-    }
-}
-
-/// Writes the snapshot as chunks. Runs on a dedicated thread, because both reading and sending can block.
-fn produce(
-    header: pb::SnapshotHeader,
-    write: crate::state_machine::interface::WriteImage,
-    sender: &mpsc::Sender<pb::SnapshotChunk>,
-) {
-    let header = pb::SnapshotChunk { header: Some(header), ..Default::default() };
-    if block_on(sender.send(header)).is_err() {
-        return;
-    }
-    let mut chunks = ChunkWriter { sender, buffer: Vec::with_capacity(SNAPSHOT_CHUNK), crc: 0 };
-    // The missing final chunk tells the receiver that the snapshot is incomplete.
-    if let Err(error) = write(&mut chunks).and_then(|()| chunks.flush()) {
-        tracing::warn!(%error, "snapshot transfer was interrupted");
-        return;
-    }
-    let end = pb::SnapshotChunk { crc: Some(chunks.crc), ..Default::default() };
-    // The receiver may be gone.
-    let _ = block_on(sender.send(end));
-}
-
-struct ChunkWriter<'a> {
-    sender: &'a mpsc::Sender<pb::SnapshotChunk>,
-    buffer: Vec<u8>,
-    crc: u32,
-}
-
-impl Write for ChunkWriter<'_> {
-    fn write(&mut self, data: &[u8]) -> io::Result<usize> {
-        let take = data.len().min(SNAPSHOT_CHUNK - self.buffer.len());
-        self.buffer.extend_from_slice(&data[..take]);
-        if self.buffer.len() == SNAPSHOT_CHUNK {
-            self.flush()?;
-        }
-        Ok(take)
-    }
-
-    fn flush(&mut self) -> io::Result<()> {
-        if self.buffer.is_empty() {
-            return Ok(());
-        }
-        self.crc = crc32c::crc32c_append(self.crc, &self.buffer);
-        let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(SNAPSHOT_CHUNK));
-        let chunk = pb::SnapshotChunk { data: Bytes::from(full), ..Default::default() };
-        block_on(self.sender.send(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
     }
 }

@@ -3,14 +3,17 @@
 //! The messages are defined in `quoratepb`. A transport only delivers them and does not interpret them.
 
 use std::sync::Arc;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use futures::stream::BoxStream;
+use futures::stream::{self, BoxStream};
+use futures::{FutureExt, StreamExt};
 use quorate_proto::quoratepb as pb;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::founding::{Founding, FoundingSource};
 use crate::membership::Membership;
 use quorate_state::types::MemberId;
 
@@ -29,12 +32,23 @@ pub enum PeerError {
         /// The cluster ID that the peer reported.
         theirs: String,
     },
+    /// The peer has this cluster's ID, but another [`Founding`].
+    #[error("cluster ID mismatch: the peer's cluster has the same ID, but was founded separately")]
+    OtherFounding,
     /// The peer reports that this member was removed from the cluster. This member must stop.
     #[error("this member has been removed from the cluster")]
     Removed,
     /// The peer returned an error.
     #[error("rejected by the peer: {0}")]
     Refused(String),
+}
+
+/// The member that started an RPC.
+#[derive(Clone, Copy, Debug)]
+pub struct Caller {
+    pub id: MemberId,
+    /// `None` if the member runs an earlier release.
+    pub founding: Option<Founding>,
 }
 
 /// Which connection a stream of appends uses.
@@ -51,6 +65,23 @@ pub type ResponseStream<T> = BoxStream<'static, Result<T, PeerError>>;
 /// A pending RPC.
 pub type Call<T> = BoxFuture<'static, Result<T, PeerError>>;
 
+/// Yields `responses` until `failure` completes, and then ends with that error.
+pub(crate) fn until_failure<T: 'static>(
+    mut responses: ResponseStream<T>,
+    failure: BoxFuture<'static, PeerError>,
+) -> ResponseStream<T> {
+    let mut failure = Some(failure);
+    let next = move |context: &mut Context<'_>| {
+        let Some(pending) = &mut failure else { return Poll::Ready(None) };
+        let Poll::Ready(error) = pending.poll_unpin(context) else {
+            return responses.poll_next_unpin(context);
+        };
+        failure = None;
+        Poll::Ready(Some(Err(error)))
+    };
+    stream::poll_fn(next).boxed()
+}
+
 #[derive(Clone, Debug, Default)]
 pub struct PeerStats {
     /// Since when the peer has been responding; `None` while it is not.
@@ -60,6 +91,8 @@ pub struct PeerStats {
     pub last_request_at: Option<Instant>,
     /// Approximate bytes sent to the peer, without framing. Not every kind of message is counted.
     pub sent_bytes: u64,
+    /// The peer's own count of the bulk data that has reached it. Only a change is meaningful.
+    pub delivered_bytes: u64,
     /// Bytes received from the peer.
     pub received_bytes: u64,
     /// Failed RPCs and broken streams.
@@ -74,6 +107,8 @@ pub struct PeerStats {
 
 /// Sends messages to other members. Methods must not block, and nothing is retried.
 pub trait PeerTransport: Send + Sync + 'static {
+    /// Sets the source of [`Caller::founding`] for every RPC. Called once, at startup.
+    fn introduce(&self, own: FoundingSource);
     /// Sets the peer addresses. Called at startup and on every change, including for members that are still being
     /// added.
     fn update_peers(&self, membership: &Membership);
@@ -126,11 +161,11 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Checks whether the caller is allowed. Called once per RPC or stream.
     ///
     /// # Errors
-    /// [`PeerError::Removed`] for a removed member.
-    fn admit(&self, from: MemberId) -> Result<(), PeerError>;
+    /// [`PeerError::Removed`] for a removed member, and [`PeerError::OtherFounding`].
+    fn admit(&self, caller: &Caller) -> Result<(), PeerError>;
     fn append(
         &self,
-        from: MemberId,
+        caller: Caller,
         requests: BoxStream<'static, pb::AppendRequest>,
     ) -> ResponseStream<pb::AppendResponse>;
     fn vote(&self, request: pb::VoteRequest) -> Call<pb::VoteResponse>;
@@ -142,6 +177,7 @@ pub trait PeerHandler: Send + Sync + 'static {
     /// Receives a snapshot. An error in the stream aborts the transfer.
     fn install_snapshot(
         &self,
+        caller: Caller,
         chunks: BoxStream<'static, Result<pb::SnapshotChunk, PeerError>>,
     ) -> Call<pb::SnapshotResponse>;
     /// Handles a follower's relayed proposals and reads.

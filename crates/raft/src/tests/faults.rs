@@ -234,6 +234,23 @@ async fn leader_without_quorum_does_not_block_an_election() {
     cluster.stop().await;
 }
 
+/// A leader that is cut off for less than an election timeout keeps leading, as in etcd.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_brief_loss_of_quorum_costs_no_election() {
+    let settings = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(6);
+    let cluster = Cluster::start_with(3, settings, 1).await;
+    let leader = cluster.leader().await;
+    cluster.fill(leader, 0..1).await;
+    let term = cluster.raft(leader).term();
+    cluster.net.cut(leader, &others(leader));
+    // Longer than openraft's lease of 4.2 s.
+    tokio::time::sleep(Duration::from_millis(4400)).await;
+    cluster.net.heal();
+    cluster.fill(leader, 1..2).await;
+    assert_eq!(cluster.raft(leader).term(), term);
+    cluster.stop().await;
+}
+
 /// A transfer to an unresponsive or lagging member is rejected. The leader stays in the same term and accepts writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn transfers_to_lagging_members_are_rejected() {

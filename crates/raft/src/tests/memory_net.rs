@@ -11,14 +11,15 @@ use parking_lot::Mutex;
 use quorate_proto::quoratepb as pb;
 use tokio::sync::watch;
 
-use crate::Membership;
 use crate::peer::transport::*;
+use crate::{FoundingSource, Membership};
 use quorate_state::types::MemberId;
 
 /// All members, and which of them cannot reach each other.
 #[derive(Default)]
 pub struct MemoryNet {
     handlers: Mutex<HashMap<MemberId, Arc<dyn PeerHandler>>>,
+    foundings: Mutex<HashMap<MemberId, FoundingSource>>,
     cut: watch::Sender<HashSet<(MemberId, MemberId)>>,
     delay: Mutex<Duration>,
     /// Members whose packets are silently dropped.
@@ -99,12 +100,16 @@ impl MemoryNet {
         drop(held.wait_for(|held| !held.contains(&(from, to))).await);
     }
 
+    fn caller(&self, id: MemberId) -> Caller {
+        Caller { id, founding: self.foundings.lock().get(&id).map(|own| own()) }
+    }
+
     fn handler(&self, from: MemberId, to: MemberId) -> Result<Arc<dyn PeerHandler>, PeerError> {
         if self.cut.borrow().contains(&(from, to)) {
             return Err(unreachable());
         }
         let handler = self.handlers.lock().get(&to).cloned().ok_or_else(unreachable)?;
-        handler.admit(from)?;
+        handler.admit(&self.caller(from))?;
         Ok(handler)
     }
 
@@ -208,6 +213,10 @@ impl MemoryTransport {
 }
 
 impl PeerTransport for MemoryTransport {
+    fn introduce(&self, own: FoundingSource) {
+        self.net.foundings.lock().insert(self.from, own);
+    }
+
     fn update_peers(&self, _membership: &Membership) {}
 
     fn append(
@@ -224,7 +233,7 @@ impl PeerTransport for MemoryTransport {
         let answers = self
             .net
             .handler(self.from, to)
-            .map(|handler| self.answers(to, handler.append(self.from, requests)));
+            .map(|handler| self.answers(to, handler.append(self.net.caller(self.from), requests)));
         Box::pin(std::future::ready(answers))
     }
 
@@ -248,7 +257,8 @@ impl PeerTransport for MemoryTransport {
     ) -> Call<pb::SnapshotResponse> {
         self.net.snapshots.fetch_add(1, Ordering::Relaxed);
         let chunks = self.requests(to, chunks).map(Ok).boxed();
-        self.call(to, move |handler| handler.install_snapshot(chunks))
+        let caller = self.net.caller(self.from);
+        self.call(to, move |handler| handler.install_snapshot(caller, chunks))
     }
 
     fn relay(

@@ -9,4 +9,5 @@ mod memory_net;
 mod over_grpc;
 mod power_loss;
 mod reads;
+mod retention;
 mod single;

@@ -8,14 +8,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
 use hyper_util::service::TowerToHyperService;
 use quorate_etcd_files::disk::{Disk, OsDisk};
-use quorate_proto::quoratepb::peer_server::PeerServer;
 use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::net::TcpListener;
 use tokio_util::sync::CancellationToken;
 
 use super::cluster::eventually;
 use super::machine::{TestDisk, TestMachine, put};
-use crate::grpc::{GrpcTransport, Identity, PeerService, peer_service};
+use crate::grpc::{GrpcTransport, Identity, PeerEndpoint, peer_service};
 use crate::peer::transport::PeerTransport;
 use crate::*;
 use quorate_state::cluster::{ConfChangeContext, Member};
@@ -26,7 +25,7 @@ struct Node {
     raft: Raft<u64>,
     live: Arc<parking_lot::Mutex<super::machine::State>>,
     stop_serving: CancellationToken,
-    service: PeerServer<PeerService>,
+    service: PeerEndpoint,
     disk: TestDisk,
     dir: tempfile::TempDir,
     address: SocketAddr,
@@ -77,7 +76,7 @@ async fn run(id: MemberId, listener: TcpListener, dir: tempfile::TempDir, disk: 
 }
 
 /// Serves peers until the returned token is cancelled.
-fn open(listener: TcpListener, service: PeerServer<PeerService>) -> CancellationToken {
+fn open(listener: TcpListener, service: PeerEndpoint) -> CancellationToken {
     let stop_serving = CancellationToken::new();
     let stopped = stop_serving.clone();
     tokio::spawn(async move {
@@ -90,7 +89,7 @@ fn open(listener: TcpListener, service: PeerServer<PeerService>) -> Cancellation
 }
 
 /// Serves peers; all connections end with this future.
-async fn serve(listener: TcpListener, service: PeerServer<PeerService>) {
+async fn serve(listener: TcpListener, service: PeerEndpoint) {
     let mut connections = tokio::task::JoinSet::new();
     while let Ok((stream, _)) = listener.accept().await {
         let service = TowerToHyperService::new(service.clone());

@@ -1,0 +1,182 @@
+//! Tells apart clusters that have the same cluster ID.
+//!
+//! etcd derives its IDs from the flags, so members that lose their data and bootstrap again found a second cluster with
+//! the IDs of the first. Raft cannot tell their logs apart. Each founding therefore has a random ID.
+//!
+//! Every new member draws an ID, and adopts its leader's before it stores that leader's entries. A committed entry is
+//! on a quorum and on every later leader, so from the first commit on, all leaders have the same ID. A member that knows
+//! of such a commit is *settled*, and rejects any other ID.
+
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use quorate_etcd_files::disk::Disk;
+use quorate_threads::spawn_blocking;
+use tokio::sync::Mutex;
+
+use crate::error::Fatal;
+use crate::log::LogStore;
+use crate::peer::transport::{Caller, PeerError};
+use crate::state_machine::apply_thread::Progress;
+use crate::type_config::{LeaderId, LogId};
+
+/// The file in the WAL directory that holds the ID, in hexadecimal.
+const FILE: &str = "FOUNDING";
+/// The ID of every cluster that etcd or an earlier release founded.
+const INHERITED: u64 = 0;
+/// The bit of an ID that marks a restored cluster. A restored log and a bootstrapped one begin with equal log IDs, but
+/// stand for different data.
+const RESTORED: u64 = 1;
+/// The term of the entries that a bootstrap or a restore writes. All later entries come from elected leaders.
+const FIRST_TERM: u64 = 1;
+
+/// What a member tells its peers about its founding.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Founding {
+    pub id: u64,
+    /// The ID can no longer change.
+    pub is_settled: bool,
+}
+
+/// Returns this member's current [`Founding`]. Does not block.
+pub type FoundingSource = Arc<dyn Fn() -> Founding + Send + Sync>;
+
+/// This member's founding.
+pub(crate) struct OwnFounding {
+    disk: Arc<dyn Disk>,
+    dir: PathBuf,
+    log: LogStore,
+    progress: Arc<Progress>,
+    id: AtomicU64,
+    /// The newest leader that this member followed before it settled. Locked while the ID is being stored.
+    followed: Mutex<Option<LeaderId>>,
+}
+
+fn is_from_a_leader(entry: &LogId) -> bool {
+    entry.leader_id.term > FIRST_TERM
+}
+
+impl OwnFounding {
+    /// Reads the ID, or draws one if no leader has written to the log.
+    pub(crate) async fn open(
+        disk: Arc<dyn Disk>,
+        dir: PathBuf,
+        log: LogStore,
+        progress: Arc<Progress>,
+        is_restored: bool,
+    ) -> Result<OwnFounding, Fatal> {
+        let (id, followed) = (AtomicU64::new(INHERITED), Mutex::default());
+        let own = OwnFounding { disk, dir, log, progress, id, followed };
+        let drawn = (quorate_threads::random() & !RESTORED).max(2) | u64::from(is_restored);
+        if is_from_a_leader(&own.log.last()) {
+            own.set(read).await?;
+        } else {
+            own.set(move |disk, dir| write(disk, dir, drawn)).await?;
+        }
+        Ok(own)
+    }
+
+    pub(crate) fn current(&self) -> Founding {
+        // In this order, so that a settled ID is never an outdated one.
+        let is_settled = is_from_a_leader(&self.log.committed());
+        Founding { id: self.id.load(Ordering::Acquire), is_settled }
+    }
+
+    /// Rejects a caller that is certain to belong to another founding.
+    pub(crate) fn admit(&self, caller: &Caller) -> Result<(), PeerError> {
+        let own = self.current();
+        match caller.founding {
+            Some(theirs) if own.is_settled && theirs.is_settled && own.id != theirs.id => {
+                Err(PeerError::OtherFounding)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Adopts or checks the ID of a caller that acts as `leader`. Must succeed before raft sees the caller's entries.
+    pub(crate) async fn follow(
+        self: Arc<Self>,
+        caller: Caller,
+        leader: LeaderId,
+    ) -> Result<(), PeerError> {
+        // A separate task, because a cancelled RPC must not release the lock in the middle of a write.
+        let follow = async move {
+            let mut followed = self.followed.lock().await;
+            let (own, theirs) = (self.current(), caller.founding.map(|founding| founding.id));
+            if own.is_settled {
+                let is_other = theirs.is_some_and(|id| id != own.id);
+                return if is_other { Err(PeerError::OtherFounding) } else { Ok(()) };
+            }
+            let voted = self.log.vote().map(|vote| vote.leader_id);
+            if Some(leader) < voted.max(*followed) {
+                // Raft tells this leader that it is deposed.
+                return Ok(());
+            }
+            let id = theirs.unwrap_or(INHERITED);
+            let is_joining = self.log.last().index == 0;
+            if !is_joining && ![id, own.id].contains(&INHERITED) && (id ^ own.id) & RESTORED != 0 {
+                return Err(self.reject_other_origin(&caller));
+            }
+            if id != own.id {
+                self.set(move |disk, dir| write(disk, dir, id)).await.map_err(|fatal| {
+                    self.progress.fail(&fatal);
+                    PeerError::Refused(fatal.to_string())
+                })?;
+            }
+            *followed = Some(leader);
+            Ok(())
+        };
+        tokio::spawn(follow).await.map_err(|error| PeerError::Refused(error.to_string()))?
+    }
+
+    /// This member can never join the caller's cluster, so it stops once that cluster is certain to exist.
+    fn reject_other_origin(&self, caller: &Caller) -> PeerError {
+        if let Some(theirs) = caller.founding.filter(|theirs| theirs.is_settled) {
+            let (restored, empty) = ("was restored from a snapshot", "started without data");
+            let (own, other) =
+                if theirs.id & RESTORED == 0 { (restored, empty) } else { (empty, restored) };
+            self.progress.fail(&Fatal::new(format_args!(
+                "this member {own}, but the rest of its cluster {other}. To keep the cluster's data, remove this \
+                 member, move its data directory aside, and add it again. Otherwise restore all members from one snapshot."
+            )));
+        }
+        PeerError::OtherFounding
+    }
+
+    async fn set(
+        &self,
+        access: impl FnOnce(&dyn Disk, &Path) -> io::Result<u64> + Send + 'static,
+    ) -> Result<(), Fatal> {
+        let (disk, dir) = (self.disk.clone(), self.dir.clone());
+        let id = spawn_blocking(move || access(&*disk, &dir)).await.map_err(Fatal::new)?;
+        let path = self.dir.join(FILE);
+        let id = id.map_err(|error| Fatal::new(format_args!("{}: {error}", path.display())))?;
+        self.id.store(id, Ordering::Release);
+        Ok(())
+    }
+}
+
+fn read(disk: &dyn Disk, dir: &Path) -> io::Result<u64> {
+    let file = match disk.open_read(&dir.join(FILE)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(INHERITED),
+        file => file?,
+    };
+    let mut digits = [0; 16];
+    file.read_exact_at(&mut digits, 0)?;
+    u64::from_str_radix(&String::from_utf8_lossy(&digits), 16).map_err(io::Error::other)
+}
+
+fn write(disk: &dyn Disk, dir: &Path, id: u64) -> io::Result<u64> {
+    let partial = dir.join(format!("{FILE}.new"));
+    if disk.exists(&partial) {
+        disk.remove_file(&partial)?;
+    }
+    let file = disk.create(&partial)?;
+    file.write_all_at(format!("{id:016x}\n").as_bytes(), 0)?;
+    file.sync_data()?;
+    disk.rename(&partial, &dir.join(FILE))?;
+    disk.sync_dir(dir)?;
+    Ok(id)
+}

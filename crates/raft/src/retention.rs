@@ -1,0 +1,211 @@
+//! Decides how much of the log is kept, and for whom. Nothing else purges it, except installing a snapshot.
+//!
+//! Every member keeps `--snapshot-catchup-entries` below its last snapshot. A leader also *holds* the entries that a
+//! follower needs next, including those after a snapshot that is in transit, for as long as the follower makes progress
+//! and the leader can afford them. Otherwise the follower is cut off, and gets a snapshot later.
+//!
+//! openraft's own policy is disabled, because it does the opposite: it purges the entries after a snapshot in transit,
+//! and waits forever for a follower that has stopped acknowledging.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::time::Duration;
+
+use openraft::async_runtime::WatchReceiver;
+use parking_lot::Mutex;
+use quorate_etcd_files::disk::Disk;
+use quorate_state::types::MemberId;
+use quorate_threads::spawn_blocking;
+use tokio::sync::Notify;
+
+use crate::handle::Raft;
+use crate::type_config::LogId;
+
+/// The disk is short if fewer than this many WAL segments fit into its free space.
+const SEGMENTS_RESERVED: u64 = 4;
+
+/// What the links to one follower share with the policy.
+#[derive(Default)]
+pub(crate) struct Follower {
+    /// Ends the append stream and the snapshot transfer that are open.
+    pub(crate) cut_off: Arc<Notify>,
+    /// The last entry in the snapshot that is in transit or was installed last; otherwise 0.
+    pub(crate) snapshot_index: AtomicU64,
+    /// Counts the snapshot chunks that the transport has taken.
+    pub(crate) chunks: AtomicU64,
+    pub(crate) is_receiving: AtomicBool,
+    /// The transport has taken the last chunk. The follower is silent while it installs the snapshot.
+    pub(crate) is_installing: AtomicBool,
+}
+
+/// All followers that this member has had a link to.
+#[derive(Clone, Default)]
+pub(crate) struct Followers(Arc<Mutex<BTreeMap<MemberId, Arc<Follower>>>>);
+
+impl Followers {
+    pub(crate) fn get(&self, id: MemberId) -> Arc<Follower> {
+        self.0.lock().entry(id).or_default().clone()
+    }
+}
+
+/// A follower's progress, as of the last tick.
+#[derive(Default)]
+struct Observed {
+    /// The follower needs the entries after this one.
+    position: u64,
+    /// Changes whenever a snapshot transfer advances.
+    transferred: (u64, u64),
+    /// Counted in ticks, so that a pause of this process is not blamed on the follower.
+    idle_for: Duration,
+}
+
+pub(crate) struct Retention<O> {
+    raft: Raft<O>,
+    disk: Arc<dyn Disk>,
+    followers: Followers,
+    observed: BTreeMap<MemberId, Observed>,
+    /// Stands for a snapshot until the first is taken. The WAL has no snapshot record for it.
+    applied_at_start: u64,
+    /// The last entry that openraft was told to purge.
+    scheduled: u64,
+}
+
+impl<O: Send + 'static> Retention<O> {
+    pub(crate) fn new(
+        raft: Raft<O>,
+        disk: Arc<dyn Disk>,
+        followers: Followers,
+        applied_at_start: u64,
+    ) -> Retention<O> {
+        let observed = BTreeMap::new();
+        Retention { raft, disk, followers, observed, applied_at_start, scheduled: 0 }
+    }
+
+    /// Runs until openraft stops.
+    pub(crate) async fn run(mut self) {
+        let shared = self.raft.shared.clone();
+        let mut ticks = shared.heartbeats();
+        loop {
+            ticks.tick().await;
+            let (unneeded, purged) = self.unneeded_and_purged();
+            // openraft postpones a purge while a stream may still read the entries.
+            let is_postponed = purged < self.scheduled;
+            self.scheduled = self.scheduled.max(purged);
+            self.observe(unneeded);
+            self.cut_off_followers(is_postponed);
+            let upto = self.purgeable(unneeded).await;
+            if upto > self.scheduled {
+                self.scheduled = upto;
+                if shared.core.trigger().purge_log(upto).await.is_err() {
+                    return;
+                }
+            }
+        }
+    }
+
+    /// The last entry that this member itself does not need, and the last that it has purged.
+    fn unneeded_and_purged(&self) -> (u64, u64) {
+        let metrics = self.raft.shared.core.data_metrics();
+        let metrics = metrics.borrow_watched();
+        let index = |log_id: Option<LogId>| log_id.map_or(0, |log_id| log_id.index);
+        let snapshot = index(metrics.snapshot.filter(|last| last.index > self.applied_at_start));
+        let catchup = self.raft.shared.config.snapshot_catchup_entries;
+        (snapshot.saturating_sub(catchup), index(metrics.purged))
+    }
+
+    fn observe(&mut self, unneeded: u64) {
+        let config = &self.raft.shared.config;
+        let mut matched = self.raft.match_indexes();
+        matched.remove(&config.member_id);
+        self.observed.retain(|id, _| matched.contains_key(id));
+        for (id, matched) in matched {
+            let (follower, stats) = (self.followers.get(id), self.raft.peer_stats(id));
+            let position = matched.max(follower.snapshot_index.load(Relaxed));
+            let transferred = (follower.chunks.load(Relaxed), stats.delivered_bytes);
+            let before = self.observed.remove(&id).unwrap_or_default();
+            let is_advancing = if follower.is_receiving.load(Relaxed) {
+                transferred != before.transferred
+                    || follower.is_installing.load(Relaxed) && stats.active_since.is_some()
+            } else {
+                // A follower that needs nothing held is not late yet.
+                position >= unneeded
+            };
+            let is_idle = !is_advancing && position == before.position;
+            let idle_for =
+                if is_idle { before.idle_for + config.heartbeat } else { Duration::ZERO };
+            self.observed.insert(id, Observed { position, transferred, idle_for });
+        }
+    }
+
+    fn cut_off_followers(&self, is_postponed: bool) {
+        for (id, observed) in &self.observed {
+            let follower = self.followers.get(*id);
+            let is_behind = observed.position < self.scheduled;
+            let is_cut_off = if follower.is_receiving.load(Relaxed) {
+                is_behind || observed.idle_for >= self.raft.shared.config.progress_timeout()
+            } else {
+                is_behind && is_postponed
+            };
+            if is_cut_off {
+                follower.cut_off.notify_waiters();
+            }
+        }
+    }
+
+    /// The last entry up to `unneeded` that is not held for a follower.
+    async fn purgeable(&self, unneeded: u64) -> u64 {
+        let lagging = self.observed.iter();
+        let lagging = lagging.filter(|(_, it)| (self.scheduled..unneeded).contains(&it.position));
+        let (mut upto, mut released) = (unneeded, Vec::new());
+        for (id, observed) in lagging {
+            match self.reason_to_release(*id, observed, unneeded).await {
+                Some(reason) => released.push((id, observed.position, reason)),
+                None => upto = upto.min(observed.position),
+            }
+        }
+        for (id, index, reason) in released.into_iter().filter(|(_, index, _)| *index < upto) {
+            tracing::warn!(
+                remote_peer_id = format_args!("{id:x}"),
+                index,
+                reason,
+                "no longer keeping the log for a lagging member; it will need a snapshot"
+            );
+        }
+        upto
+    }
+
+    async fn reason_to_release(
+        &self,
+        id: MemberId,
+        observed: &Observed,
+        unneeded: u64,
+    ) -> Option<&'static str> {
+        let (config, log) = (&self.raft.shared.config, &self.raft.shared.log);
+        // A snapshot can saturate the link, so that pings fail.
+        let is_dead = self.raft.peer_stats(id).active_since.is_none()
+            && !self.followers.get(id).is_receiving.load(Relaxed);
+        if is_dead && observed.idle_for >= config.election {
+            return Some("it does not respond");
+        }
+        if observed.idle_for >= config.progress_timeout() {
+            return Some("it makes no progress; check its disk and network");
+        }
+        if log.bytes_between(observed.position, unneeded) > config.wal_limits.held_bytes_max {
+            return Some("it is too far behind; check its disk and network");
+        }
+        // Entries in the segments that `--max-wals` keeps anyway take no extra space.
+        let segment = config.wal_limits.segments.segment_bytes;
+        let kept_anyway = config.max_wals.checked_sub(1).map_or(u64::MAX, |n| n as u64 * segment);
+        let takes_space = log.bytes_between(observed.position, u64::MAX) > kept_anyway;
+        (takes_space && self.free_bytes().await < SEGMENTS_RESERVED * segment)
+            .then_some("this leader's disk is nearly full")
+    }
+
+    /// If the file system cannot tell, only the limit in bytes applies.
+    async fn free_bytes(&self) -> u64 {
+        let (disk, dir) = (self.disk.clone(), self.raft.shared.config.wal_dir.clone());
+        let free = spawn_blocking(move || disk.free_bytes(&dir)).await;
+        free.ok().and_then(Result::ok).unwrap_or(u64::MAX)
+    }
+}
