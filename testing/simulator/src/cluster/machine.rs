@@ -111,7 +111,7 @@ impl Machine {
     /// Gives the member, which must be down, what it would create in an empty directory with its original flags.
     pub fn lose_directory(&self) -> Result<()> {
         let cluster = CLUSTER.wait();
-        self.lose_files(&[cluster.config.data_dir.clone()])?;
+        self.lose_files(std::slice::from_ref(&cluster.config.data_dir))?;
         self.create_directory(&cluster.initial, &cluster.settings, false)
     }
 
