@@ -56,7 +56,10 @@ async fn a_backlog_of_appends_shares_syncs() {
     });
     let syncs = || cluster.nodes[&follower].syncs.0.load(Ordering::Relaxed);
     let before = syncs();
-    let answers = raft.peer_handler().append(leader, futures::stream::iter(appends).boxed());
+    let answers = raft.peer_handler().append(
+        crate::Caller { id: leader, founding: None },
+        futures::stream::iter(appends).boxed(),
+    );
     assert_eq!(answers.map(Result::unwrap).count().await, 50);
     assert_eq!(raft.shared.log.last().index, last.index + 50);
     assert!(syncs() - before < 40, "{} syncs", syncs() - before);

@@ -103,7 +103,9 @@ async fn quorum_check_works_with_old_and_new_followers() {
             let ballot = Some(wire::ballot_to(&vote));
             let request = pb::AppendRequest { ballot, only_asks, ..Default::default() };
             let requests = futures::stream::iter([request]).boxed();
-            let mut answers = follower.peer_handler().append(leader, requests);
+            let mut answers = follower
+                .peer_handler()
+                .append(crate::Caller { id: leader, founding: None }, requests);
             let answer = answers.next().await.unwrap().unwrap();
             assert_eq!(answer.higher.is_none(), follows, "{only_asks} {vote}: {answer:?}");
         }

@@ -150,3 +150,13 @@ fn files_are_private() {
         }
     }
 }
+
+/// An interrupted copy can leave a `CURRENT` that names a missing database. The one beside it is then the only copy.
+#[test]
+fn a_missing_database_does_not_remove_the_others() {
+    let directory = fresh(EngineKind::Redb);
+    let other = directory.path().join("000007.redb");
+    fs::rename(directory.path().join("000001.redb"), &other).unwrap();
+    open_error(directory.path(), EngineKind::Redb);
+    assert!(other.exists());
+}
