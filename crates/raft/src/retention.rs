@@ -13,13 +13,13 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
-use parking_lot::Mutex;
 use quorate_etcd_files::disk::Disk;
 use quorate_state::types::MemberId;
 use quorate_threads::spawn_blocking;
 use tokio::sync::Notify;
 
 use crate::handle::Raft;
+use crate::peer::outbound::LinkControl;
 use crate::type_config::LogId;
 
 /// The disk is short if fewer than this many WAL segments fit into its free space.
@@ -39,16 +39,6 @@ pub(crate) struct Follower {
     pub(crate) is_installing: AtomicBool,
 }
 
-/// All followers that this member has had a link to.
-#[derive(Clone, Default)]
-pub(crate) struct Followers(Arc<Mutex<BTreeMap<MemberId, Arc<Follower>>>>);
-
-impl Followers {
-    pub(crate) fn get(&self, id: MemberId) -> Arc<Follower> {
-        self.0.lock().entry(id).or_default().clone()
-    }
-}
-
 /// A follower's progress, as of the last tick.
 #[derive(Default)]
 struct Observed {
@@ -63,7 +53,7 @@ struct Observed {
 pub(crate) struct Retention<O> {
     raft: Raft<O>,
     disk: Arc<dyn Disk>,
-    followers: Followers,
+    links: Arc<LinkControl>,
     observed: BTreeMap<MemberId, Observed>,
     /// Stands for a snapshot until the first is taken. The WAL has no snapshot record for it.
     applied_at_start: u64,
@@ -75,11 +65,11 @@ impl<O: Send + 'static> Retention<O> {
     pub(crate) fn new(
         raft: Raft<O>,
         disk: Arc<dyn Disk>,
-        followers: Followers,
+        links: Arc<LinkControl>,
         applied_at_start: u64,
     ) -> Retention<O> {
         let observed = BTreeMap::new();
-        Retention { raft, disk, followers, observed, applied_at_start, scheduled: 0 }
+        Retention { raft, disk, links, observed, applied_at_start, scheduled: 0 }
     }
 
     /// Runs until openraft stops.
@@ -120,7 +110,7 @@ impl<O: Send + 'static> Retention<O> {
         matched.remove(&config.member_id);
         self.observed.retain(|id, _| matched.contains_key(id));
         for (id, matched) in matched {
-            let (follower, stats) = (self.followers.get(id), self.raft.peer_stats(id));
+            let (follower, stats) = (self.links.follower(id), self.raft.peer_stats(id));
             let position = matched.max(follower.snapshot_index.load(Relaxed));
             let transferred = (follower.chunks.load(Relaxed), stats.delivered_bytes);
             let before = self.observed.remove(&id).unwrap_or_default();
@@ -128,8 +118,8 @@ impl<O: Send + 'static> Retention<O> {
                 transferred != before.transferred
                     || follower.is_installing.load(Relaxed) && stats.active_since.is_some()
             } else {
-                // A follower that needs nothing held is not late yet.
-                position >= unneeded
+                // A live follower that needs nothing held is not late yet.
+                position >= unneeded && stats.active_since.is_some()
             };
             let is_idle = !is_advancing && position == before.position;
             let idle_for =
@@ -140,7 +130,7 @@ impl<O: Send + 'static> Retention<O> {
 
     fn cut_off_followers(&self, is_postponed: bool) {
         for (id, observed) in &self.observed {
-            let follower = self.followers.get(*id);
+            let follower = self.links.follower(*id);
             let is_behind = observed.position < self.scheduled;
             let is_cut_off = if follower.is_receiving.load(Relaxed) {
                 is_behind || observed.idle_for >= self.raft.shared.config.progress_timeout()
@@ -184,7 +174,7 @@ impl<O: Send + 'static> Retention<O> {
         let (config, log) = (&self.raft.shared.config, &self.raft.shared.log);
         // A snapshot can saturate the link, so that pings fail.
         let is_dead = self.raft.peer_stats(id).active_since.is_none()
-            && !self.followers.get(id).is_receiving.load(Relaxed);
+            && !self.links.follower(id).is_receiving.load(Relaxed);
         if is_dead && observed.idle_for >= config.election {
             return Some("it does not respond");
         }

@@ -24,15 +24,14 @@ use crate::log::{self, LogEnvironment, LogIdentity, LogStore, Opened};
 use crate::membership::Membership;
 use crate::peer::addresses::Addresses;
 use crate::peer::inbound::{Inbound, IsRemoved};
-use crate::peer::outbound::Network;
+use crate::peer::outbound::{LinkControl, Network};
 use crate::peer::snapshot_file::remove_temp_files;
 use crate::peer::transport::SharedTransport;
 use crate::proposal::waiters::{RequestIds, Waiters};
 use crate::read::quorum_check;
-use crate::retention::{Followers, Retention};
 use crate::state_machine::apply_thread::{self, Progress};
 use crate::state_machine::interface::{AppliedState, Machine};
-use crate::tasks::Tasks;
+use crate::tasks::{Queues, Tasks};
 use crate::type_config::Core;
 use quorate_storage::SyncedLog;
 
@@ -61,24 +60,14 @@ impl<O: Send + 'static> Raft<O> {
         machine: M,
         environment: Environment,
     ) -> Result<Raft<O>, Fatal> {
-        let commits = machine.commits();
+        let (commits, applied) = (machine.commits(), machine.applied().unwrap_or_default());
         let addresses = Arc::new(Addresses::new(environment.transport.clone()));
-        let applied = machine.applied().unwrap_or_default();
-        let Components {
-            core,
-            log,
-            founding,
-            followers,
-            is_quiet,
-            progress,
-            waiters,
-            removed,
-            threads,
-        } = start_components(&config, machine, &environment, &addresses).await?;
+        let components = start_components(&config, machine, &environment, &addresses).await?;
+        let Components { core, log, founding, links, progress, waiters, removed, threads } =
+            components;
         let Environment { transport, disk, observer, is_removed, clock, .. } = environment;
         let monitor = StallMonitor::new(&config, log.writes(), commits, progress.applying.clone());
-        let contact = Arc::new(LastContact::default());
-        let forward = Arc::new(OnceLock::new());
+        let (contact, forward) = (Arc::new(LastContact::default()), Arc::new(OnceLock::new()));
         let (confirm_requests, checks) = mpsc::channel(quorum_check::QUEUE_CAPACITY);
         let leader_ops = Arc::new(LeaderOps {
             member_id: config.member_id,
@@ -128,20 +117,13 @@ impl<O: Send + 'static> Raft<O> {
             threads: parking_lot::Mutex::new(threads),
             config,
         });
-        let raft = Raft { shared };
-        let retention = Retention::new(raft.clone(), disk, followers, applied.mark.index);
-        Tasks {
-            contact,
-            is_quiet,
-            leader_info,
-            submissions,
-            relay_items,
-            read_waiters,
-            checks,
-            addresses,
-        }
-        .spawn(&raft.shared, monitor, retention);
-        Ok(raft)
+        let queues = Queues { submissions, relay_items, read_waiters, checks };
+        Tasks { contact, links, leader_info, queues, addresses, monitor }.spawn(
+            &shared,
+            disk,
+            applied.mark.index,
+        );
+        Ok(Raft { shared })
     }
 }
 
@@ -150,8 +132,7 @@ struct Components<O> {
     core: Core,
     log: LogStore,
     founding: Arc<OwnFounding>,
-    followers: Followers,
-    is_quiet: Arc<AtomicBool>,
+    links: Arc<LinkControl>,
     progress: Arc<Progress>,
     waiters: Arc<Waiters<O>>,
     removed: watch::Sender<bool>,
@@ -191,7 +172,7 @@ async fn start_components<M: Machine>(
         started.clone(),
     )?;
     let removed = watch::Sender::new(false);
-    let (followers, is_quiet) = (Followers::default(), Arc::<AtomicBool>::default());
+    let links = Arc::new(LinkControl::default());
     let network = Network {
         transport: transport.clone(),
         observer: observer.clone(),
@@ -199,8 +180,7 @@ async fn start_components<M: Machine>(
         heartbeat_interval: config.heartbeat,
         log: log.clone(),
         election: config.election,
-        is_quiet: is_quiet.clone(),
-        followers: followers.clone(),
+        control: links.clone(),
         acknowledged: BTreeMap::new(),
     };
     let is_alone = newest.counting().eq([config.member_id]);
@@ -222,7 +202,7 @@ async fn start_components<M: Machine>(
         });
     }
     let threads = vec![writer_thread, apply_thread];
-    Ok(Components { core, log, founding, followers, is_quiet, progress, waiters, removed, threads })
+    Ok(Components { core, log, founding, links, progress, waiters, removed, threads })
 }
 
 async fn open_log(

@@ -1,10 +1,10 @@
 //! The background tasks of a running member. They end when it stops.
 
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 
 use futures::FutureExt as _;
 use openraft::async_runtime::WatchReceiver;
+use quorate_etcd_files::disk::Disk;
 use tokio::sync::{mpsc, watch};
 
 use crate::batching;
@@ -15,6 +15,7 @@ use crate::leadership::leader_ops::LeaderOpError;
 use crate::leadership::reachability;
 use crate::leadership::tracker::{LastContact, LeaderInfo, LeaderWatch, Role};
 use crate::peer::addresses::Addresses;
+use crate::peer::outbound::LinkControl;
 use crate::peer::relay::{Relay, RelayItem, RelayListener};
 use crate::peer::transport::PeerError;
 use crate::proposal::dispatch::{self, Submission};
@@ -24,24 +25,30 @@ use crate::read::read_index;
 use crate::retention::Retention;
 use crate::type_config::{FailureSink, SubmitFailure};
 
+/// The receiving ends of the handle's queues.
+pub(crate) struct Queues {
+    pub(crate) submissions: batching::Receiver<Submission>,
+    pub(crate) relay_items: mpsc::Receiver<RelayItem>,
+    pub(crate) read_waiters: batching::Receiver<read_index::ReadWaiter>,
+    pub(crate) checks: mpsc::Receiver<quorum_check::ConfirmRequest>,
+}
+
 /// What the background tasks own.
 pub(crate) struct Tasks {
     pub(crate) contact: Arc<LastContact>,
-    pub(crate) is_quiet: Arc<AtomicBool>,
+    pub(crate) links: Arc<LinkControl>,
     pub(crate) leader_info: watch::Sender<LeaderInfo>,
-    pub(crate) relay_items: mpsc::Receiver<RelayItem>,
-    pub(crate) submissions: batching::Receiver<Submission>,
-    pub(crate) read_waiters: batching::Receiver<read_index::ReadWaiter>,
-    pub(crate) checks: mpsc::Receiver<quorum_check::ConfirmRequest>,
+    pub(crate) queues: Queues,
     pub(crate) addresses: Arc<Addresses>,
+    pub(crate) monitor: StallMonitor,
 }
 
 impl Tasks {
     pub(crate) fn spawn<O: Send + 'static>(
         self,
         shared: &Arc<Shared<O>>,
-        monitor: StallMonitor,
-        retention: Retention<O>,
+        disk: Arc<dyn Disk>,
+        applied_at_start: u64,
     ) {
         let config = &shared.config;
         let answers = Arc::new(RelayResults {
@@ -68,21 +75,23 @@ impl Tasks {
             contact: self.contact,
             election: config.election,
             info: self.leader_info,
-            is_quiet: self.is_quiet,
+            links: self.links.clone(),
         };
+        let retention =
+            Retention::new(Raft { shared: shared.clone() }, disk, self.links, applied_at_start);
         let stop = || shared.stopping.clone().cancelled_owned();
         spawn_until(stop(), leader_watch.run(shared.heartbeats()));
-        spawn_until(stop(), dispatch::run(shared.clone(), self.submissions));
-        spawn_until(stop(), relay.run(self.relay_items));
-        spawn_until(stop(), checker.run(self.checks));
-        spawn_until(stop(), read_index::collect(shared.clone(), self.read_waiters));
+        spawn_until(stop(), dispatch::run(shared.clone(), self.queues.submissions));
+        spawn_until(stop(), relay.run(self.queues.relay_items));
+        spawn_until(stop(), checker.run(self.queues.checks));
+        spawn_until(stop(), read_index::collect(shared.clone(), self.queues.read_waiters));
         spawn_until(stop(), watch_membership(shared.clone(), self.addresses));
         spawn_until(stop(), watch_removal(shared.clone()));
         spawn_until(stop(), watch_fatal(shared.clone()));
         spawn_until(stop(), activate_joining_voters(shared.clone()));
         spawn_until(stop(), step_down_on_bad_disk(Raft { shared: shared.clone() }));
         spawn_until(stop(), reachability::watch(Raft { shared: shared.clone() }));
-        spawn_until(stop(), monitor.run(shared.heartbeats(), shared.log.stall().clone()));
+        spawn_until(stop(), self.monitor.run(shared.heartbeats(), shared.log.stall().clone()));
         spawn_until(stop(), retention.run());
     }
 }

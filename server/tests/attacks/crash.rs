@@ -63,7 +63,7 @@ async fn permissions_arrive_with_a_snapshot() {
         .cluster
         .members
         .iter()
-        .any(|it| it.process.log_text().contains("sending a snapshot"))
+        .any(|it| it.process.log_text().contains("no longer keeping the log"))
     {
         assert!(Instant::now() < deadline, "the leader never purged its log");
         root.put("filler", "x").await.unwrap();

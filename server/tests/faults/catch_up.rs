@@ -39,7 +39,12 @@ async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn shutdown_interrupts_a_snapshot_install() {
     let ops = format!("--max-txn-ops={KEYS_PER_TXN}");
-    let mut fixture = Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2", &ops]);
+    let mut fixture = Fixture::start(&[
+        "--snapshot-count=5",
+        "--snapshot-catchup-entries=2",
+        STABLE_LEADER,
+        &ops,
+    ]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
     fixture.kill(&[behind]);
@@ -75,7 +80,8 @@ async fn shutdown_interrupts_a_snapshot_install() {
 /// The member exits, so that nobody counts it as a voter that is up. It catches up once there is room.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_member_without_room_for_the_snapshot_exits() {
-    let mut fixture = Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2"]);
+    let mut fixture =
+        Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2", STABLE_LEADER]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
     fixture.kill(&[behind]);
@@ -137,6 +143,17 @@ async fn next<T>(stream: &mut Streaming<T>) -> T {
     tokio::time::timeout(TIMEOUT, stream.message()).await.unwrap().unwrap().unwrap()
 }
 
+/// Skips the writes that had reached the member's socket before [`miss`] cut it off.
+async fn next_after_the_purge(watch: &mut Streaming<WatchResponse>) -> WatchResponse {
+    loop {
+        let response = next(watch).await;
+        let mut keys = response.events.iter().map(|event| &event.kv.as_ref().unwrap().key);
+        if response.canceled || keys.any(|key| key != "purge") {
+            return response;
+        }
+    }
+}
+
 /// A watch of everything on member 0, which has received all revisions so far.
 async fn current_watch(fixture: &Fixture) -> Streaming<WatchResponse> {
     put(&fixture.urls[0], "first", "").await;
@@ -189,7 +206,7 @@ async fn a_snapshot_cancels_compacted_watches() {
         kv.compact(pb::CompactionRequest { revision, physical: true }).await.unwrap();
     })
     .await;
-    let response = next(&mut watch).await;
+    let response = next_after_the_purge(&mut watch).await;
     assert_eq!((response.canceled, response.compact_revision), (true, revision), "{response:?}");
 }
 
@@ -199,6 +216,7 @@ async fn a_snapshot_cancels_forbidden_watches() {
     let fixture = start_with_short_log().await;
     let mut watch = current_watch(&fixture).await;
     miss(&fixture, 1, async |leader| {
+        put(leader, "secret", "").await;
         let mut auth = AuthClient::new(query::channel(leader, TIMEOUT));
         let (name, password) = (ROOT.into(), ROOT.into());
         auth.user_add(pb::AuthUserAddRequest { name, password, ..Default::default() })
@@ -209,6 +227,6 @@ async fn a_snapshot_cancels_forbidden_watches() {
         auth.auth_enable(pb::AuthEnableRequest {}).await.unwrap();
     })
     .await;
-    let response = next(&mut watch).await;
+    let response = next_after_the_purge(&mut watch).await;
     assert!(response.canceled && response.cancel_reason.contains("user name"), "{response:?}");
 }

@@ -104,6 +104,9 @@ async fn a_learner_on_a_slow_link_catches_up_with_one_snapshot_while_clients_wri
     for n in 0..30 {
         put(&url, &format!("key{n}"), MIB / 10).await;
     }
+    // A restart purges the log at once, so that the learner needs a snapshot.
+    fixture.cluster.members[0].process.stop(TIMEOUT).unwrap();
+    fixture.start_again(&[0]);
     let writer = rpc::keep_writing(&url);
     let (listener, behind_proxy) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), unused_url());
     let peer_ur_ls = vec![format!("http://{}", listener.local_addr().unwrap())];

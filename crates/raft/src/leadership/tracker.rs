@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use openraft::async_runtime::WatchReceiver;
@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, Interval};
 
+use crate::peer::outbound::LinkControl;
 use crate::type_config::{Core, LeaderId};
 use quorate_state::types::MemberId;
 
@@ -80,8 +81,7 @@ pub(crate) struct LeaderWatch {
     pub(crate) contact: Arc<LastContact>,
     pub(crate) election: Duration,
     pub(crate) info: watch::Sender<LeaderInfo>,
-    /// Tells the links to send no heartbeats. Reads trigger heartbeats too, so skipping the timer would not be enough.
-    pub(crate) is_quiet: Arc<AtomicBool>,
+    pub(crate) links: Arc<LinkControl>,
 }
 
 impl LeaderWatch {
@@ -100,7 +100,7 @@ impl LeaderWatch {
                 }
             };
             let info = self.current_info(&mut first_seen);
-            self.is_quiet.store(self.should_be_quiet(&info), Ordering::Relaxed);
+            self.links.is_quiet.store(self.should_be_quiet(&info), Ordering::Relaxed);
             let old = *self.info.borrow();
             log_change(self.member_id, &old, &info);
             self.info.send_if_modified(|old| {

@@ -18,6 +18,7 @@ use openraft::raft::{
     AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::config::Observer;
@@ -27,9 +28,23 @@ use crate::peer::lost_log::Acknowledged;
 use crate::peer::request_stream::RequestStream;
 use crate::peer::transport::{Lane, PeerError, SharedTransport, until_failure};
 use crate::peer::wire;
-use crate::retention::{Follower, Followers};
+use crate::retention::Follower;
 use crate::type_config::TypeConfig;
 use quorate_state::types::MemberId;
+
+/// What the background tasks share with all links.
+#[derive(Default)]
+pub(crate) struct LinkControl {
+    /// No heartbeats are sent while this is set. Reads trigger heartbeats too, so pausing the timer would not be enough.
+    pub(crate) is_quiet: AtomicBool,
+    followers: Mutex<BTreeMap<MemberId, Arc<Follower>>>,
+}
+
+impl LinkControl {
+    pub(crate) fn follower(&self, id: MemberId) -> Arc<Follower> {
+        self.followers.lock().entry(id).or_default().clone()
+    }
+}
 
 /// Creates a [`Link`] for each peer.
 pub(crate) struct Network {
@@ -40,9 +55,7 @@ pub(crate) struct Network {
     pub(crate) heartbeat_interval: Duration,
     pub(crate) log: LogStore,
     pub(crate) election: Duration,
-    /// No heartbeats are sent while this is set.
-    pub(crate) is_quiet: Arc<AtomicBool>,
-    pub(crate) followers: Followers,
+    pub(crate) control: Arc<LinkControl>,
     pub(crate) acknowledged: BTreeMap<MemberId, Acknowledged>,
 }
 
@@ -56,9 +69,9 @@ impl Network {
             transport: self.transport.clone(),
             observer: self.observer.clone(),
             removed: self.removed.clone(),
-            follower: self.followers.get(target),
+            follower: self.control.follower(target),
             election: self.election,
-            is_quiet: self.is_quiet.clone(),
+            control: self.control.clone(),
             heartbeats: None,
             heartbeat_interval: self.heartbeat_interval,
             last_heartbeat: None,
@@ -92,7 +105,7 @@ pub(crate) struct Link {
     pub(super) observer: Arc<dyn Observer>,
     pub(super) removed: tokio::sync::watch::Sender<bool>,
     pub(super) election: Duration,
-    is_quiet: Arc<AtomicBool>,
+    control: Arc<LinkControl>,
     heartbeats: Option<RequestStream>,
     pub(super) heartbeat_interval: Duration,
     last_heartbeat: Option<Instant>,
@@ -114,7 +127,7 @@ impl Link {
         request: AppendEntriesRequest<TypeConfig>,
     ) -> Result<StreamAppendResult<TypeConfig>, PeerError> {
         self.warn_if_late();
-        if self.is_quiet.load(Ordering::Relaxed) {
+        if self.control.is_quiet.load(Ordering::Relaxed) {
             return Err(PeerError::Timeout);
         }
         // Take the stream, so that it is discarded if this future is cancelled midway.

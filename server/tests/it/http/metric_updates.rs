@@ -350,11 +350,13 @@ fn peer_activity_updates_its_metrics() {
             ("etcd_network_active_peers", &[], -1.0),
         ],
     );
-    // Write enough entries that the log is purged beyond the stopped member's last entry at the next flush.
+    // Until the leader has purged its log, the member would catch up from it.
     let segments = || {
-        put(&urls[leader], 60);
-        std::thread::sleep(Duration::from_millis(1500));
-        put(&urls[leader], 60);
+        let deadline = std::time::Instant::now() + TIMEOUT;
+        while !cluster.members[leader].process.log_text().contains("no longer keeping the log") {
+            assert!(std::time::Instant::now() < deadline, "the leader never purged its log");
+            put(&urls[leader], 5);
+        }
         cluster.members[away].process.start().unwrap();
         cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
     };
