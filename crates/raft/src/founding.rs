@@ -78,7 +78,14 @@ impl OwnFounding {
         Ok(own)
     }
 
-    pub(crate) fn current(&self) -> Founding {
+    /// Holds a weak reference, because the log refers to the transport that keeps the source.
+    pub(crate) fn source(self: &Arc<Self>) -> FoundingSource {
+        let (own, stopped) =
+            (Arc::downgrade(self), Founding { is_settled: false, ..self.current() });
+        Arc::new(move || own.upgrade().map_or(stopped, |own| own.current()))
+    }
+
+    fn current(&self) -> Founding {
         // In this order, so that a settled ID is never an outdated one.
         let is_settled = is_from_a_leader(&self.log.committed());
         Founding { id: self.id.load(Ordering::Acquire), is_settled }

@@ -35,8 +35,8 @@ pub(crate) struct Follower {
     /// Counts the snapshot chunks that the transport has taken.
     pub(crate) chunks: AtomicU64,
     pub(crate) is_receiving: AtomicBool,
-    /// The transport has taken the last chunk. The follower is silent while it installs the snapshot.
-    pub(crate) is_installing: AtomicBool,
+    /// No data is expected to flow: the leader is preparing the first chunk, or the follower is installing the last.
+    pub(crate) is_working: AtomicBool,
 }
 
 /// A follower's progress, as of the last tick.
@@ -116,7 +116,7 @@ impl<O: Send + 'static> Retention<O> {
             let before = self.observed.remove(&id).unwrap_or_default();
             let is_advancing = if follower.is_receiving.load(Relaxed) {
                 transferred != before.transferred
-                    || follower.is_installing.load(Relaxed) && stats.active_since.is_some()
+                    || follower.is_working.load(Relaxed) && stats.active_since.is_some()
             } else {
                 // A live follower that needs nothing held is not late yet.
                 position >= unneeded && stats.active_since.is_some()

@@ -157,8 +157,7 @@ async fn start_components<M: Machine>(
         is_restored,
     );
     let founding = Arc::new(founding.await?);
-    let own = founding.clone();
-    transport.introduce(Arc::new(move || own.current()));
+    transport.introduce(founding.source());
     addresses.applied(&applied.membership.membership);
     addresses.seen(&newest);
     let waiters = Arc::new(Waiters::new());

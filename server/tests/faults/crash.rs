@@ -39,6 +39,10 @@ async fn acknowledged_writes_survive_kills() {
         // If a quorum is left, wait for more writes. Otherwise no write can succeed, so wait for a random time before the
         // restart.
         if victims.len() == 1 {
+            if round >= rounds {
+                // The leader keeps its log for a member that is away only briefly.
+                tokio::time::sleep(Duration::from_secs(3)).await;
+            }
             load.more_writes(rng.random_range(1..120)).await;
         } else {
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..400))).await;

@@ -63,7 +63,7 @@ fn acknowledged_keys_survive_kills_and_a_lost_member() {
             thread::sleep(Duration::from_secs(2));
             let process = &mut cluster.members[victim].process;
             process.kill().unwrap();
-            thread::sleep(Duration::from_secs(2));
+            thread::sleep(Duration::from_secs(3));
             process.start().unwrap();
             process.wait_ready(READY_MAX).unwrap();
         }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 
 use super::codec::{conf_change, entry_log_id, membership_in};
 use super::group::GroupWriter;
-use super::reconcile::{StateSide, first_state, join_log_and_state};
+use super::reconcile::{StateSide, first_state, join_log_and_state, last_unreplayable};
 use super::store::{LogStore, MembershipCallback};
 use super::view::View;
 use super::writer;
@@ -119,7 +119,7 @@ pub(crate) fn open(
     let (stall, unsynced_bytes_max) =
         (watch::Sender::new(None), identity.limits.unsynced_bytes_max);
     let store = LogStore { view, writer, reader: boot.reader, seen, stall, unsynced_bytes_max };
-    Ok(Opened { store, thread, applied, newest, is_restored: first_state(&boot.replay) > 0 })
+    Ok(Opened { store, thread, applied, newest, is_restored: last_unreplayable(&boot.replay) > 0 })
 }
 
 /// A damaged log is never repaired by guessing.

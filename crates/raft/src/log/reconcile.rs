@@ -65,7 +65,7 @@ impl StateSide<'_> {
 /// A log that begins at entry 1 is not enough: a restore writes such a log, but its keys are only in the database. Its
 /// snapshot record looks like any of etcd's. Only the records of Quorate's local snapshots, which have both a leader and
 /// a membership, are known to add nothing to the entries before them.
-fn last_unreplayable(replay: &Replay) -> u64 {
+pub(super) fn last_unreplayable(replay: &Replay) -> u64 {
     let is_local =
         |record: &walpb::Snapshot| record.leader_member_id.is_some() && record.conf_state.is_some();
     let purged = match replay.is_purged && replay.entries.is_empty() {

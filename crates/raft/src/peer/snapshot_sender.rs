@@ -77,7 +77,7 @@ impl Link {
         let follower = self.follower.clone();
         let count = move |chunk: &pb::SnapshotChunk| {
             follower.chunks.fetch_add(1, Relaxed);
-            follower.is_installing.store(chunk.crc.is_some(), Relaxed);
+            follower.is_working.store(chunk.crc.is_some(), Relaxed);
         };
         let (_owner, chunks) = lend(ReceiverStream::new(chunks).boxed());
         transfer.start();
@@ -116,7 +116,7 @@ impl Transfer<'_> {
 
     fn start(&mut self) {
         self.started = Some(Instant::now());
-        self.link.follower.is_installing.store(false, Relaxed);
+        self.link.follower.is_working.store(true, Relaxed);
         self.link.follower.is_receiving.store(true, Relaxed);
         self.link.observer.snapshot_sending(self.link.target);
     }
@@ -153,11 +153,8 @@ fn produce(
     write: crate::state_machine::interface::WriteImage,
     sender: &mpsc::Sender<pb::SnapshotChunk>,
 ) {
-    let header = pb::SnapshotChunk { header: Some(header), ..Default::default() };
-    if block_on(sender.send(header)).is_err() {
-        return;
-    }
-    let mut chunks = ChunkWriter { sender, buffer: Vec::with_capacity(SNAPSHOT_CHUNK), crc: 0 };
+    let (header, buffer) = (Some(header), Vec::with_capacity(SNAPSHOT_CHUNK));
+    let mut chunks = ChunkWriter { sender, header, buffer, crc: 0 };
     // The missing final chunk tells the receiver that the snapshot is incomplete.
     if let Err(error) = write(&mut chunks).and_then(|()| chunks.flush()) {
         tracing::warn!(%error, "snapshot transfer was interrupted");
@@ -165,13 +162,25 @@ fn produce(
     }
     let end = pb::SnapshotChunk { crc: Some(chunks.crc), ..Default::default() };
     // The receiver may be gone.
-    let _ = block_on(sender.send(end));
+    let _ = chunks.send(end);
 }
 
 struct ChunkWriter<'a> {
     sender: &'a mpsc::Sender<pb::SnapshotChunk>,
+    /// Sent with the first data, because it starts the receiver's timeout, and a large database is scanned first.
+    header: Option<pb::SnapshotHeader>,
     buffer: Vec<u8>,
     crc: u32,
+}
+
+impl ChunkWriter<'_> {
+    fn send(&mut self, chunk: pb::SnapshotChunk) -> io::Result<()> {
+        let send = |chunk| block_on(self.sender.send(chunk)).or(Err(io::ErrorKind::BrokenPipe));
+        if let header @ Some(_) = self.header.take() {
+            send(pb::SnapshotChunk { header, ..Default::default() })?;
+        }
+        Ok(send(chunk)?)
+    }
 }
 
 impl Write for ChunkWriter<'_> {
@@ -190,7 +199,6 @@ impl Write for ChunkWriter<'_> {
         }
         self.crc = crc32c::crc32c_append(self.crc, &self.buffer);
         let full = std::mem::replace(&mut self.buffer, Vec::with_capacity(SNAPSHOT_CHUNK));
-        let chunk = pb::SnapshotChunk { data: Bytes::from(full), ..Default::default() };
-        block_on(self.sender.send(chunk)).map_err(|_| io::ErrorKind::BrokenPipe.into())
+        self.send(pb::SnapshotChunk { data: Bytes::from(full), ..Default::default() })
     }
 }

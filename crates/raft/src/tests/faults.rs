@@ -130,6 +130,8 @@ async fn smallest_log_under_load() {
             writer.await.unwrap();
         }
         if round == 1 {
+            let is_purged = || cluster.purged(leader) > 380;
+            super::cluster::eventually("the purge", || is_purged().then_some(())).await;
             cluster.run(away).await;
         }
     }

@@ -167,6 +167,10 @@ async fn three_members_over_grpc() {
     for i in 0..100 {
         nodes[0].raft.propose(put(&format!("k{i}"), &"x".repeat(2000))).await.unwrap();
     }
+    eventually("the logs to be purged past the follower", || {
+        nodes.iter().all(|node| node.raft.shared.log.purged_index() > 50).then_some(())
+    })
+    .await;
     let back = run(victim as u64 + 1, bind_again(address).await, dir, disk).await;
     nodes.insert(victim, back);
     eventually("equal states", || {
