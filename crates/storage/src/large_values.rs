@@ -26,18 +26,15 @@ pub(super) fn next_piece(key: usize, rest: usize, value: usize) -> usize {
 
 /// About how many bytes a row takes in addition to its key and value, among rows of the same size.
 pub(super) fn padding(key: usize, value: usize) -> usize {
-    let row = ROW_OVERHEAD + key + value;
-    let rows_per_page = (PAGE + ROW_OVERHEAD - PAGE_OVERHEAD) / row;
-    if let Some(share) = PAGE.checked_div(rows_per_page) {
-        return share - key - value;
-    }
-    let (mut rest, mut pages) = (value, 0);
+    let (mut rest, mut space) = (value, 0);
     loop {
         let piece = next_piece(key, rest, value);
-        pages += (PAGE_OVERHEAD + key + piece).div_ceil(PAGE).next_power_of_two();
+        let rows_per_page = (PAGE + ROW_OVERHEAD - PAGE_OVERHEAD) / (ROW_OVERHEAD + key + piece);
+        let own_pages = (PAGE_OVERHEAD + key + piece).div_ceil(PAGE).next_power_of_two();
+        space += PAGE.checked_div(rows_per_page).unwrap_or(own_pages * PAGE);
         rest -= piece;
         if rest == 0 {
-            return pages * PAGE - key - value;
+            return space - key - value;
         }
     }
 }
