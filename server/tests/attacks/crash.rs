@@ -68,6 +68,8 @@ async fn permissions_arrive_with_a_snapshot() {
         assert!(Instant::now() < deadline, "the leader never purged its log");
         root.put("filler", "x").await.unwrap();
     }
+    // The purge waits until the leader's pending attempt to reach the member has failed.
+    tokio::time::sleep(Duration::from_secs(3)).await;
     let process = &mut fixture.cluster.members[2].process;
     process.start().unwrap();
     process.wait_ready(TIMEOUT).unwrap();

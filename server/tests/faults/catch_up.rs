@@ -33,6 +33,8 @@ async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
         logs.any(|log| log.contains("no longer keeping the log")).then_some(())
     })
     .await;
+    // The purge waits until the leader's pending attempt to reach the member has failed.
+    tokio::time::sleep(Duration::from_secs(3)).await;
 }
 
 /// The member shuts down cleanly without finishing, and has all data after its next start.

@@ -45,7 +45,8 @@ async fn a_follower_beyond_the_limit_in_bytes_is_cut_off() {
         config.wal_limits.held_bytes_max = 20 << 10;
     };
     let (cluster, leader, lagging) = with_lagging_follower(settings).await;
-    eventually("the leader's purge", || (cluster.purged(leader) > 50).then_some(())).await;
+    // Not further: the follower may already have a snapshot, and the entries after it are held again.
+    eventually("the leader's purge", || (cluster.purged(leader) > 20).then_some(())).await;
     cluster.net.hold(lagging, leader, false);
     assert_eq!(cluster.settled().await.keys.len(), 61);
     cluster.stop().await;

@@ -357,6 +357,8 @@ fn peer_activity_updates_its_metrics() {
             assert!(std::time::Instant::now() < deadline, "the leader never purged its log");
             put(&urls[leader], 5);
         }
+        // The purge waits until the leader's pending attempt to reach the member has failed.
+        std::thread::sleep(Duration::from_secs(3));
         cluster.members[away].process.start().unwrap();
         cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
     };
