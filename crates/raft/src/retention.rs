@@ -57,7 +57,7 @@ pub(crate) struct Retention<O> {
     observed: BTreeMap<MemberId, Observed>,
     /// Stands for a snapshot until the first is taken. The WAL has no snapshot record for it.
     applied_at_start: u64,
-    /// The last entry that openraft was told to purge.
+    /// Index of the last purge requested from openraft.
     scheduled: u64,
 }
 

@@ -49,7 +49,7 @@ pub(super) fn reject_missing_wal(wal_dir: &Path, snap_dir: &Path) -> Result<()> 
     );
 }
 
-/// Rejects `member/snap/db` next to Quorate's database. Whoever put it there expects the member to serve its contents.
+/// Rejects `member/snap/db` next to Quorate's database. Ignoring it would serve old data after an attempted restore.
 pub(super) fn reject_copied_snapshot(snap_dir: &Path) -> Result<()> {
     let path = snap_dir.join("db");
     // etcd and its tools create a database without keys when they are pointed at Quorate's directory.

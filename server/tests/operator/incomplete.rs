@@ -104,7 +104,7 @@ async fn a_restored_member_needs_all_of_its_files() {
             moves.map(|(n, it)| (data.join("member").join(it), dir.path().join(n.to_string())));
         moves.clone().for_each(|(path, aside)| fs::rename(path, aside).unwrap());
         assert_refuses(process, expected);
-        assert!(moves.clone().all(|(path, _)| !path.exists()), "a lost file was created anew");
+        assert!(moves.clone().all(|(path, _)| !path.exists()), "a missing file was recreated");
         moves.for_each(|(path, aside)| fs::rename(aside, path).unwrap());
     }
     assert_serves(process, &node.client, 3).await;
