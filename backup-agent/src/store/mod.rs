@@ -9,6 +9,7 @@ mod s3;
 mod s3_client;
 mod s3_conditional;
 mod s3_delete_markers;
+mod s3_listing;
 mod s3_lock;
 mod s3_upload;
 mod shared_pins;

@@ -1,5 +1,6 @@
 //! S3 as a store: one bucket, one prefix, any provider. Uploads are in `s3_upload`, the client in `s3_client`.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -251,32 +252,16 @@ impl SnapshotStore for S3Store {
     async fn list(&self) -> Result<Vec<StoredObject>> {
         let prefix = self.key_prefix();
         let mut objects = Vec::new();
-        let mut continuation = None;
-        loop {
-            let page = self
-                .client
-                .list_objects_v2()
-                .bucket(&self.bucket)
-                .prefix(&prefix)
-                .set_continuation_token(continuation.take())
-                .send()
-                .await
-                .map_err(|error| store_error(&self.describe(), "list", &error))?;
-            for object in page.contents() {
-                let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) else {
-                    continue;
-                };
-                objects.push(StoredObject {
-                    name: name.to_owned(),
-                    size: object.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
-                    modified: timestamp(object.last_modified.as_ref()),
-                    sha256: None,
-                });
-            }
-            match page.next_continuation_token {
-                Some(token) if page.is_truncated == Some(true) => continuation = Some(token),
-                _ => break,
-            }
+        for object in self.list_prefix(&prefix).await? {
+            let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) else {
+                continue;
+            };
+            objects.push(StoredObject {
+                name: name.to_owned(),
+                size: object.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
+                modified: timestamp(object.last_modified.as_ref()),
+                sha256: None,
+            });
         }
         objects.extend(self.list_hidden().await?);
         objects.sort_by(|a, b| a.name.cmp(&b.name));
@@ -298,7 +283,7 @@ impl SnapshotStore for S3Store {
 
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {
         let prefix = self.key_prefix();
-        let (mut key_marker, mut n_swept) = (None, 0);
+        let (mut key_marker, mut seen, mut n_swept) = (None, BTreeSet::new(), 0);
         loop {
             let page = self
                 .client
@@ -331,12 +316,16 @@ impl SnapshotStore for S3Store {
                     }
                 }
             }
-            if page.is_truncated != Some(true) || page.next_key_marker.is_none() {
+            if page.is_truncated != Some(true) {
                 return Ok(n_swept);
             }
             // Do not send an upload ID marker, because stores disagree on its meaning. The next page then starts at the
             // next key. That skips none of our uploads, because each of our keys has only one.
-            key_marker = page.next_key_marker;
+            key_marker = Some(self.next_marker(
+                "list unfinished uploads",
+                &mut seen,
+                page.next_key_marker,
+            )?);
         }
     }
 }

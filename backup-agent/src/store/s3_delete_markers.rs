@@ -21,6 +21,9 @@ use crate::format::pin::Pin;
 
 const CONCURRENT_LOOKUPS: usize = 16;
 
+/// The key marker and version marker of a page.
+type Position = (Option<String>, Option<String>);
+
 /// What the last listing found.
 #[derive(Debug, Default)]
 pub(super) struct HiddenVersions(Mutex<VersionCache>);
@@ -63,16 +66,9 @@ impl S3Store {
         if !self.may_have_locks().await? {
             return Ok(Vec::new());
         }
-        let deleted = match self.list_deleted().await {
-            Ok(deleted) => deleted,
-            Err(error) if error.is_retryable() => return Err(error),
-            Err(error) => {
-                if self.options.lock.is_some() {
-                    tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
-                }
-                self.hidden.known().may_have_locks = Some(false);
-                return Ok(Vec::new());
-            }
+        let Some(deleted) = self.list_deleted().await? else {
+            self.hidden.known().may_have_locks = Some(false);
+            return Ok(Vec::new());
         };
         let mut ends = Vec::new();
         for chunk in deleted.chunks(CONCURRENT_LOOKUPS) {
@@ -119,16 +115,26 @@ impl S3Store {
         Ok(may_have_locks)
     }
 
-    async fn list_deleted(&self) -> Result<Vec<Deleted>> {
+    /// `None` if the store or the credentials cannot list versions at all.
+    async fn list_deleted(&self) -> Result<Option<Vec<Deleted>>> {
         let prefix = self.key_prefix();
         let (mut markers, mut newest) = (BTreeSet::new(), BTreeMap::new());
-        let mut position = (None, None);
+        let (mut position, mut seen) = (Position::default(), BTreeSet::new());
         loop {
             let request = self.client.list_object_versions().bucket(&self.bucket).prefix(&prefix);
             let request = request.set_key_marker(position.0.clone());
             let page = request.set_version_id_marker(position.1.clone()).send().await;
             let page =
-                page.map_err(|error| store_error(&self.describe_store(), "list versions", &error))?;
+                page.map_err(|error| store_error(&self.describe_store(), "list versions", &error));
+            let page = match page {
+                Err(error) if seen.is_empty() && !error.is_retryable() => {
+                    if self.options.lock.is_some() {
+                        tracing::warn!(%error, "cannot look for locked backups under delete markers; that needs s3:ListBucketVersions");
+                    }
+                    return Ok(None);
+                }
+                page => page?,
+            };
             for marker in page.delete_markers() {
                 if let (Some(key), Some(true)) = (marker.key(), marker.is_latest()) {
                     markers.insert(key.to_owned());
@@ -148,14 +154,15 @@ impl S3Store {
                     newest.entry(key.to_owned()).or_insert((id.to_owned(), object));
                 }
             }
-            match next_position(&page, &prefix) {
-                Some(next) if next != position => position = next,
-                _ => break,
+            let next = next_positions(&page, &prefix);
+            if !page.is_truncated.unwrap_or(!next.is_empty()) {
+                break;
             }
+            position = self.next_marker("list versions", &mut seen, next)?;
         }
         let deleted =
             newest.into_iter().map(|(key, (version, object))| Deleted { key, version, object });
-        Ok(deleted.collect())
+        Ok(Some(deleted.collect()))
     }
 
     async fn lock_end(&self, Deleted { key, version, .. }: &Deleted) -> Result<Option<Timestamp>> {
@@ -198,19 +205,16 @@ fn is_part_of_backup(name: &str) -> bool {
     id.parse::<BackupId>().is_ok() && Pin::parse(name).is_none()
 }
 
-/// The key marker and version marker of the next page. Skips deltas, leases and checkpoints, which have thousands of versions.
-fn next_position(
-    page: &ListObjectVersionsOutput,
-    prefix: &str,
-) -> Option<(Option<String>, Option<String>)> {
-    let key = page.next_key_marker().filter(|_| page.is_truncated == Some(true))?;
+/// Where the next page can start, best first. The best skips deltas, leases and checkpoints, which have thousands of versions.
+/// The store's own markers follow, in case that makes no progress.
+fn next_positions(page: &ListObjectVersionsOutput, prefix: &str) -> Vec<Position> {
+    let Some(key) = page.next_key_marker().filter(|key| !key.is_empty()) else { return Vec::new() };
     let name = key.strip_prefix(prefix).unwrap_or(key);
-    Some(match name.split_once("/deltas/") {
+    let exact = (Some(key.to_owned()), page.next_version_id_marker.clone());
+    match name.split_once("/deltas/") {
         // `0` is the character after `/`.
-        Some((timeline, _)) => (Some(format!("{prefix}{timeline}/deltas0")), None),
-        None if is_part_of_backup(name) => {
-            (Some(key.to_owned()), page.next_version_id_marker.clone())
-        }
-        None => (Some(key.to_owned()), None),
-    })
+        Some((timeline, _)) => vec![(Some(format!("{prefix}{timeline}/deltas0")), None), exact],
+        None if is_part_of_backup(name) => vec![exact],
+        None => vec![(Some(key.to_owned()), None), exact],
+    }
 }

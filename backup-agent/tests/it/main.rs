@@ -33,6 +33,7 @@ mod restore_keys;
 mod rollbacks;
 mod rotation;
 mod s3_faults;
+mod s3_providers;
 mod s3_store;
 mod schedule;
 mod settings;

@@ -30,6 +30,8 @@ pub enum ProxyFault {
     RefuseConditions,
     /// Snapshots can be written, but not downloaded.
     RefuseSnapshotReads,
+    /// Forwards the request. Given its headers and the server's status, the function may return another raw response.
+    Rewrite(fn(&str, u16) -> Option<String>),
 }
 
 struct Shared {
@@ -124,7 +126,14 @@ async fn handle(mut client: TcpStream, shared: &Shared) -> io::Result<()> {
             ProxyFault::SilentAfter(limit) | ProxyFault::CutAfter(limit) => limit,
             _ => u64::MAX,
         };
+        let request = head.clone();
         (head, body) = read_head(&mut from_server).await?;
+        if let ProxyFault::Rewrite(rewrite) = &fault
+            && let Some(response) = rewrite(&request, head[9..12].parse().expect("a status"))
+        {
+            shared.n_refused.fetch_add(1, Ordering::SeqCst);
+            return to_client.write_all(response.as_bytes()).await;
+        }
         to_client.write_all(head.as_bytes()).await?;
         body.truncate(usize::try_from(limit).unwrap_or(usize::MAX));
         to_client.write_all(&body).await?;

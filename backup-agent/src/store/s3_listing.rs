@@ -1,0 +1,62 @@
+//! Paged S3 listings. A listing is either complete or an error, because a partial one would make an old backup the latest.
+
+use std::collections::BTreeSet;
+
+use aws_sdk_s3::types::Object;
+
+use super::s3::S3Store;
+use super::s3_client::store_error;
+use crate::error::{AgentError, Result};
+
+impl S3Store {
+    /// Lists every object whose key starts with `prefix`.
+    pub(super) async fn list_prefix(&self, prefix: &str) -> Result<Vec<Object>> {
+        let (mut objects, mut token, mut seen) = (Vec::new(), None, BTreeSet::new());
+        loop {
+            let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(prefix);
+            let page = request.set_continuation_token(token).send().await;
+            let page = page.map_err(|error| store_error(&self.describe_store(), "list", &error))?;
+            objects.extend(page.contents.unwrap_or_default());
+            token = page.next_continuation_token.filter(|token| !token.is_empty());
+            if !page.is_truncated.unwrap_or(token.is_some()) {
+                return Ok(objects);
+            }
+            if token.is_none() || !seen.insert(token.clone()) {
+                return Box::pin(self.list_prefix_v1(prefix)).await;
+            }
+        }
+    }
+
+    /// A store without ListObjectsV2 answers it with the first page of a V1 listing, which has no continuation token.
+    async fn list_prefix_v1(&self, prefix: &str) -> Result<Vec<Object>> {
+        let (mut objects, mut marker, mut seen) = (Vec::<Object>::new(), None, BTreeSet::new());
+        loop {
+            let request = self.client.list_objects().bucket(&self.bucket).prefix(prefix);
+            let page = request.set_marker(marker).send().await;
+            let page = page.map_err(|error| store_error(&self.describe_store(), "list", &error))?;
+            objects.extend(page.contents.unwrap_or_default());
+            let next = page.next_marker.filter(|marker| !marker.is_empty());
+            if !page.is_truncated.unwrap_or(next.is_some()) {
+                return Ok(objects);
+            }
+            let next = next.or_else(|| objects.last()?.key.clone());
+            marker = Some(self.next_marker("list", &mut seen, next)?);
+        }
+    }
+
+    /// Where a truncated listing continues: at the first candidate that it has not used yet.
+    pub(super) fn next_marker<T: Clone + Ord>(
+        &self,
+        action: &str,
+        seen: &mut BTreeSet<T>,
+        candidates: impl IntoIterator<Item = T>,
+    ) -> Result<T> {
+        let next = candidates.into_iter().find(|marker| seen.insert(marker.clone()));
+        next.ok_or_else(|| AgentError::Store {
+            store: self.describe_store(),
+            what: format!("{action}: the listing is truncated, and the marker of its next page is missing or repeats"),
+            // Callers skip what is permanently unreadable, and must not skip this.
+            retryable: true,
+        })
+    }
+}

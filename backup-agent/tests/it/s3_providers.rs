@@ -1,0 +1,105 @@
+//! S3 providers that deviate from AWS, staged by rewriting the responses of a real server.
+
+use quorate_backup_agent::store::{S3Options, S3Store, SnapshotStore};
+
+use crate::support::{BUCKET, FaultyS3Proxy, ProxyFault, StrictS3, key_files};
+
+const TRUNCATED: &str = "<IsTruncated>true</IsTruncated>";
+
+struct Provider {
+    proxy: FaultyS3Proxy,
+    options: S3Options,
+    directory: tempfile::TempDir,
+    _server: StrictS3,
+}
+
+impl Provider {
+    /// Starts with the objects `a` and `bb`.
+    async fn start() -> Self {
+        let server = StrictS3::start().await;
+        let proxy = FaultyS3Proxy::start(&server.url).await;
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let options = S3Options {
+            region: Some("us-east-1".into()),
+            endpoint: Some(proxy.url.clone()),
+            key_files: Some(key_files(directory.path())),
+            ..S3Options::default()
+        };
+        let provider = Self { proxy, options, directory, _server: server };
+        let store = provider.open(|_, _| None).await;
+        for name in ["a", "bb"] {
+            store.put_bytes(name, "x".into()).await.expect("written");
+        }
+        provider
+    }
+
+    async fn open(&self, rewrite: fn(&str, u16) -> Option<String>) -> S3Store {
+        self.proxy.set(ProxyFault::Rewrite(rewrite));
+        Box::pin(S3Store::open(BUCKET, "p", &self.options)).await.expect("a store")
+    }
+}
+
+fn response(status: u16, body: &str) -> String {
+    let length = body.len();
+    format!("HTTP/1.1 {status} X\r\nContent-Length: {length}\r\nConnection: close\r\n\r\n{body}")
+}
+
+fn rejection(status: u16, code: &str) -> String {
+    response(status, &format!("<Error><Code>{code}</Code></Error>"))
+}
+
+/// A truncated page with the object `a`.
+fn first_page(token: &str) -> String {
+    let content = format!("{TRUNCATED}{token}<Contents><Key>p/a</Key></Contents>");
+    response(200, &format!("<ListBucketResult>{content}</ListBucketResult>"))
+}
+
+/// Makes the agent list versions, and answers with `content`.
+fn versions(request: &str, content: &str) -> Option<String> {
+    if request.contains("?object-lock") {
+        return Some(rejection(403, "AccessDenied"));
+    }
+    let page = format!("<ListVersionsResult>{content}</ListVersionsResult>");
+    request.contains("?versions").then(|| response(200, &page))
+}
+
+#[track_caller]
+fn assert_fails<T: std::fmt::Debug, E: std::fmt::Display>(result: Result<T, E>, cause: &str) {
+    let error = result.expect_err(cause).to_string();
+    assert!(error.contains(cause), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_listing_is_continued_or_fails() {
+    const TOKEN: &str = "<NextContinuationToken>t</NextContinuationToken>";
+    let provider = Provider::start().await;
+    let no_token = provider.open(|request, _| {
+        (request.contains("prefix=") && !request.contains("marker=")).then(|| first_page(""))
+    });
+    assert_eq!(no_token.await.list().await.expect("listed").len(), 2);
+    let same_token =
+        provider.open(|request, _| request.contains("list-type=2").then(|| first_page(TOKEN)));
+    assert_eq!(same_token.await.list().await.expect("listed").len(), 2);
+    let same_page = provider.open(|_, _| Some(first_page(""))).await;
+    assert_fails(same_page.list().await, "list: the listing is truncated");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_truncated_version_listing_is_continued_or_fails() {
+    const PAGE: &str = "<IsTruncated>true</IsTruncated><NextKeyMarker>p/a</NextKeyMarker>\
+                        <NextVersionIdMarker>1</NextVersionIdMarker>";
+    let provider = Provider::start().await;
+    let no_marker = provider.open(|request, _| versions(request, TRUNCATED)).await;
+    assert_fails(no_marker.list().await, "list versions: the listing is truncated");
+    let same_page = provider.open(|request, _| versions(request, PAGE)).await;
+    assert_fails(same_page.list().await, "list versions: the listing is truncated");
+    let no_second_page = provider.open(|request, _| match request.contains("key-marker=") {
+        true => Some(rejection(400, "InvalidArgument")),
+        false => versions(request, PAGE),
+    });
+    assert_fails(no_second_page.await.list().await, "InvalidArgument");
+    let needs_both_markers = provider.open(|request, _| {
+        versions(request, if request.contains("version-id-marker=1") { "" } else { PAGE })
+    });
+    assert_eq!(needs_both_markers.await.list().await.expect("listed").len(), 2);
+}
