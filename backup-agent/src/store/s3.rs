@@ -244,8 +244,7 @@ impl SnapshotStore for S3Store {
                 modified: timestamp(head.last_modified.as_ref()),
                 sha256: head.metadata.and_then(|mut metadata| metadata.remove(SHA256_METADATA)),
             })),
-            Err(error) if error.as_service_error().is_some_and(|e| e.is_not_found()) => Ok(None),
-            Err(error) => Err(store_error(&self.describe(), "stat", &error)),
+            Err(error) => self.confirm_missing("stat", &key, error).await.map(|()| None),
         }
     }
 

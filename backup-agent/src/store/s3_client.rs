@@ -21,6 +21,7 @@ use crate::system::secret::{first_line, systemd_credential};
 const SLOWEST_RATE: u64 = 64 << 10;
 /// The SDK's default of 3 is too low for a job that runs once an hour.
 const ATTEMPTS_MAX: u32 = 6;
+pub(super) const FORBIDDEN: u16 = 403;
 /// The error for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
 /// The error code for an object in an archive storage class. It is never retried, regardless of the HTTP status.
@@ -100,10 +101,16 @@ where
     let (description, retryable) = match error {
         SdkError::ServiceError(service) => {
             let status = service.raw().status().as_u16();
-            let code = service.err().code().unwrap_or("no error code");
-            let message = service.err().message().unwrap_or("no message");
+            let code = service.err().code();
+            let reason = match (code, service.err().message().filter(|text| !text.is_empty())) {
+                (Some(code), Some(message)) => format!("{code}: {message}"),
+                (Some(text), None) | (None, Some(text)) => text.to_owned(),
+                // The response to a HEAD request has no body.
+                (None, None) if status == FORBIDDEN => "access denied".to_owned(),
+                (None, None) => "the request failed".to_owned(),
+            };
             let is_busy = (status >= 500 && status != NOT_IMPLEMENTED) || status == 429;
-            (format!("{code}: {message} (HTTP {status})"), is_busy && code != ARCHIVED)
+            (format!("{reason} (HTTP {status})"), is_busy && code != Some(ARCHIVED))
         }
         SdkError::TimeoutError(_) => ("no response within --store-timeout".to_owned(), true),
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),

@@ -5,7 +5,6 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use super::s3::S3Store;
-use super::s3_client::store_error;
 use super::snapshot_store::{Observed, SMALL_OBJECT_MAX, SnapshotStore};
 use crate::error::Result;
 
@@ -19,13 +18,11 @@ pub(super) enum Precondition<'a> {
 
 impl S3Store {
     pub(super) async fn observe_object(&self, name: &str) -> Result<Option<Observed>> {
-        let request = self.client.get_object().bucket(&self.bucket).key(self.key(name)?);
+        let key = self.key(name)?;
+        let request = self.client.get_object().bucket(&self.bucket).key(&key);
         let mut answer = match request.send().await {
             Ok(answer) => answer,
-            Err(error) if error.as_service_error().is_some_and(|it| it.is_no_such_key()) => {
-                return Ok(None);
-            }
-            Err(error) => return Err(store_error(&self.describe(), "read", &error)),
+            Err(error) => return self.confirm_missing("read", &key, error).await.map(|()| None),
         };
         let bytes = self.read_body(name, &mut answer.body, SMALL_OBJECT_MAX).await?;
         Ok(Some(Observed { bytes, etag: answer.e_tag }))

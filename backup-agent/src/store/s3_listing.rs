@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
+use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::types::Object;
 
 use super::s3::S3Store;
-use super::s3_client::store_error;
+use super::s3_client::{FORBIDDEN, store_error};
 use crate::error::{AgentError, Result};
 
 impl S3Store {
@@ -42,6 +43,35 @@ impl S3Store {
             let next = next.or_else(|| objects.last()?.key.clone());
             marker = Some(self.next_marker("list", &mut seen, next)?);
         }
+    }
+
+    /// Returns the error of a failed read, unless the object does not exist. Under a policy that is limited to a prefix, some
+    /// stores answer 403 for a missing key. Only a listing distinguishes that from an object that may not be read.
+    pub(super) async fn confirm_missing<E>(
+        &self,
+        action: &str,
+        key: &str,
+        error: SdkError<E>,
+    ) -> Result<()>
+    where
+        E: ProvideErrorMetadata + std::error::Error + 'static,
+    {
+        let status = error.raw_response().map(|raw| raw.status().as_u16());
+        let may_be_missing = match error.code() {
+            Some("NoSuchKey" | "NotFound") => return Ok(()),
+            // An object under a delete marker is not listed.
+            Some("AccessDenied") | None => {
+                status == Some(FORBIDDEN) && self.hidden.version_of(key).is_none()
+            }
+            Some(_) => false,
+        };
+        if may_be_missing {
+            let listed = Box::pin(self.list_prefix(key)).await?;
+            if listed.iter().all(|object| object.key() != Some(key)) {
+                return Ok(());
+            }
+        }
+        Err(store_error(&self.describe_store(), action, &error))
     }
 
     /// Where a truncated listing continues: at the first candidate that it has not used yet.

@@ -6,7 +6,6 @@ use aws_sdk_s3::types::ObjectLockMode;
 use jiff::{SignedDuration, Timestamp};
 
 use super::s3::S3Store;
-use super::s3_client::store_error;
 use crate::error::Result;
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
@@ -45,10 +44,7 @@ impl S3Store {
         }
         let head = match self.client.head_object().bucket(&self.bucket).key(key).send().await {
             Ok(head) => head,
-            Err(error) if error.as_service_error().is_some_and(|e| e.is_not_found()) => {
-                return Ok(None);
-            }
-            Err(error) => return Err(store_error(&self.describe_store(), "stat", &error)),
+            Err(error) => return self.confirm_missing("stat", key, error).await.map(|()| None),
         };
         let until = head.object_lock_retain_until_date.map(|until| until.secs());
         let until = until.and_then(|seconds| Timestamp::from_second(seconds).ok());

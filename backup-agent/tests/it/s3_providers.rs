@@ -103,3 +103,26 @@ async fn a_truncated_version_listing_is_continued_or_fails() {
     });
     assert_eq!(needs_both_markers.await.list().await.expect("listed").len(), 2);
 }
+
+fn denied(request: &str) -> String {
+    if request.starts_with("HEAD") { response(403, "") } else { rejection(403, "AccessDenied") }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_403_means_missing_only_if_a_listing_confirms_it() {
+    let provider = Provider::start().await;
+    let store = provider.open(|request, status| (status == 404).then(|| denied(request))).await;
+    // The name is a prefix of `bb`, which exists.
+    assert_eq!(store.stat("b").await.expect("missing"), None);
+    assert_eq!(store.observe("b").await.expect("missing"), None);
+    assert_eq!(store.locked_until("b").await.expect("missing"), None);
+    assert_eq!(provider.proxy.n_refused(), 3);
+
+    let store = provider.open(|request, _| request.contains("/p/a").then(|| denied(request))).await;
+    assert_fails(store.stat("a").await, "stat: access denied (HTTP 403)");
+    assert_fails(store.observe("a").await, "read: AccessDenied (HTTP 403)");
+    assert_fails(store.locked_until("a").await, "HTTP 403");
+
+    let store = provider.open(|request, _| Some(denied(request))).await;
+    assert_fails(store.stat("b").await, "AccessDenied");
+}
