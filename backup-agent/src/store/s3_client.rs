@@ -21,6 +21,7 @@ use crate::system::secret::{first_line, systemd_credential};
 const SLOWEST_RATE: u64 = 64 << 10;
 /// The SDK's default of 3 is too low for a job that runs once an hour.
 const ATTEMPTS_MAX: u32 = 6;
+const MOVED_PERMANENTLY: u16 = 301;
 pub(super) const FORBIDDEN: u16 = 403;
 /// The error for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
@@ -110,7 +111,14 @@ where
                 (None, None) => "the request failed".to_owned(),
             };
             let is_busy = (status >= 500 && status != NOT_IMPLEMENTED) || status == 429;
-            (format!("{reason} (HTTP {status})"), is_busy && code != Some(ARCHIVED))
+            let advice = match (status, service.raw().headers().get("x-amz-bucket-region")) {
+                (MOVED_PERMANENTLY, Some(region)) => {
+                    format!("; the bucket is in {region}, so pass --s3-region {region}")
+                }
+                (MOVED_PERMANENTLY, None) => "; check --s3-region and --s3-endpoint".to_owned(),
+                _ => String::new(),
+            };
+            (format!("{reason} (HTTP {status}){advice}"), is_busy && code != Some(ARCHIVED))
         }
         SdkError::TimeoutError(_) => ("no response within --store-timeout".to_owned(), true),
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),

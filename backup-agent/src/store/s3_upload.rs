@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aws_sdk_s3::config::{Builder, RequestChecksumCalculation};
+use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::operation::upload_part::UploadPartOutput;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{
@@ -93,19 +94,31 @@ impl S3Store {
     where
         F: Future<Output = Result<()>>,
     {
-        let sent = send().await;
-        match &sent {
-            Err(error)
-                if error.is_checksum_refusal()
-                    && self.options.checksum == S3Checksum::Auto
-                    && self.checksum().is_some() =>
-            {
-                tracing::warn!(%error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
-                self.refuses_checksums.store(true, Ordering::Relaxed);
-                send().await
-            }
-            _ => sent,
+        let has_checksum = self.checksum().is_some();
+        let mut error = match send().await {
+            Err(error) if has_checksum => error,
+            sent => return sent,
+        };
+        let mut is_refused = error.is_checksum_refusal();
+        // Some stores reject the header with the S3 error code for a wrong secret key.
+        if let AgentError::Store { what, .. } = &mut error
+            && what.contains("SignatureDoesNotMatch")
+            && Box::pin(self.accepts_credentials()).await
+        {
+            what.push_str("; the credentials are valid, so try --s3-checksum none");
+            is_refused = true;
         }
+        if !is_refused || self.options.checksum != S3Checksum::Auto {
+            return Err(error);
+        }
+        tracing::warn!(%error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
+        self.refuses_checksums.store(true, Ordering::Relaxed);
+        send().await
+    }
+
+    async fn accepts_credentials(&self) -> bool {
+        let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key_prefix());
+        request.max_keys(1).send().await.is_ok()
     }
 
     /// The checksum algorithm that the store verifies uploads with.
@@ -259,7 +272,7 @@ impl<'a> Upload<'a> {
 
     async fn complete(&self, multipart: &Multipart, parts: Vec<CompletedPart>) -> Result<()> {
         let store = self.store;
-        store
+        let sent = store
             .client
             .complete_multipart_upload()
             .bucket(&store.bucket)
@@ -267,9 +280,22 @@ impl<'a> Upload<'a> {
             .upload_id(&multipart.upload_id)
             .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts)).build())
             .send()
-            .await
-            .map_err(|error| store_error(&store.describe(), "complete upload", &error))?;
-        Ok(())
+            .await;
+        let Err(cause) = sent else { return Ok(()) };
+        let error = store_error(&store.describe(), "complete upload", &cause);
+        // If only the response was lost, the SDK's retry no longer finds the upload.
+        let may_be_complete = error.is_retryable() || cause.code() == Some("NoSuchUpload");
+        if may_be_complete && Box::pin(self.is_stored()).await { Ok(()) } else { Err(error) }
+    }
+
+    /// Whether the object exists with this upload's size and hash.
+    async fn is_stored(&self) -> bool {
+        let request = self.store.client.head_object().bucket(&self.store.bucket).key(&self.key);
+        request.send().await.is_ok_and(|head| {
+            head.content_length.and_then(|size| u64::try_from(size).ok()) == Some(self.facts.size)
+                && head.metadata().and_then(|it| it.get(SHA256_METADATA))
+                    == Some(&self.facts.sha256)
+        })
     }
 
     /// Aborts the failed upload. If that fails too, the next prune removes it.

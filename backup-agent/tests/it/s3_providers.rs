@@ -1,6 +1,6 @@
 //! S3 providers that deviate from AWS, staged by rewriting the responses of a real server.
 
-use quorate_backup_agent::store::{S3Options, S3Store, SnapshotStore};
+use quorate_backup_agent::store::{ObjectFacts, S3Checksum, S3Options, S3Store, SnapshotStore};
 
 use crate::support::{BUCKET, FaultyS3Proxy, ProxyFault, StrictS3, key_files};
 
@@ -125,4 +125,58 @@ async fn a_403_means_missing_only_if_a_listing_confirms_it() {
 
     let store = provider.open(|request, _| Some(denied(request))).await;
     assert_fails(store.stat("b").await, "AccessDenied");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rejected_checksum_header_is_distinguished_from_a_wrong_secret() {
+    fn reject(request: &str, _: u16) -> Option<String> {
+        request.contains("x-amz-checksum").then(|| rejection(403, "SignatureDoesNotMatch"))
+    }
+    let mut provider = Provider::start().await;
+    let store = provider.open(reject).await;
+    for name in ["c", "d"] {
+        store.put_bytes(name, "x".into()).await.expect("written");
+    }
+    assert_eq!(provider.proxy.n_refused(), 1, "the result must be cached");
+
+    provider.options.checksum = S3Checksum::Crc32c;
+    let store = provider.open(reject).await;
+    assert_fails(store.put_bytes("c", "x".into()).await, "--s3-checksum none");
+
+    std::fs::write(key_files(provider.directory.path()).1, "wrong").expect("written");
+    let store = provider.open(|_, _| None).await;
+    let error = store.put_bytes("c", "x".into()).await.expect_err("rejected").to_string();
+    assert!(error.contains("SignatureDoesNotMatch") && !error.contains("checksum"), "{error}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_lost_completion_response_succeeds_only_if_the_object_is_stored() {
+    let provider = Provider::start().await;
+    let file = provider.directory.path().join("large");
+    let facts = |sha256: &str| ObjectFacts { size: 17 << 20, sha256: sha256.to_owned() };
+    std::fs::write(&file, vec![0_u8; 17 << 20]).expect("written");
+    // The server completes the upload, but the agent gets the response that a retry would get.
+    let store = provider
+        .open(|request, _| {
+            let is_completion = request.starts_with("POST") && request.contains("uploadId=");
+            is_completion.then(|| rejection(404, "NoSuchUpload"))
+        })
+        .await;
+    store.put_file("c", &file, &facts("01")).await.expect("complete");
+    assert_eq!(provider.proxy.n_refused(), 1);
+
+    // The earlier object has the same name and size.
+    let completion = format!("POST /{BUCKET}/p/c?uploadId=").leak();
+    provider.proxy.set(ProxyFault::Refuse(completion, 404, "NoSuchUpload"));
+    assert_fails(store.put_file("c", &file, &facts("02")).await, "NoSuchUpload");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_redirect_names_the_region() {
+    let provider = Provider::start().await;
+    let store = provider.open(|_, _| {
+        let header = "\r\nx-amz-bucket-region: eu-west-1\r\n";
+        Some(rejection(301, "PermanentRedirect").replacen("\r\n", header, 1))
+    });
+    assert_fails(store.await.list().await, "--s3-region eu-west-1");
 }
