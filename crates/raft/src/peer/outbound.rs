@@ -15,8 +15,8 @@ use openraft::network::{
     Backoff, NetBackoff, NetStreamAppend, NetTransferLeader, NetVote, RPCOption,
 };
 use openraft::raft::{
-    AppendEntriesRequest, StreamAppendResult, TransferLeaderError, TransferLeaderRequest,
-    TransferLeaderResponse, VoteRequest, VoteResponse,
+    AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderError,
+    TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use parking_lot::Mutex;
 use tokio::time::Instant;
@@ -29,7 +29,7 @@ use crate::peer::request_stream::RequestStream;
 use crate::peer::transport::{Lane, PeerError, SharedTransport, until_failure};
 use crate::peer::wire;
 use crate::retention::Follower;
-use crate::type_config::TypeConfig;
+use crate::type_config::{TypeConfig, Vote};
 use quorate_state::types::MemberId;
 
 /// What the background tasks share with all links.
@@ -122,6 +122,30 @@ impl Link {
         rpc_error(error)
     }
 
+    /// Opens an append stream. It ends with an error if the follower is cut off.
+    fn append(&self, vote: Vote, requests: AppendRequests) -> AppendResults<'static> {
+        let known = self.acknowledged.clone();
+        let requests =
+            requests.map(move |request| wire::append_to(&request, known.under(&request.vote)));
+        let (owner, requests) = lend(requests.boxed());
+        let opening = self.transport.append(self.target, Lane::Bulk, requests);
+        let answers =
+            until_failure(stream::once(opening).try_flatten().boxed(), cut_off(&self.follower));
+        let (removed, acknowledged) = (self.removed.clone(), self.acknowledged.clone());
+        let answers = answers.map(move |answer| {
+            let _lives_as_long_as_the_answers = &owner;
+            let answer = answer.map(wire::append_response_from).map_err(|error| {
+                note_removal(&removed, &error);
+                rpc_error(&error)
+            })?;
+            if let Ok(Some(stored)) = &answer {
+                acknowledged.note(&vote, stored);
+            }
+            Ok(answer)
+        });
+        answers.boxed()
+    }
+
     async fn heartbeat(
         &mut self,
         request: AppendEntriesRequest<TypeConfig>,
@@ -208,38 +232,35 @@ impl NetStreamAppend<TypeConfig> for Link {
                 Ok(stream::once(std::future::ready(answer)).boxed())
             });
         }
-        // Box before adding adapters: openraft's concrete type in every layer adds minutes of compile time.
-        let acknowledged = self.acknowledged.clone();
         Box::pin(async move {
             // Wait for the first request before opening the stream. This is the only place where openraft backs off
             // after an error; otherwise a member that is down would be retried in a tight loop.
             let Some(first) = input.next().await else {
                 return Ok(stream::empty().boxed());
             };
-            let (vote, known) = (first.vote, acknowledged.clone());
-            let requests = stream::once(std::future::ready(first)).chain(input).boxed();
-            let requests = until_purged(requests, self.log.clone());
-            let requests =
-                requests.map(move |request| wire::append_to(&request, known.under(&request.vote)));
-            let (owner, requests) = lend(requests.boxed());
-            let opening = self.transport.append(self.target, Lane::Bulk, requests);
-            let answers =
-                until_failure(stream::once(opening).try_flatten().boxed(), cut_off(&self.follower));
-            let removed = self.removed.clone();
-            let answers = answers.map(move |answer| {
-                let _lives_as_long_as_the_answers = &owner;
-                let answer = answer.map(wire::append_response_from).map_err(|error| {
-                    note_removal(&removed, &error);
-                    rpc_error(&error)
-                })?;
-                if let Ok(Some(stored)) = &answer {
-                    acknowledged.note(&vote, stored);
+            let vote = first.vote;
+            if let Some(probe) = empty_probe(&first) {
+                match self.append(vote, stream::iter([probe]).boxed()).next().await {
+                    Some(Ok(Err(StreamAppendError::Conflict(_)))) => {}
+                    response => return Ok(stream::iter(response).boxed()),
                 }
-                Ok(answer)
-            });
-            Ok(answers.boxed())
+            }
+            // Box before adding adapters: openraft's concrete type in every layer adds minutes of compile time.
+            let requests = stream::iter([first]).chain(input).boxed();
+            Ok(self.append(vote, until_purged(requests, self.log.clone())))
         })
     }
+}
+
+/// Asks whether the follower already has the entries in `request` that earlier leaders wrote. openraft's new leader
+/// finds the end of each follower's log by bisection, with a full batch in every probe. It commits nothing until then.
+fn empty_probe(
+    request: &AppendEntriesRequest<TypeConfig>,
+) -> Option<AppendEntriesRequest<TypeConfig>> {
+    let AppendEntriesRequest { vote, leader_commit, .. } = *request;
+    let mut log_ids = request.entries.iter().map(|entry| entry.log_id);
+    let prev_log_id = Some(log_ids.rfind(|id| id.leader_id.term < vote.leader_id.term)?);
+    Some(AppendEntriesRequest { vote, prev_log_id, entries: Vec::new(), leader_commit })
 }
 
 type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;

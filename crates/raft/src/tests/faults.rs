@@ -1,5 +1,6 @@
 //! Tests of partitions, leader loss and slow links.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
@@ -276,5 +277,22 @@ async fn transfers_to_lagging_members_are_rejected() {
     cluster.run(rest[0]).await;
     cluster.settled().await;
     assert_eq!(raft.transfer_leader(rest[0]).await, Ok(()));
+    cluster.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_new_leader_does_not_resend_what_its_followers_have() {
+    let settings = |config: &mut crate::RaftConfig| config.election = Duration::from_secs(2);
+    let cluster = Cluster::start_with(3, settings, 1).await;
+    let leader = cluster.leader().await;
+    cluster.fill(leader, 0..100).await;
+    cluster.settled().await;
+    cluster.net.entries.store(0, Ordering::Relaxed);
+    let successor = others(leader)[0];
+    cluster.raft(leader).transfer_leader(successor).await.unwrap();
+    cluster.fill(successor, 100..101).await;
+    cluster.settled().await;
+    let sent = cluster.net.entries.load(Ordering::Relaxed);
+    assert!((4..10).contains(&sent), "{sent} entries were sent, but only two are new");
     cluster.stop().await;
 }

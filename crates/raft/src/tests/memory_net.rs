@@ -28,6 +28,8 @@ pub struct MemoryNet {
     held: watch::Sender<HashSet<(MemberId, MemberId)>>,
     /// Number of quorum check requests from a leader to a follower.
     pub quorum_checks: AtomicUsize,
+    /// Entries that were sent.
+    pub entries: AtomicUsize,
     /// Snapshots that were sent.
     pub snapshots: AtomicUsize,
 }
@@ -227,6 +229,7 @@ impl PeerTransport for MemoryTransport {
     ) -> Call<ResponseStream<pb::AppendResponse>> {
         let net = self.net.clone();
         let count = move |request: &pb::AppendRequest| {
+            net.entries.fetch_add(request.entries.len(), Ordering::Relaxed);
             net.quorum_checks.fetch_add(request.only_asks.into(), Ordering::Relaxed);
         };
         let requests = self.requests(to, requests.inspect(count).boxed());
