@@ -155,7 +155,8 @@ impl<O: Send + 'static> Retention<O> {
             }
         }
         for (id, index, reason) in released.into_iter().filter(|(_, index, _)| *index < upto) {
-            tracing::warn!(
+            // Not a warning: this also happens in an ordinary restart, and the snapshot needs no operator.
+            tracing::info!(
                 remote_peer_id = format_args!("{id:x}"),
                 index,
                 reason,
