@@ -5,6 +5,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::Write;
 use std::path::{Path, PathBuf};
 
+use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_files::OwnerOnly;
 
 use crate::error::{AgentError, Result};
@@ -65,7 +66,5 @@ pub fn sync_parent(path: &Path) -> Result<()> {
 /// Bytes free for this user on the file system that holds `path`, or would hold it.
 pub fn free_bytes(path: &Path) -> Result<u64> {
     let path = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
-    let stat =
-        rustix::fs::statvfs(path).map_err(|errno| AgentError::io("stat", path)(errno.into()))?;
-    Ok(stat.f_bavail.saturating_mul(stat.f_frsize))
+    OsDisk.free_bytes(path).map_err(AgentError::io("stat", path))
 }

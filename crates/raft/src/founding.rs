@@ -12,6 +12,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use quorate_etcd_files::datadir::FIRST_TERM;
 use quorate_etcd_files::disk::Disk;
 use quorate_threads::spawn_blocking;
 use tokio::sync::Mutex;
@@ -29,8 +30,6 @@ const INHERITED: u64 = 0;
 /// The bit of an ID that marks a restored cluster. A restored log and a bootstrapped one begin with equal log IDs, but
 /// stand for different data.
 const RESTORED: u64 = 1;
-/// The term of the entries that a bootstrap or a restore writes. All later entries come from elected leaders.
-const FIRST_TERM: u64 = 1;
 
 /// What a member tells its peers about its founding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -14,7 +14,7 @@ use crate::rows::Member;
 use crate::wal::{EntryParts, Options, Writer};
 
 /// Term of the entries that form the initial cluster.
-pub(super) const FIRST_TERM: u64 = 1;
+pub const FIRST_TERM: u64 = 1;
 
 /// Atomically creates the log of member `member_id` in `dir`, which must not exist. It contains the
 /// metadata, one configuration change per member in ID order (term 1, indexes 1 to n), and a hard

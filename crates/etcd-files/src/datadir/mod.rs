@@ -18,7 +18,7 @@ mod survivor;
 mod tests;
 mod v2_keys;
 
-pub use bootstrap::create_log;
+pub use bootstrap::{FIRST_TERM, create_log};
 pub use defragment::{Defragmented, defragment};
 pub use initial_cluster::{InitialCluster, InitialUrls, check_local_member, parse_urls};
 pub use layout::{DataDir, resolve};
