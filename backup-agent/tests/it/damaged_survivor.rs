@@ -404,6 +404,23 @@ async fn an_export_fills_gaps_from_the_log_and_the_backup() {
     }
 }
 
+/// Without its newest meta page, the database is read as of the transaction before. Its unreferenced
+/// pages then hold rows of entries that are still to be replayed.
+#[tokio::test(flavor = "multi_thread")]
+async fn rows_of_a_lost_transaction_do_not_understate_the_loss() {
+    let survivor = Survivor::new(ETCD_3_5, true).await;
+    let database = survivor.path("case/copy/member/snap/db");
+    let mut n_with_losses = 0;
+    for pages in (0..2).flat_map(|meta| (2..64).map(move |page| [meta, page])) {
+        survivor.copy();
+        pages.iter().for_each(|page| Damage::ZeroedPage(Some(*page)).inflict(&database));
+        let recovered = survivor.export(None).await.expect("recovered");
+        survivor.check(&recovered, &format!("pages {pages:?}"));
+        n_with_losses += usize::from(!recovered.losses.is_empty());
+    }
+    assert!(n_with_losses > 0);
+}
+
 /// Damage to a record that the database has applied loses nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_skips_a_damaged_record_that_was_applied() {

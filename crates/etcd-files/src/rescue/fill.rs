@@ -66,8 +66,12 @@ pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Fille
     let is_state_exact = filler.filled.missing.is_empty();
     filler.replay_log(backup, is_state_exact)?;
     if !filler.gaps.is_empty() {
+        let lost_end = filler.lost_end();
         filler.copy_rows(backup)?;
         filler.replay_log(None, is_state_exact)?;
+        if let Some(lost_end) = filler.lost_end().and(lost_end) {
+            filler.reopen_pending(lost_end)?;
+        }
     }
     filler.list_gaps();
     Ok(filler.filled)
@@ -219,6 +223,23 @@ impl Filler<'_> {
             };
             self.filled.missing.extend(keys.map(line));
         }
+        Ok(())
+    }
+
+    /// Where the gap that includes the newest revisions begins, if there is one.
+    fn lost_end(&self) -> Option<Revision> {
+        self.gaps.last().filter(|gap| gap.end == OPEN).map(|gap| gap.start)
+    }
+
+    /// Rows that were copied after `lost_end` may come from a later transaction than the one in
+    /// use. The pending entries that wrote them are then applied twice, so these revisions remain
+    /// in doubt. Each entry writes at most one revision.
+    fn reopen_pending(&mut self, lost_end: Revision) -> Result<()> {
+        let survivor = &self.salvage.survivor;
+        let n_pending = survivor.replay().last_index().saturating_sub(survivor.consistent_index());
+        let newest = crate::snapfile::current_revision(&self.filled.database)?;
+        let doubtful = start_of(newest.saturating_sub_unsigned(n_pending) + 1).max(lost_end)..OPEN;
+        self.gaps = merge(subtract(&self.gaps, &doubtful).into_iter().chain([doubtful]));
         Ok(())
     }
 
