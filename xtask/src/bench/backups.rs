@@ -26,6 +26,7 @@ const GIB: u64 = 1 << 30;
 /// Typical for a large Kubernetes object.
 const VALUE_BYTES: usize = 32 << 10;
 const OBJECTS_BYTES: usize = 64 << 20;
+const PUT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the baseline put latency is measured.
 const QUIET: Duration = Duration::from_secs(10);
 /// Without the baseline, how long the member may finish its background work after the fill.
@@ -204,7 +205,8 @@ fn objects() -> Vec<u8> {
     text.into_bytes()
 }
 
-/// A background writer that records its latencies.
+/// A background writer that records its latencies. It does not wait for responses, because a stall of any length would
+/// then count as one slow put.
 struct Puts {
     is_over: Arc<AtomicBool>,
     task: tokio::task::JoinHandle<Result<Histogram>>,
@@ -214,18 +216,17 @@ impl Puts {
     async fn start(urls: &[String]) -> Result<Self> {
         let channel = connect(urls, 1).await?.remove(0);
         let is_over = Arc::new(AtomicBool::new(false));
-        let (over, mut kv) = (is_over.clone(), KvClient::new(channel));
+        let (over, kv) = (is_over.clone(), KvClient::new(channel));
         let task = tokio::spawn(async move {
+            let (mut ticks, mut puts) = (tokio::time::interval(PUT_INTERVAL), JoinSet::new());
+            for n in (0..).take_while(|_| !over.load(Ordering::Relaxed)) {
+                let (due, mut kv) = (ticks.tick().await, kv.clone());
+                let request = put(key("small", n % 1000), value(), 0);
+                puts.spawn(async move { kv.put(request).await.map(|_| due.elapsed()) });
+            }
             let mut latencies = Histogram::default();
-            for n in 0.. {
-                if over.load(Ordering::Relaxed) {
-                    break;
-                }
-                let start = Instant::now();
-                kv.put(put(key("small", n % 1000), value(), 0)).await?;
-                latencies.record(start.elapsed().as_micros().try_into()?);
-                // Paced, like a production load.
-                tokio::time::sleep(Duration::from_millis(5)).await;
+            for latency in puts.join_all().await {
+                latencies.record(latency?.as_micros().try_into()?);
             }
             Ok(latencies)
         });
