@@ -151,7 +151,7 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let rescued = &exported.rescued;
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
-        let text = "skipped log entries that may be uncommitted; use --with-tail to include them";
+        let text = "skipped the last log entries, which may hold acknowledged writes; use --with-tail to include them";
         log("warn", text, &[("entries", &count)]);
     }
     let path = args.file.display().to_string();
