@@ -34,6 +34,16 @@ pub fn command<S: AsRef<str>>(arguments: impl IntoIterator<Item = S>) -> String 
     [PROGRAM.to_owned()].into_iter().chain(own).chain(store).collect::<Vec<_>>().join(" ")
 }
 
+/// Like [`command`], for this host. It names the store only if this process's command line does, because a command that
+/// names one does not get the service's settings and credentials.
+pub fn rerun(arguments: impl IntoIterator<Item = String>) -> String {
+    let names_store = |word: &str| matches!(word.split('=').next(), Some("--store" | "--config"));
+    if std::env::args_os().any(|word| names_store(&word.to_string_lossy())) {
+        return command(arguments);
+    }
+    arguments.into_iter().fold(PROGRAM.to_owned(), |line, word| format!("{line} {}", quote(&word)))
+}
+
 fn quote(word: &str) -> String {
     shell_word(word.as_bytes())
 }

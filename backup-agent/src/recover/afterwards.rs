@@ -62,7 +62,7 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
         ));
     }
     lines.extend(hosts.is_majority(lost).then(|| RETURNING.to_owned()));
-    if hosts.members().count() < hosts.inventory.members().len() {
+    if hosts.members().count() < hosts.old_members.len() {
         let url = first.client_url().map_or("URL", String::as_str);
         lines.push(match first.is_managed() {
             true => format!("On each replacement host:\n{REJOIN} --endpoints {url}"),

@@ -105,7 +105,7 @@ async fn reject_later_members(
                         format!(
                             "{name} is a voter of the recovered cluster, and this recovery cannot stop it"
                         ),
-                        "Stop it, and make sure that it cannot start again. Then run --undo with --others-are-off.",
+                        "Stop every member that has joined, and make sure that none can start again. Then run --undo with --others-are-off.",
                     ));
                 }
             }

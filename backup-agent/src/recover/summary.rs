@@ -137,6 +137,10 @@ fn losses(workspace: &Workspace) -> Vec<String> {
         let n_hidden = lines.drain(LOSSES_SHOWN - 1..).count();
         lines.push(format!("and {n_hidden} more, which -v and the report list"));
     }
+    let is_damaged = workspace.request.exported.iter().any(|own| !own.damage.is_empty());
+    if is_damaged && !lines.is_empty() && !workspace.request.has_store {
+        lines.push("if you have backups, add --store: they may fill these gaps".to_owned());
+    }
     let unknown = "writes that reached only the lost members cannot be recovered";
     match (lines.is_empty(), possible_loss(workspace).is_some()) {
         (true, true) => lines.push(format!("none known; {unknown}")),

@@ -421,6 +421,21 @@ async fn rows_of_a_lost_transaction_do_not_understate_the_loss() {
     assert!(n_with_losses > 0);
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn a_plan_with_losses_and_no_store_suggests_one() {
+    let survivor = Survivor::new(ETCD_3_7, false).await;
+    let agent = Agent::default()
+        .with("--from-data-dir", text(&survivor.path("case/copy")))
+        .with("--data-dir", text(&survivor.path("case/new")))
+        .with("--work-dir", text(&survivor.path("case/work")));
+    let suggests_store =
+        async || agent.run(&["recover", "--dry-run"]).await.ok().stdout.contains("add --store:");
+    let files = survivor.copy();
+    assert!(!suggests_store().await);
+    Damage::Truncated.inflict(files.iter().find(|file| is_log(file)).expect("a segment"));
+    assert!(suggests_store().await);
+}
+
 /// Damage to a record that the database has applied loses nothing.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_export_skips_a_damaged_record_that_was_applied() {

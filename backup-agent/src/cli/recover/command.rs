@@ -7,6 +7,7 @@ use serde::Serialize;
 
 use super::screen::{comparison_text, next_text, plan_text, warnings};
 use super::terminal::Terminal;
+use crate::advice;
 use crate::catalogue::BackupSelector;
 use crate::cli::flags::{AccessFlags, OptionalStoreFlags, Output};
 use crate::cli::print;
@@ -218,9 +219,12 @@ impl RecoverCommand {
 
     fn outcome_text(&self, plan: &Plan, Outcome { report, report_file, .. }: &Outcome) -> String {
         let details = if self.verbose { report.to_string() } else { String::new() };
-        let undo = if report.is_in_place { ". To roll back: recover --undo" } else { "" };
+        let work_dir = self.work_dir.iter().map(|path| format!("--work-dir={}", path.display()));
+        let undo = advice::rerun(["recover".into(), "--undo".into()].into_iter().chain(work_dir));
+        let undo = report.is_in_place.then(|| format!("\nTo roll back: sudo {undo}"));
         let (verdict, next) = (print::wrap("", &report.verdict), next_text(&plan.next));
-        format!("{details}\n{verdict}{next}Report: {}{undo}", report_file.display())
+        let report_file = report_file.display();
+        format!("{details}\n{verdict}{next}Report: {report_file}{}", undo.unwrap_or_default())
     }
 
     fn options(&self) -> Options {

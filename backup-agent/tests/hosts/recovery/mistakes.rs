@@ -9,8 +9,8 @@ use testbed::hosts::{Lab, Layout};
 use testbed::wait_for;
 
 use super::operator::{
-    AGENT, NONE, STORE, WAIT, confirm_once, fails, kill_at, power_off, replicated_keys, run, start,
-    wait_for_no_quorum,
+    AGENT, NONE, STORE, WAIT, confirm_once, fails, kill_at, power_off, printed_undo,
+    replicated_keys, run, start, wait_for_no_quorum,
 };
 
 fn revision(lab: &Lab, host: usize) -> Result<i64> {
@@ -234,5 +234,25 @@ fn a_member_does_not_join_voters_that_disagree() -> Result<()> {
     lab.hosts[2].run("systemctl stop etcd")?;
     run(&lab.hosts[2], &format!("rejoin --yes {WAIT}"))?;
     assert!(lab.etcdctl(2, &["get", "marked"])?.contains("a-sound-value"));
+    Ok(())
+}
+
+/// Otherwise the store would still list the rolled-back cluster as current, and reject the survivor as outdated.
+#[test]
+fn the_printed_rollback_updates_the_store() -> Result<()> {
+    let mut lab = start(Layout::Systemd)?;
+    replicated_keys(&lab, 2)?;
+    run(&lab.hosts[0], &format!("backup now {STORE}"))?;
+    power_off(&mut lab, &[1, 2])?;
+    wait_for_no_quorum(&lab, 0)?;
+    let host = &lab.hosts[0];
+    let printed = run(host, &format!("recover --yes {WAIT} {STORE}"))?;
+    host.run("systemctl stop etcd")?;
+    // The newest backup lists one member, but the lost hosts still need replacements.
+    let from_backup = format!("recover --dry-run -v --in-place --from-backup latest {STORE}");
+    ensure!(run(host, &from_backup)?.contains("On each replacement host"));
+
+    run(host, &format!("{} --yes", printed_undo(&printed)?))?;
+    ensure!(run(host, &format!("recover --dry-run {STORE}"))?.contains("node1, this host"));
     Ok(())
 }

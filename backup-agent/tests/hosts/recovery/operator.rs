@@ -31,6 +31,12 @@ pub fn run(host: &Host, arguments: &str) -> Result<String> {
     Ok(printed)
 }
 
+/// The arguments of the command that a recovery prints for its rollback.
+pub fn printed_undo(printed: &str) -> Result<&str> {
+    let start = format!("To roll back: sudo {AGENT} ");
+    printed.lines().find_map(|line| line.trim().strip_prefix(&start)).context("no rollback command")
+}
+
 /// Checks the exit code and a part of the message.
 pub fn fails(host: &Host, arguments: &str, code: i32, message: &str) -> Result<()> {
     let output =

@@ -11,7 +11,8 @@ use testbed::hosts::{Host, Lab, Layout, Plan};
 use testbed::{Process, Version, wait_for};
 
 use super::operator::{
-    AGENT, NONE, confirm_script, etcd, power_off, replicated_keys, run, wait_for_no_quorum,
+    AGENT, NONE, confirm_script, etcd, power_off, printed_undo, replicated_keys, run,
+    wait_for_no_quorum,
 };
 use crate::quorate_server;
 
@@ -94,6 +95,7 @@ impl Site {
              setpriv --reuid admin --regid admin --init-groups {TIMEOUT} sudo {AGENT} recover"
         );
         let shown = confirm_script(self.survivor(), &script, &[])?;
+        ensure!(printed_undo(&shown)? == "recover --undo");
         self.check_voters(&[SURVIVOR])?;
         check_new_backup(&self.lab, SURVIVOR, &earlier, &self.keys)?;
         if self.layout == Layout::DockerScript {
