@@ -106,8 +106,14 @@ struct Recovered {
 }
 
 impl Survivor {
-    /// A restored member's log lacks its first keys, as that of any long-lived cluster does.
     async fn new(version: &'static str, is_restored: bool) -> Survivor {
+        let mut survivor = Survivor::running(version, is_restored).await;
+        survivor.cluster.kill(0);
+        survivor
+    }
+
+    /// A restored member's log lacks its first keys, as that of any long-lived cluster does.
+    async fn running(version: &'static str, is_restored: bool) -> Survivor {
         let cluster = Cluster::start_with(version, 1, &["--snapshot-count=100"]).await;
         let dir = tempfile::tempdir().expect("a temporary directory");
         let (keys, changed) = Default::default();
@@ -142,7 +148,6 @@ impl Survivor {
         tokio::time::sleep(Duration::from_millis(1500)).await;
         survivor.write(130..133).await;
         (survivor.keys, survivor.revision) = get_all(&client).await;
-        survivor.cluster.kill(0);
         survivor
     }
 
@@ -408,7 +413,10 @@ async fn an_export_fills_gaps_from_the_log_and_the_backup() {
 /// pages then hold rows of entries that are still to be replayed.
 #[tokio::test(flavor = "multi_thread")]
 async fn rows_of_a_lost_transaction_do_not_understate_the_loss() {
-    let survivor = Survivor::new(ETCD_3_5, true).await;
+    let mut survivor = Survivor::running(ETCD_3_5, true).await;
+    // Let the last puts become the newest transaction.
+    tokio::time::sleep(Duration::from_secs(1)).await;
+    survivor.cluster.kill(0);
     let database = survivor.path("case/copy/member/snap/db");
     let mut n_with_losses = 0;
     for pages in (0..2).flat_map(|meta| (2..64).map(move |page| [meta, page])) {
