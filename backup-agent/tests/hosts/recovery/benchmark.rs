@@ -8,7 +8,7 @@ use quorate_client::{Client, Config, Tls};
 use testbed::Version;
 use testbed::hosts::{Lab, Layout, Plan};
 
-use super::operator::{STORE, etcd, power_off, run};
+use super::operator::{STORE, etcd, power_off, run, wait_for_no_quorum};
 
 /// Typical of a Kubernetes object.
 const VALUE_BYTES: usize = 6 << 10;
@@ -56,6 +56,7 @@ fn first_write() -> Result<()> {
         run(&lab.hosts[0], &format!("backup now {store}"))?;
     }
     power_off(&mut lab, &[1, 2])?;
+    wait_for_no_quorum(&lab, 0)?;
 
     let (host, began) = (&lab.hosts[0], Instant::now());
     std::thread::scope(|scope| {
