@@ -46,7 +46,7 @@ struct Key {
 }
 
 impl Written {
-    /// Each member, with its own directory and its original addresses.
+    /// Each member, with its own directory and its original peer address.
     fn members(&self, dir: &Path) -> Vec<Process> {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
@@ -120,7 +120,11 @@ impl Written {
 /// release left them, after a conversion to a value log, and after converting back.
 async fn assert_opens_intact(release: &Path, name: &str) {
     let description = fs::read(release.join(format!("{name}.json"))).unwrap();
-    let written: Written = serde_json::from_slice(&description).unwrap();
+    let mut written: Written = serde_json::from_slice(&description).unwrap();
+    // Some archives have ports in the ephemeral range, where any outgoing connection can take them. Peer ports are part of
+    // the data, but they are odd, and Linux gives even ports to outgoing connections.
+    let ports = testbed::free_ports(written.client_urls.len()).unwrap();
+    written.client_urls = ports.iter().map(|port| format!("http://127.0.0.1:{port}")).collect();
     let dir = tempfile::tempdir().unwrap();
     let archive = release.join(format!("{name}.tar.gz"));
     let mut unpack = Command::new("tar");
