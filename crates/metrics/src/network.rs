@@ -40,6 +40,7 @@ pub struct NetworkMetrics {
     pub client_sent_bytes: IntCounter,
     pub known_peers: IntGaugeVec,
     pub active_peers: IntGaugeVec,
+    pub peer_has_other_data: IntGaugeVec,
     pub disconnected_peers: IntCounterVec,
     pub peer_sent_bytes: IntCounterVec,
     pub peer_received_bytes: IntCounterVec,
@@ -69,6 +70,11 @@ impl NetworkMetrics {
             active_peers: b.gauges(
                 "etcd_network_active_peers",
                 "1 while a peer is reachable.",
+                &pair,
+            ),
+            peer_has_other_data: b.gauges(
+                "quorate_peer_has_other_data",
+                "1 while a peer holds the data of another cluster with the same ID.",
                 &pair,
             ),
             disconnected_peers: b.counters(

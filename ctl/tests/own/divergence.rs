@@ -1,4 +1,4 @@
-//! Adding members while the data differs or cannot be compared, on real etcd.
+//! Changing members while the data differs or cannot be compared, on real servers.
 
 use super::audit::says;
 use super::doctor::{MARK, doctor_until, entry, filled, has_finding, scans};
@@ -249,4 +249,36 @@ fn a_fix_for_two_alarms_is_printed_once() {
     assert!(report.contains("alarm CORRUPT on removed member b"), "{report}");
     assert_eq!(report.matches("alarm disarm --guarded").count(), 1, "{report}");
     assert!(report.contains("As above: disarm the alarm"), "{report}");
+}
+
+/// Two members lose their volumes and found the cluster again. The third serves no clients, but has the only copy.
+#[test]
+fn the_survivor_of_a_second_founding_is_not_removed() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut cluster = start_with_stable_leader(&quorate_server(), dir.path());
+    let at = |n: usize| format!("--endpoints={}", cluster.client_urls()[n]);
+    let (first, survivor) = (at(0), at(2));
+    let put = ctl_ok(&[&survivor, "put", "old", "x", "-w", "json"]);
+    let put: Value = serde_json::from_str(&put).unwrap();
+    let id = format!("{:x}", put["header"]["member_id"].as_u64().unwrap());
+    for member in cluster.members.iter_mut().rev() {
+        member.process.stop(Duration::from_secs(30)).unwrap();
+    }
+    for (member, name) in cluster.members.iter_mut().zip(["m1", "m2"]) {
+        std::fs::remove_dir_all(dir.path().join(name)).unwrap();
+        member.process.start().unwrap();
+    }
+    for member in &mut cluster.members[..2] {
+        member.process.wait_ready(Duration::from_secs(60)).unwrap();
+    }
+    cluster.members[2].process.start().unwrap();
+
+    let report =
+        doctor_until(&[&first], |report| has_finding(report, "consistency", "two clusters"));
+    assert!(!report.to_string().contains("member remove"), "{report}");
+    let refused = ctl(&[&first, "member", "remove", &id, "--guarded", "--yes"]);
+    assert!(
+        !refused.status.success() && format!("{refused:?}").contains("only copy"),
+        "{refused:?}"
+    );
 }

@@ -126,6 +126,7 @@ fn refresh_peers(context: &Context, local: u64) {
     let network = &context.metrics.network;
     network.known_peers.reset();
     network.active_peers.reset();
+    network.peer_has_other_data.reset();
     for member in context.state.cluster.members().iter() {
         let (local_id, id) = (hex(local), hex(member.id));
         let pair = [local_id.as_str(), id.as_str()];
@@ -136,6 +137,7 @@ fn refresh_peers(context: &Context, local: u64) {
         let stats = context.raft.peer_stats(member.id);
         let is_active = stats.active_since.is_some();
         network.active_peers.with_label_values(&pair).set(i64::from(is_active));
+        network.peer_has_other_data.with_label_values(&pair).set(stats.is_other_founding.into());
         let to = [id.as_str()];
         catch_up(&network.disconnected_peers.with_label_values(&pair), stats.disconnects);
         catch_up(&network.peer_sent_bytes.with_label_values(&to), stats.sent_bytes);

@@ -85,6 +85,9 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     if cluster.members.len() == 1 {
         return Verdict::NotApplicable("there is no other member to compare with".into());
     }
+    if let Some(finding) = founded_twice(cluster) {
+        return Verdict::Checked(vec![finding]);
+    }
     let (splits, mut gaps) = (splits(cluster), gaps(cluster));
     let responding = || cluster.members.iter().filter(|member| member.term.known().is_some());
     gaps.extend(responding().filter(|member| member.is_learner).map(|learner| {
@@ -108,8 +111,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     if cluster.audit.revisions.is_none() {
         return Verdict::Blocked(not_audited(cluster));
     }
-    let n_voters = voters(cluster.members.iter());
-    if n_voters == 1 {
+    if voters(cluster.members.iter()) == 1 {
         return Verdict::NotApplicable("there is no other voter to compare with".into());
     }
     let left_out = names(responding().filter(|member| !is_hashed(cluster, member)));
@@ -119,8 +121,27 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
         ));
     }
-    same_data(cluster, n_voters)
+    same_data(cluster, voters(cluster.members.iter().filter(|member| is_hashed(cluster, member))))
         .map_or_else(|| Verdict::NotKnown("no voter responds".into()), Verdict::Passed)
+}
+
+/// Reports members that reject each other because their cluster was founded twice. The majority may be the empty side.
+fn founded_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
+    let rejected = || cluster.members.iter().filter(|member| member.has_other_data);
+    rejected().next()?;
+    let title = "the members hold the data of two clusters with the same ID";
+    let finding = Finding::new("consistency", Severity::Critical, title)
+        .about(rejected().map(|member| member.id))
+        .evidence(format!("running, but rejected by a peer: {}", names(rejected())))
+        .advice(
+            "Some members were bootstrapped or restored again without the others. The side that serves may be the empty \
+             one, so check its keys before you remove a member.",
+        );
+    let restore = "if keys are missing: stop all members, export one member of each side, move every data directory aside, \
+                   and restore the right file on all members";
+    let export = "quoratectl snapshot export DATA_DIR FILE --with-tail";
+    let replace = "if nothing is missing: stop the members that do not serve, and run doctor again";
+    Some(finding.remedy(Remedy::manual(restore, &[export])).remedy(Remedy::manual(replace, &[])))
 }
 
 /// Each kind of evidence that shows a disagreement.

@@ -25,6 +25,10 @@ pub(super) fn each(
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_quorum_lost = snapshot.is_quorum_lost();
     each(snapshot, |member| {
+        // The consistency rule reports it. It looks down, but may have the only copy of the data.
+        if member.has_other_data {
+            return None;
+        }
         if let Some(finding) = broken_links(snapshot, member) {
             return Some(finding);
         }
@@ -198,7 +202,7 @@ pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 /// Every listed member has started at least once.
 pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(snapshot, |member| {
-        if member.state != MemberState::NeverStarted {
+        if member.state != MemberState::NeverStarted || member.has_other_data {
             return None;
         }
         let title = format!("member {} was added but never started", member.label());

@@ -35,6 +35,7 @@ pub(super) fn member_snapshot(
         state: member_liveness.state,
         addresses: member_liveness.addresses,
         peer_reports: member_liveness.peer_reports,
+        has_other_data: has_other_data(entry, frame),
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),
@@ -167,4 +168,11 @@ fn newer<T>(
 
 fn not_reported(what: &str, since: &str, status: &StatusReply) -> String {
     format!("reporting the {what} needs etcd {since}; this is {}", status.version)
+}
+
+fn has_other_data(entry: &ListedMember, frame: &Frame<'_>) -> bool {
+    frame.member_endpoints.iter().any(|(_, peer)| {
+        let metrics = peer.metrics.value(frame.moment);
+        metrics.known().is_some_and(|scrape| scrape.peers_with_other_data.contains(&entry.id))
+    })
 }

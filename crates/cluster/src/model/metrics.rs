@@ -51,6 +51,8 @@ pub struct Scrape {
     pub defragmentations: Option<f64>,
     /// This member's view of its peers.
     pub peers: Vec<Peer>,
+    /// The peers that hold the data of another cluster with the same ID. Only Quorate detects that.
+    pub peers_with_other_data: Vec<MemberId>,
     /// When the server's TLS certificate expires, in Unix seconds.
     pub certificate_ends: Option<i64>,
     /// Seconds that the server's clock is ahead of the local clock, from the Date header.
@@ -140,6 +142,9 @@ impl Scrape {
                     peer.received = value(rest);
                 }
             }
+            "quorate_peer_has_other_data" if is_set() == Some(true) => {
+                self.peers_with_other_data.extend(member_label(rest, "Remote=\""));
+            }
             "etcd_network_active_peers" => {
                 if let Some(peer) = self.peer(rest, "Remote=\"") {
                     peer.is_active = is_set();
@@ -170,9 +175,8 @@ impl Scrape {
 
 /// Cheap prefilter. Most of a page is gRPC and Go runtime metrics, and the dashboard scrapes every member every second.
 fn relevant_lines(text: &str) -> impl Iterator<Item = &str> {
-    let is_wanted = |line: &&str| {
-        ["etcd_", "process_", "quorate_request_"].iter().any(|start| line.starts_with(start))
-    };
+    let is_wanted =
+        |line: &&str| ["etcd_", "process_", "quorate_"].iter().any(|start| line.starts_with(start));
     lines(text).filter(is_wanted)
 }
 

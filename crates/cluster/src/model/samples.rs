@@ -115,6 +115,7 @@ pub fn member(at: usize) -> MemberSnapshot {
             contact: Contact::Answers,
         }],
         peer_reports: Vec::new(),
+        has_other_data: false,
         health: Health::Up,
         role: Value::Known(if at == 0 { Role::Leader } else { Role::Follower }),
         leader: Value::Known(Some(IDS[0])),

@@ -171,6 +171,9 @@ pub struct MemberSnapshot {
     pub addresses: Vec<Address>,
     /// What the peers report about the member. Only filled while it does not respond.
     pub peer_reports: Vec<PeerReport>,
+    /// A peer reports that the member is running with the data of another cluster with the same ID.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_other_data: bool,
     /// The state as earlier releases reported it. [`MemberSnapshot::state`] is more precise.
     pub health: Health,
     pub role: Value<Role>,

@@ -192,6 +192,10 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
     let wanted = "member is responding or confirmed down";
     let check = |found: String, verdict| Some(Check { wanted: wanted.into(), found, verdict });
     match &member.state {
+        _ if member.has_other_data => check(
+            "the member is running, and may have the only copy of its data: run `quoratectl doctor`".into(),
+            Verdict::Blocks,
+        ),
         MemberState::Unreachable { is_heard: true, .. } => {
             let hears = member
                 .peer_reports

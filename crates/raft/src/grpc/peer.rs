@@ -40,6 +40,7 @@ struct Liveness {
     /// Time of the first request from the peer since it stopped responding.
     appeared_at: Option<Instant>,
     last_request_at: Option<Instant>,
+    is_other_founding: bool,
 }
 
 pub(super) struct PeerLink {
@@ -143,6 +144,7 @@ impl PeerLink {
         self.round_trip_us.store(round_trip.as_micros() as u64, Ordering::Relaxed);
         let (mut liveness, now) = (self.liveness.lock(), Instant::now());
         liveness.last_response_at = Some(now);
+        liveness.is_other_founding = false;
         let is_new = liveness.active_since.is_none();
         if is_new {
             liveness.active_since = liveness.appeared_at.or(Some(now));
@@ -156,6 +158,9 @@ impl PeerLink {
         let is_slow = *error == PeerError::Timeout;
         if is_slow && liveness.last_response_at.is_some_and(|at| at.elapsed() < SLOW_MAX) {
             return false;
+        }
+        if !is_slow {
+            liveness.is_other_founding = *error == PeerError::OtherFounding;
         }
         liveness.appeared_at = None;
         let was_active = liveness.active_since.take().is_some();
@@ -194,6 +199,7 @@ impl PeerLink {
         PeerStats {
             active_since: liveness.active_since,
             last_request_at: liveness.last_request_at,
+            is_other_founding: liveness.is_other_founding,
             sent_bytes: self.sent_bytes.load(Ordering::Relaxed),
             delivered_bytes: self.delivered_bytes.load(Ordering::Relaxed),
             received_bytes: self.received_bytes.load(Ordering::Relaxed),

@@ -93,17 +93,20 @@ impl PeerService {
             status.metadata_mut().insert(CLUSTER, AsciiMetadataValue::from(ours));
             return Err(status);
         }
-        if id(metadata, TARGET) != Some(self.identity.member_id) {
+        let is_settled = metadata.contains_key(SETTLED);
+        let founding = id(metadata, FOUNDING).map(|id| Founding { id, is_settled });
+        let caller = Caller { id: from, founding };
+        let admitted = self.handler.admit(&caller);
+        // Two foundings can know one address by different member IDs, and then the founding is the cause to report.
+        let is_other_founding = admitted == Err(PeerError::OtherFounding);
+        if !is_other_founding && id(metadata, TARGET) != Some(self.identity.member_id) {
             // The request is for another member that used to have this address.
             return Err(Status::unavailable(format!(
                 "wrong recipient: this is member {:x}",
                 self.identity.member_id
             )));
         }
-        let is_settled = metadata.contains_key(SETTLED);
-        let founding = id(metadata, FOUNDING).map(|id| Founding { id, is_settled });
-        let caller = Caller { id: from, founding };
-        self.handler.admit(&caller).map_err(|error| status(&error))?;
+        admitted.map_err(|error| status(&error))?;
         if let Some(link) = self.transport.link(from) {
             link.record_request();
         }

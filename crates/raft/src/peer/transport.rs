@@ -103,6 +103,8 @@ pub struct PeerStats {
     pub disconnects: u64,
     /// Round-trip time of the last answered ping.
     pub round_trip: Option<Duration>,
+    /// The peer rejected the last ping because it belongs to another founding.
+    pub is_other_founding: bool,
 }
 
 /// Sends messages to other members. Methods must not block, and nothing is retried.
