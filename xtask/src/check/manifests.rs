@@ -37,6 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "quorate-etcd-files",
             "quorate-storage",
             "quorate-client",
+            "quorate-kubernetes",
         ],
     ),
     ("crates/kubernetes", &["quorate-input"]),
