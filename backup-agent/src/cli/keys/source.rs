@@ -142,15 +142,18 @@ impl Point {
 }
 
 impl SourceFlags {
+    pub fn encryption(&self) -> Result<EncryptionConfig> {
+        EncryptionConfig::load(self.encryption_config.as_deref()).map_err(|error| {
+            AgentError::configuration(
+                error.to_string(),
+                "Pass the file that kube-apiserver has as --encryption-provider-config.",
+            )
+        })
+    }
+
     /// Opens `point` for the selected keys, and logs why it may be older than expected.
     pub async fn open(&self, point: &Point, selection: &Selection, reach: Reach) -> Result<Source> {
-        let encryption =
-            EncryptionConfig::load(self.encryption_config.as_deref()).map_err(|error| {
-                AgentError::configuration(
-                    error.to_string(),
-                    "Pass the file that kube-apiserver has as --encryption-provider-config.",
-                )
-            })?;
+        let encryption = self.encryption()?;
         let mut source = match point.path() {
             Some(path) => self.open_path(path, point.from_data_dir.is_some()).await?,
             None if point.live => {
