@@ -240,7 +240,9 @@ async fn writes_made_after_planning_are_not_overwritten() {
         stage.client.lease().revoke(lease).await.expect("revoked");
 
         let outcome =
-            Box::pin(execute(&mut journal, &stage.client, &progress)).await.expect("executed");
+            Box::pin(execute(&mut journal, &stage.client, &Default::default(), progress, drop))
+                .await
+                .expect("executed");
         assert_eq!(
             stage.keys().await,
             ["/created=theirs", "/extra=theirs", "/plain=old", "/rewritten=theirs"]

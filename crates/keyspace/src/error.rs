@@ -39,6 +39,8 @@ pub enum Error {
     RolledBack { from: i64, to: i64 },
     #[error("this restore has been undone, so it cannot be resumed")]
     Undone,
+    #[error("{0}")]
+    Unsafe(crate::restore::Finding),
     #[error(
         "the restore would fill the database: it adds {:.1} MiB, and {:.1} of the quota's {:.1} MiB are in use",
         mib(*needed), mib(*used), mib(*quota)

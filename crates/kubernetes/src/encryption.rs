@@ -69,7 +69,7 @@ pub struct ConfigError {
 }
 
 /// The default stands for no file, and decrypts nothing.
-#[derive(Clone, Default)]
+#[derive(Clone, Default, PartialEq)]
 pub struct EncryptionConfig {
     keys: Option<Vec<Key>>,
 }
@@ -79,6 +79,13 @@ struct Key {
     header: String,
     secret: Vec<u8>,
     decrypt: Decrypt,
+}
+
+/// The header names the provider, so it determines `decrypt`.
+impl PartialEq for Key {
+    fn eq(&self, other: &Self) -> bool {
+        (&self.header, &self.secret) == (&other.header, &other.secret)
+    }
 }
 
 /// Never prints a secret.

@@ -1,6 +1,8 @@
 //! The commands that open an earlier state and restore keys from it. Their flags are those of the backup agent.
 
-use quorate_keyspace::restore::LeasePolicy;
+use std::time::Duration;
+
+use quorate_keyspace::restore::{LeasePolicy, Safeguards};
 
 use super::flags::{self, Arguments, file, text};
 use crate::app::{Location, Request, Screen, World};
@@ -94,19 +96,37 @@ pub(super) fn restore_keys(
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
-    let switches =
-        ["--overwrite", "--delete-extra", "--exact", "--all-keys", "--allow-other-cluster"];
-    let options = ["--leases", "--revision", "--undo-file", "--undo", "--resume"];
+    let (restarted, watch) = ("--controllers-restarted", "--watch-seconds");
+    let switches = [
+        "--overwrite",
+        "--delete-extra",
+        "--exact",
+        "--all-keys",
+        "--allow-other-cluster",
+        restarted,
+    ];
+    let options = ["--leases", "--revision", "--undo-file", "--undo", "--resume", watch];
     let arguments = Arguments::parse(arguments, &switches, &options)?;
     let restore = match (arguments.value("--undo"), arguments.value("--resume")) {
-        (Some(path), _) if !arguments.has_other_than(&["--undo", "--undo-file"]) => {
+        (Some(path), _)
+            if !arguments.has_other_than(&["--undo", "--undo-file", restarted, watch]) =>
+        {
             Restore::Undo(file(path))
         }
-        (_, Some(path)) if !arguments.has_other_than(&["--resume"]) => Restore::Resume(file(path)),
+        (_, Some(path)) if !arguments.has_other_than(&["--resume", restarted, watch]) => {
+            Restore::Resume(file(path))
+        }
         (None, None) => Restore::Keys(Box::new(key_restore(&arguments, screen, world)?)),
         _ => return Err("--undo and --resume take the keys and options from the undo file".into()),
     };
-    Ok(ProgressDialog::plan(restore, arguments.value("--undo-file").map(file), world))
+    let seconds = arguments.value(watch).map(str::parse::<u32>).transpose();
+    let seconds = seconds.map_err(|_| format!("{watch} needs a number"))?;
+    let safeguards = Safeguards {
+        controllers_restarted: arguments.has(restarted),
+        watch: seconds.map(|seconds| Duration::from_secs(seconds.into())),
+        ..Safeguards::default()
+    };
+    Ok(ProgressDialog::plan(restore, arguments.value("--undo-file").map(file), safeguards, world))
 }
 
 fn key_restore(

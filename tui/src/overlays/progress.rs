@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use crossterm::event::{KeyCode, KeyEvent};
 use jiff::Timestamp;
+use quorate_keyspace::restore::Safeguards;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 
@@ -44,10 +45,16 @@ impl ProgressDialog {
     }
 
     /// The undo file is in the working directory by default, and has the name that the agent would give it.
-    pub fn plan(restore: Restore, undo_file: Option<PathBuf>, world: &mut World) -> Vec<Request> {
+    pub fn plan(
+        restore: Restore,
+        undo_file: Option<PathBuf>,
+        safeguards: Safeguards,
+        world: &mut World,
+    ) -> Vec<Request> {
         let name = || world.now.strftime("restore-keys-%Y%m%dT%H%M%S%.3fZ.undo").to_string();
         let undo_file = undo_file.unwrap_or_else(|| name().into());
-        let query = PastQuery::Plan { restore: Box::new(restore), undo_file };
+        let safeguards = Safeguards { encryption: world.settings.encryption.clone(), ..safeguards };
+        let query = PastQuery::Plan { restore: Box::new(restore), undo_file, safeguards };
         Self::start("Preparing plan".into(), query, world)
     }
 

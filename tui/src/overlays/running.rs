@@ -2,6 +2,7 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use quorate_cluster::plan::Operation;
+use quorate_keyspace::restore::Safeguards;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
@@ -69,7 +70,7 @@ impl Running {
 /// Opens the plan that undoes an action. The undo applies only if nothing has changed since the action.
 pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     if let Some(file) = world.jobs.get(id)?.undo_file.clone() {
-        return Some(ProgressDialog::plan(Restore::Undo(file), None, world));
+        return Some(ProgressDialog::plan(Restore::Undo(file), None, Safeguards::default(), world));
     }
     let (act, replaced) = world.jobs.get(id)?.back()?;
     if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &act

@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use quorate_keyspace::Unit;
 
+use quorate_keyspace::restore::Safeguards;
+
 use super::{Agent, Backups, Impact, PastState, Restore};
 use crate::query::Query;
 use crate::style::{bytes, count, several};
@@ -36,6 +38,7 @@ pub enum PastQuery {
     Plan {
         restore: Box<Restore>,
         undo_file: PathBuf,
+        safeguards: Safeguards,
     },
 }
 

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use quorate_cluster::model::ClusterId;
 use quorate_cluster::plan::REGISTRY;
 use quorate_keyspace::Selection;
-use quorate_keyspace::restore::{Action, LeasePolicy, SkipReason};
+use quorate_keyspace::restore::{Action, LeasePolicy, Review, SkipReason};
 
 use super::PastState;
 use crate::style::{count, printable, several};
@@ -108,13 +108,8 @@ pub struct Impact {
     pub skipped: BTreeMap<SkipReason, KeySample>,
     /// The size of the keys and values to write.
     pub n_bytes: u64,
-    /// Keys that the restore would create, but whose recent history has been compacted. Another client may have created
-    /// and deleted them since the restore was planned.
-    pub unverifiable: Option<KeySample>,
     pub n_unchanged: u64,
-    pub writes_kubernetes: bool,
-    /// Kubernetes namespaces that the restore would write although they were already terminating.
-    pub terminating: Option<KeySample>,
+    pub review: Review,
     /// An absolute path.
     pub undo_file: PathBuf,
 }

@@ -8,7 +8,7 @@ use quorate_cluster::plan::{
 };
 use quorate_keyspace::restore::{Action as Write, LeasePolicy};
 
-use super::{AGENT, Impact, KeyRestore, Restore, Source};
+use super::{AGENT, Impact, KeyRestore, KeySample, Restore, Source};
 use crate::app::World;
 use crate::style::{bytes, count, is_drawn, printable_path, several};
 use crate::workers::backup_of;
@@ -135,7 +135,8 @@ impl PreparedRestore {
                 fail("the source is complete", warning, Verdict::Warns);
             }
         }
-        if let Some(keys) = &self.impact.unverifiable {
+        let review = &self.impact.review;
+        if let Some(keys) = KeySample::of(&review.unverifiable) {
             let detail = "even if another client has created and deleted them since";
             let found = keys.describe(
                 "the history has been compacted, so this creates",
@@ -144,14 +145,13 @@ impl PreparedRestore {
             );
             fail("the history since the restore is complete", &found, Verdict::Warns);
         }
-        if let Some(keys) = &self.impact.terminating {
-            let detail = "of a terminating namespace, which Kubernetes will delete again; open an earlier time";
-            let found = keys.describe("this writes", detail, usize::MAX);
-            fail("no namespace is terminating", &found, Verdict::Warns);
-        }
-        if self.impact.writes_kubernetes {
-            let found = "Kubernetes objects bypass admission and address allocation, and are deleted again if their owner or namespace is gone or terminating. For a whole namespace, use the agent's restore-keys --namespace, which checks this and writes in a safe order";
-            fail("no Kubernetes object is written", found, Verdict::Warns);
+        for (findings, verdict) in
+            [(&review.blockers, Verdict::Blocks), (&review.warnings, Verdict::Warns)]
+        {
+            for finding in findings {
+                let found = Vec::from_iter(finding.to_string().lines().map(str::trim)).join(" · ");
+                fail("Kubernetes will keep the objects", &found, verdict);
+            }
         }
         checks
     }

@@ -303,9 +303,28 @@ fn a_terminating_namespace_is_reported() {
     scene.connect("--write");
     scene.enter(":open --from-file etcd.db", "all keys   2 keys");
     scene.terminal.type_line(":restore-keys /registry/");
-    scene
-        .terminal
-        .wait_for_all(&["Creates 2 keys", "this writes 1 key of a terminating namespace"]);
+    scene.terminal.wait_for_all(&["Creates 2 keys", "namespace shop is terminating in this state"]);
+}
+
+#[test]
+fn owned_objects_need_a_restart_of_the_controllers() {
+    let scene = Scene::new(quorate_server());
+    let owned = r#","ownerReferences":[{"apiVersion":"a.io/v1","kind":"Widget","uid":"a"}]"#;
+    for (name, more) in [("a", ""), ("b", owned)] {
+        let object = format!(
+            r#"{{"apiVersion":"a.io/v1","kind":"Widget","metadata":{{"uid":"{name}"{more}}}}}"#
+        );
+        scene.etcdctl(&format!("put /k8s/a.io/widgets/{name} {object}"));
+    }
+    scene.etcdctl(&format!("snapshot save {}", scene.path("etcd.db").display()));
+    scene.etcdctl("del --prefix /k8s/");
+    scene.etcdctl("put /k8s/namespaces/kube-system x");
+    scene.connect("--write");
+    scene.enter(":open --from-file etcd.db", "all keys   2 keys");
+    scene.enter(":restore-keys /k8s/a.io/", "BLOCKED: kube-controller-manager must be restarted");
+    scene.press("y Escape", "past keys");
+    scene.enter(":restore-keys /k8s/a.io/ --controllers-restarted --watch-seconds 1", "y confirm");
+    scene.confirm("wrote 2 keys");
 }
 
 /// A store that accepts connections and never responds.

@@ -1,17 +1,17 @@
 //! `restore-keys`: writes keys from an earlier state into the live cluster. It also resumes and undoes such a restore.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use jiff::Timestamp;
 use quorate_client::Client;
 use quorate_keyspace::Selection;
-use quorate_keyspace::restore::{self, Journal, LeasePolicy, Options, Plan};
+use quorate_keyspace::restore::{self, Journal, LeasePolicy, Options, Plan, Review, Safeguards};
 use serde_json::{Value, json};
 
 use super::argument::KeyArgument;
 use super::display::{self, count_keys};
-use super::namespace::{prepare_restore, warn_of_terminating};
 use super::restore_report::{
     outcome_json, plan_json, print_outcome, print_plan, report_unverifiable,
 };
@@ -58,6 +58,12 @@ pub struct RestoreKeysCommand {
     /// Allow a backup of one cluster to be restored into another
     #[arg(long)]
     allow_other_cluster: bool,
+    /// State that kube-controller-manager was restarted or stopped after the deletion, if the cluster does not show it
+    #[arg(long)]
+    controllers_restarted: bool,
+    /// Fail if a restored key is deleted again within this time [default: 15 for Kubernetes objects, otherwise 0]
+    #[arg(long, value_name = "SECONDS")]
+    watch_seconds: Option<u32>,
     /// Show the plan with all its keys, and change nothing
     #[arg(long)]
     dry_run: bool,
@@ -91,25 +97,16 @@ enum Leases {
 impl RestoreKeysCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let client = self.source.cluster.connect().await?;
+        let safeguards = Safeguards {
+            encryption: self.source.encryption()?,
+            controllers_restarted: self.controllers_restarted,
+            watch: self.watch_seconds.map(|seconds| Duration::from_secs(seconds.into())),
+        };
         if let Some(path) = &self.resume {
-            let journal = Journal::open(path)?;
-            let unverifiable = journal.unverifiable_creations(&client).await?;
-            let mut document = json!({"remaining": journal.remaining()});
-            if output == Output::Table {
-                println!(
-                    "{} of the plan in {} remain.",
-                    count_keys(journal.remaining()),
-                    path.display()
-                );
-            }
-            report_unverifiable(&unverifiable, &mut document, output);
-            return match self.is_confirmed(output, &document)? {
-                true => execute(journal, &client, document, output).await,
-                false => Ok(()),
-            };
+            return Box::pin(self.resume(path, &client, &safeguards, output)).await;
         }
         // The source owns the temporary files that the plan reads its values from.
-        let (plan, source) = match &self.undo {
+        let (mut plan, source) = match &self.undo {
             Some(path) => {
                 let progress = display::progress("reading keys");
                 (Box::pin(Plan::undo(Journal::open(path)?, &client, &progress)).await?, None)
@@ -118,14 +115,22 @@ impl RestoreKeysCommand {
                 Box::pin(self.plan(&client)).await.map(|(plan, source)| (plan, Some(source)))?
             }
         };
+        let namespace = self.keys.namespace.namespace();
+        let review = Box::pin(plan.review(namespace.as_ref(), &safeguards)).await?;
+        if self.source.point.live && !review.blockers.is_empty() {
+            tracing::warn!(
+                "the next compaction may remove this revision. Keep it now with `quoratectl snapshot save FILE`, and use --from-file FILE instead of --live"
+            );
+        }
         let mut document = json!({"source": source.as_ref().map(|source| &source.facts)});
         match output {
             Output::Json => document["plan"] = plan_json(&plan),
+            Output::Table if !review.blockers.is_empty() && !self.dry_run => {}
             Output::Table => {
                 print_plan(&plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
             }
         }
-        report_unverifiable(&plan.unverifiable_creations().await?, &mut document, output);
+        enforce(review, &mut document, output)?;
         let left_over = if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
         if plan.steps.is_empty() {
             finish_unchanged(output, &document, "There is nothing to write.");
@@ -136,7 +141,7 @@ impl RestoreKeysCommand {
             let progress = display::progress("saving the undo file");
             let journal = Box::pin(Journal::create(&path, &plan, &progress)).await?;
             drop((progress, plan, source));
-            execute(journal, &client, document, output).await?;
+            self.execute(journal, &client, &safeguards, document, output).await?;
         }
         match left_over {
             0 => Ok(()),
@@ -146,6 +151,30 @@ impl RestoreKeysCommand {
                     "The plan lists them, with the reason. `get KEY --live` shows a key's current value."
                         .into(),
             }),
+        }
+    }
+
+    async fn resume(
+        &self,
+        path: &Path,
+        client: &Client,
+        safeguards: &Safeguards,
+        output: Output,
+    ) -> Result<()> {
+        let journal = Journal::open(path)?;
+        let review = journal.review(client, safeguards).await?;
+        let mut document = json!({"remaining": journal.remaining()});
+        if output == Output::Table {
+            println!(
+                "{} of the plan in {} remain.",
+                count_keys(journal.remaining()),
+                path.display()
+            );
+        }
+        enforce(review, &mut document, output)?;
+        match self.is_confirmed(output, &document)? {
+            true => self.execute(journal, client, safeguards, document, output).await,
+            false => Ok(()),
         }
     }
 
@@ -167,7 +196,7 @@ impl RestoreKeysCommand {
         let (overwrite, delete_extra) = (self.overwrite, self.delete_extra);
         let options =
             Options { overwrite, delete_extra, leases, source_cluster: source.cluster_id };
-        let mut plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
+        let plan = Plan::new(&source.view, client, &selection, options, &progress).await?;
         drop(progress);
         let target = plan.target.cluster_id();
         if let Some(id) = source.cluster_id.filter(|id| *id != target && !self.allow_other_cluster)
@@ -179,12 +208,6 @@ impl RestoreKeysCommand {
                 ),
                 "Check --endpoints. If this is intended, or the cluster got a new ID in a restore or recovery, add --allow-other-cluster.",
             ));
-        }
-        match self.keys.namespace.namespace() {
-            Some(namespace) => {
-                prepare_restore(&mut plan, &source.view, &namespace, &source.encryption).await?
-            }
-            None => warn_of_terminating(&plan, &source.view, &source.encryption).await?,
         }
         Ok((plan, source))
     }
@@ -217,6 +240,78 @@ impl RestoreKeysCommand {
         }
     }
 
+    async fn execute(
+        &self,
+        mut journal: Journal,
+        client: &Client,
+        safeguards: &Safeguards,
+        mut document: Value,
+        output: Output,
+    ) -> Result<()> {
+        let path =
+            std::path::absolute(journal.path()).map_err(AgentError::io("find", journal.path()))?;
+        let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up(flag, &path));
+        // Printed before the first write, because a killed process cannot print it.
+        eprintln!(
+            "\nThe undo file is {}. If this is interrupted, run:\n  {resume}",
+            path.display()
+        );
+        let progress = display::progress("writing keys");
+        let on_watch =
+            |time: Duration| eprintln!("Watching the restored keys for {} s.", time.as_secs());
+        let outcome =
+            Box::pin(restore::execute(&mut journal, client, safeguards, progress, on_watch)).await;
+        let outcome = outcome.map_err(|error| match error {
+            quorate_keyspace::Error::OtherCluster { .. }
+            | quorate_keyspace::Error::RolledBack { .. } => error.into(),
+            error if journal.remaining() == 0 => AgentError::Incomplete {
+                what: format!(
+                    "the keys were written, but could not be checked afterwards: {error}"
+                ),
+                hint: format!("To check them, run `{resume}`."),
+            },
+            error => AgentError::Incomplete {
+                what: format!(
+                    "the restore stopped with {} to go: {error}",
+                    count_keys(journal.remaining())
+                ),
+                hint: format!(
+                    "{}\nTo continue, run `{resume}`.\nTo revert what was written, run `{undo}`.",
+                    error.hint().unwrap_or("Fix the cause first.")
+                ),
+            },
+        })?;
+        match output {
+            Output::Json => {
+                document["result"] = outcome_json(&outcome, &path, &undo);
+                print::json(&document);
+            }
+            Output::Table => print_outcome(&outcome, &undo),
+        }
+        if let Some(setback) = outcome.setback() {
+            return Err(AgentError::Incomplete { what: setback.what, hint: setback.hint });
+        }
+        match outcome.skipped.len() {
+        0 => Ok(()),
+        count => Err(AgentError::Incomplete {
+            what: format!("{} of the plan could not be written", count_keys(count)),
+            hint: "All other keys were written. `get KEY --live` shows the current value of a skipped key.".into(),
+        }),
+    }
+    }
+
+    /// The command for an undo file, with the flags that its review needs.
+    fn follow_up(&self, flag: &str, undo_file: &Path) -> String {
+        let file = undo_file.to_string_lossy();
+        let config = self.source.encryption_config.as_deref().map(Path::to_string_lossy);
+        let mut words = vec!["restore-keys", flag, &*file];
+        words.extend(config.iter().flat_map(|path| ["--encryption-config", &**path]));
+        if self.controllers_restarted && flag == "--resume" {
+            words.push("--controllers-restarted");
+        }
+        advice::cluster_command(words)
+    }
+
     /// Returns false for a dry run, after finishing its output.
     fn is_confirmed(&self, output: Output, document: &Value) -> Result<bool> {
         if self.dry_run {
@@ -233,56 +328,21 @@ impl RestoreKeysCommand {
     }
 }
 
+/// Prints the review's warnings, and fails with its first blocker.
+fn enforce(review: Review, document: &mut Value, output: Output) -> Result<()> {
+    for warning in &review.warnings {
+        tracing::warn!("{warning}");
+    }
+    if let Some(blocker) = review.blockers.into_iter().next() {
+        return Err(AgentError::refused(blocker.what, blocker.hint));
+    }
+    report_unverifiable(&review.unverifiable, document, output);
+    Ok(())
+}
+
 fn finish_unchanged(output: Output, document: &Value, text: &str) {
     match output {
         Output::Json => print::json(document),
         Output::Table => println!("\n{text}"),
     }
-}
-
-async fn execute(
-    mut journal: Journal,
-    client: &Client,
-    mut document: Value,
-    output: Output,
-) -> Result<()> {
-    let path =
-        std::path::absolute(journal.path()).map_err(AgentError::io("find", journal.path()))?;
-    let [resume, undo] = ["--resume", "--undo"].map(|flag| follow_up(flag, &path));
-    // Printed before the first write, because a killed process cannot print it.
-    eprintln!("\nThe undo file is {}. If this is interrupted, run:\n  {resume}", path.display());
-    let outcome =
-        Box::pin(restore::execute(&mut journal, client, &display::progress("writing keys"))).await;
-    let outcome = outcome.map_err(|error| match error {
-        quorate_keyspace::Error::OtherCluster { .. }
-        | quorate_keyspace::Error::RolledBack { .. } => error.into(),
-        error => AgentError::Incomplete {
-            what: format!(
-                "the restore stopped with {} to go: {error}",
-                count_keys(journal.remaining())
-            ),
-            hint: format!(
-                "{}\nTo continue, run `{resume}`.\nTo revert what was written, run `{undo}`.",
-                error.hint().unwrap_or("Fix the cause first.")
-            ),
-        },
-    })?;
-    match output {
-        Output::Json => {
-            document["result"] = outcome_json(&outcome, &path, &undo);
-            print::json(&document);
-        }
-        Output::Table => print_outcome(&outcome, &undo),
-    }
-    match outcome.skipped.len() {
-        0 => Ok(()),
-        count => Err(AgentError::Incomplete {
-            what: format!("{} of the plan could not be written", count_keys(count)),
-            hint: "All other keys were written. `get KEY --live` shows the current value of a skipped key.".into(),
-        }),
-    }
-}
-
-fn follow_up(flag: &str, undo_file: &Path) -> String {
-    advice::cluster_command(["restore-keys", flag, &undo_file.to_string_lossy()])
 }

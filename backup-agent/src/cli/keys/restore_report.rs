@@ -76,6 +76,7 @@ pub fn print_outcome(outcome: &Outcome, undo: &str) {
             "\nA key that another client created and deleted since the plan may exist again: {reason}."
         );
     }
+    print_keys("Deleted again after the restore", &Vec::from_iter(&outcome.vanished), usize::MAX);
     println!("\nWrote {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
     println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
 }
@@ -121,6 +122,9 @@ pub fn outcome_json(outcome: &Outcome, undo_file: &Path, undo: &str) -> Value {
         "skipped": skipped_json(&outcome.skipped),
         "recreated": Value::from_iter(outcome.recreated.iter().map(|key| with_key(key, json!({})))),
         "unchecked": outcome.unchecked,
+        "watched_seconds": outcome.watched.as_secs(),
+        "vanished": Value::from_iter(outcome.vanished.iter().map(|key| with_key(key, json!({})))),
+        "address_conflict": outcome.address_conflict,
         "undo_file": undo_file.to_string_lossy(),
         "undo": undo,
     })

@@ -36,16 +36,40 @@ impl ControlPlane {
     }
 
     pub fn start_controllers(&self) -> Process {
-        let arguments = [
-            format!("--kubeconfig={}", self.api.kubeconfig.path.display()),
-            "--leader-elect=false".into(),
-            "--secure-port=0".into(),
-            "--kube-api-qps=200".into(),
+        self.start_manager("controllers", &["--leader-elect=false", "--kube-api-qps=200"])
+    }
+
+    /// A controller manager that only deletes, and that keeps its leader lease on an overloaded host.
+    pub fn start_candidate(&self, name: &str) -> Process {
+        let flags = [
+            "--controllers=garbagecollector,namespace,pvc-protection",
+            "--leader-elect-lease-duration=300s",
+            "--leader-elect-renew-deadline=200s",
+            "--kube-api-qps=200",
         ];
+        self.start_manager(name, &flags)
+    }
+
+    fn start_manager(&self, name: &str, flags: &[&str]) -> Process {
+        let mut arguments = vec![
+            format!("--kubeconfig={}", self.api.kubeconfig.path.display()),
+            "--secure-port=0".into(),
+        ];
+        arguments.extend(flags.iter().map(|flag| (*flag).to_owned()));
         let program = kubernetes("kube-controller-manager");
-        let mut process = Process::new("controllers", self.directory.path(), &program, &arguments);
+        let mut process = Process::new(name, self.directory.path(), &program, &arguments);
         process.start().expect("a controller manager");
         process
+    }
+
+    /// Creates a ConfigMap whose owner does not exist. Once the garbage collector deletes it, the collector has also seen
+    /// all earlier ConfigMaps.
+    pub fn wait_for_garbage_collector(&self) {
+        let owner = "{apiVersion: example.com/v1, kind: Widget, name: a, uid: a}";
+        self.apply(&format!(
+        "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: orphan, ownerReferences: [{owner}]}}"
+    ));
+        self.kubectl("wait --for=delete configmap/orphan --timeout=120s");
     }
 
     pub fn path(&self, name: &str) -> String {
@@ -80,8 +104,12 @@ impl ControlPlane {
 
     /// Creates the custom resource Widget, and the namespace `shop` with typical objects.
     pub fn create_shop(&self) {
+        self.define_widgets();
+        self.apply(include_str!("shop.yaml"));
+    }
+
+    pub fn define_widgets(&self) {
         self.apply(include_str!("widgets.yaml"));
         wait_for("Widgets to be served", || self.try_kubectl("get widgets")).expect("Widgets");
-        self.apply(include_str!("shop.yaml"));
     }
 }

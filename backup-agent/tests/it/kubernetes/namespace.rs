@@ -37,7 +37,7 @@ const RESOURCES: &str = "deployments,jobs,services,configmaps,secrets,serviceacc
 async fn a_deleted_namespace_comes_back_both_ways() {
     let plane = ControlPlane::start(QUORATE, &[], Some(ENCRYPTION)).await;
     plane.create_shop();
-    let _controllers = plane.start_controllers();
+    let mut controllers = plane.start_controllers();
     let owner = plane.list("widgets --namespace=shop")[0]["metadata"]["uid"].take();
     let owned = (0..OWNED_CONFIG_MAPS).map(|number| {
         let owner = json!({"apiVersion": "example.com/v1", "kind": "Widget", "name": "blue", "uid": owner});
@@ -57,6 +57,11 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     check_encryption(&plane, &config).await;
 
     let [restore, export] = delete_namespace(&plane, &config).await;
+    let refusal = Agent::shell(&format!("{restore} --dry-run")).await.fails(7).stderr;
+    assert!(refusal.contains("no readable leader lease"), "{refusal}");
+    controllers.kill().and_then(|()| controllers.start()).expect("a restart");
+    plane.wait_for_garbage_collector();
+    let restore = format!("{restore} --controllers-restarted");
     plane.kubectl(
         "create service clusterip thief --namespace=shop-2 --clusterip=10.96.0.10 --tcp=53",
     );
@@ -73,7 +78,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
         "{}",
         restored.stdout
     );
-    wait_for_garbage_collector(&plane);
+    plane.wait_for_garbage_collector();
     wait_for_pods(&plane);
     assert_eq!(objects(&plane), original, "even UIDs, owners and addresses are the same");
     let undo = plane
@@ -98,7 +103,7 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     );
     std::fs::write(plane.path("shop.yaml"), &exported.stdout).expect("a file");
     plane.kubectl(&format!("apply --server-side --filename={}", plane.path("shop.yaml")));
-    wait_for_garbage_collector(&plane);
+    plane.wait_for_garbage_collector();
     wait_for_pods(&plane);
     assert_eq!(declared(objects(&plane)), declared(original));
     plane.kubectl(&format!("apply --dry-run=server --filename={}", plane.path("shop.yaml")));
@@ -180,16 +185,6 @@ fn wait_for_pods(plane: &ControlPlane) {
         plane.try_kubectl("get --namespace=shop configmap/kube-root-ca.crt serviceaccount/default")
     })
     .expect("pods");
-}
-
-/// Creates a ConfigMap whose owner does not exist. Once the garbage collector deletes it, the collector has also seen
-/// all earlier ConfigMaps.
-fn wait_for_garbage_collector(plane: &ControlPlane) {
-    let owner = "{apiVersion: example.com/v1, kind: Widget, name: a, uid: a}";
-    plane.apply(&format!(
-        "apiVersion: v1\nkind: ConfigMap\nmetadata: {{name: orphan, ownerReferences: [{owner}]}}"
-    ));
-    plane.kubectl("wait --for=delete configmap/orphan --timeout=120s");
 }
 
 /// The namespace's objects by kind and name, without what controllers and this test keep changing.

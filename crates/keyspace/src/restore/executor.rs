@@ -41,15 +41,20 @@ pub struct Outcome {
     pub recreated: Vec<Bytes>,
     /// Set if the check for `recreated` keys was incomplete, with the reason.
     pub unchecked: Option<&'static str>,
+    /// How long after the last write the keys were checked. Zero if they were not.
+    pub watched: Duration,
+    /// Written keys that another client has deleted again.
+    pub vanished: Vec<Bytes>,
+    /// Describes an address that a restored Service shares with another.
+    pub address_conflict: Option<String>,
 }
 
-/// Executes the steps that are not done yet. After an error, calling this again resumes.
-pub async fn execute(
+/// Writes the steps that are not done yet.
+pub(super) async fn write(
     journal: &mut Journal,
     client: &Client,
     progress: &Progress,
 ) -> Result<Outcome> {
-    journal.check_not_undone()?;
     // Only the server knows how large a request may be.
     let config = Config { send_limit_bytes: usize::MAX, ..client.config().clone() };
     let mut executor = Executor::new(journal, Client::connect(config).await?)?;
@@ -65,6 +70,29 @@ pub async fn execute(
             }
             Err(error) => return Err(error),
         }
+    }
+}
+
+impl Journal {
+    /// The cluster as it is now, if it is the plan's. Waits out an election.
+    pub(super) async fn pin(&self, client: &Client) -> Result<LiveView> {
+        for _ in 0..RETRIES_MAX {
+            match self.pin_once(client).await {
+                Err(Error::Cluster(error)) if is_transient(&error) => {
+                    tokio::time::sleep(RETRY_PAUSE).await
+                }
+                result => return result,
+            }
+        }
+        self.pin_once(client).await
+    }
+
+    pub(super) async fn pin_once(&self, client: &Client) -> Result<LiveView> {
+        let first = (self.len() > 0).then(|| self.record(0)).transpose()?;
+        let readable = Selection::Keys(first.map(|record| record.key).into_iter().collect());
+        let cluster = LiveView::pin(client, &readable).await?;
+        self.check_cluster(&cluster)?;
+        Ok(cluster)
     }
 }
 
@@ -240,10 +268,7 @@ impl<'a> Executor<'a> {
 
     /// Confirms that this is the plan's cluster, and looks for deletions of the keys to create.
     async fn check_history(&mut self) -> Result<()> {
-        let first = (self.journal.len() > 0).then(|| self.journal.record(0)).transpose()?;
-        let readable = Selection::Keys(first.map(|record| record.key).into_iter().collect());
-        let cluster = LiveView::pin(&self.client, &readable).await?;
-        self.journal.check_cluster(&cluster)?;
+        let cluster = self.journal.pin_once(&self.client).await?;
         let (absent, mut deletions) = (&self.absent, Vec::new());
         let visit = |change: Change<'_>| {
             if let Some((key, (step, seen_at))) = absent.get_key_value(change.key)

@@ -14,7 +14,7 @@ use super::plan::Values;
 use crate::{Error, LiveView, Progress, Result, Unit};
 
 /// How many values are read from the cluster at a time.
-const CONCURRENT_READS: usize = 16;
+pub(super) const CONCURRENT_READS: usize = 16;
 
 /// An open undo file. It is locked, so that only one process works on it.
 #[derive(Debug)]

@@ -37,8 +37,7 @@ pub enum LeasePolicy {
 pub struct Plan {
     /// The target cluster at the revision that the plan saw.
     pub target: LiveView,
-    /// The steps are executed in this order, which is initially key order. Callers may reorder the steps of a restore,
-    /// but not those of an undo.
+    /// The steps are executed in this order, which is key order until [`Plan::review`].
     pub steps: Vec<Step>,
     pub skipped: Vec<(Bytes, SkipReason)>,
     /// The number of keys that are already as wanted.

@@ -68,7 +68,7 @@ impl Plan {
     }
 
     /// Like [`Journal::unverifiable_creations`], for an undo that is about to be saved.
-    pub async fn unverifiable_creations(&self) -> Result<Vec<Bytes>> {
+    pub(super) async fn unverifiable_creations(&self) -> Result<Vec<Bytes>> {
         let Values::Journal(journal, indexes) = &self.values else { return Ok(Vec::new()) };
         let steps = self.steps.iter().zip(indexes).filter(|(step, _)| step.current.is_none());
         let creations =
@@ -80,7 +80,7 @@ impl Plan {
 impl Journal {
     /// The keys that a resume would create, if the history since the plan has been compacted. Another client may have
     /// created and deleted them meanwhile. Fails if the journal cannot be resumed in this cluster.
-    pub async fn unverifiable_creations(&self, client: &Client) -> Result<Vec<Bytes>> {
+    pub(super) async fn unverifiable_creations(&self, client: &Client) -> Result<Vec<Bytes>> {
         self.check_not_undone()?;
         let mut creations: Vec<(Bytes, i64)> = Vec::new();
         for index in (0..self.len()).filter(|index| self.status(*index).is_remaining()) {

@@ -1,13 +1,12 @@
 //! Plans and executes restores with `quorate-keyspace`, exactly as the agent's `restore-keys` does.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_cluster::model::ClusterId;
-use quorate_cluster::plan::REGISTRY;
-use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan};
+use quorate_keyspace::restore::{self, Journal, Options, Outcome, Plan, Safeguards};
 use quorate_keyspace::{Error, Progress, View};
-use quorate_kubernetes::Object;
 use tokio::sync::watch;
 
 use crate::commands::quoted;
@@ -16,17 +15,21 @@ use crate::style::{count, printable_path, several};
 use crate::workers::tasks::throttled;
 
 /// A restore that is waiting for its confirmation.
-pub enum PlannedWrites {
+pub struct PlannedWrites {
+    pub(super) steps: Steps,
+    pub(super) safeguards: Safeguards,
+}
+
+pub(super) enum Steps {
     New {
         plan: Box<Plan>,
         undo_file: PathBuf,
-        terminating: Option<KeySample>,
     },
     /// The undo file of an interrupted restore.
     Saved(Journal),
 }
 
-impl PlannedWrites {
+impl Steps {
     pub(super) async fn of_keys(
         restore: &KeyRestore,
         source: View,
@@ -42,8 +45,7 @@ impl PlannedWrites {
         };
         let (source, selection) = (source.at(restore.revision)?, restore.selection.to_selection());
         let plan = Plan::new(&source, client, &selection, options, progress).await?;
-        let terminating = terminating_namespaces(&plan, &source).await?;
-        Ok(Self::New { plan: Box::new(plan), undo_file, terminating })
+        Ok(Self::New { plan: Box::new(plan), undo_file })
     }
 
     pub(super) async fn of_undo(
@@ -53,30 +55,28 @@ impl PlannedWrites {
         progress: &Progress,
     ) -> Result<Self, Error> {
         let plan = Plan::undo(Journal::open(undone)?, client, progress).await?;
-        Ok(Self::New { plan: Box::new(plan), undo_file, terminating: None })
+        Ok(Self::New { plan: Box::new(plan), undo_file })
     }
 
-    pub(super) async fn impact(&self, client: &Client) -> Result<Impact, Error> {
-        let unverifiable = KeySample::of(&match self {
-            Self::New { plan, .. } => plan.unverifiable_creations().await?,
-            Self::Saved(journal) => journal.unverifiable_creations(client).await?,
-        });
+    pub(super) async fn review(
+        &mut self,
+        client: &Client,
+        safeguards: &Safeguards,
+    ) -> Result<Impact, Error> {
         Ok(match self {
-            Self::New { plan, undo_file, terminating } => Impact {
-                terminating: terminating.clone(),
+            Self::New { plan, undo_file } => Impact {
+                review: plan.review(None, safeguards).await?,
                 cluster: Some(ClusterId(plan.target.cluster_id())),
                 n_writes: plan.steps.len() as u64,
                 writes: KeySample::by_kind(plan.steps.iter().map(|it| (it.action(), &it.key[..]))),
                 skipped: KeySample::by_kind(plan.skipped.iter().map(|(key, why)| (*why, &key[..]))),
                 n_bytes: plan.added_bytes(),
-                unverifiable,
                 n_unchanged: plan.unchanged,
-                writes_kubernetes: plan.steps.iter().any(|step| step.key.starts_with(REGISTRY)),
                 undo_file: undo_file.clone(),
             },
             Self::Saved(journal) => Impact {
                 n_writes: journal.remaining() as u64,
-                unverifiable,
+                review: journal.review(client, safeguards).await?,
                 undo_file: journal.path().to_owned(),
                 ..Impact::default()
             },
@@ -84,23 +84,8 @@ impl PlannedWrites {
     }
 }
 
-/// The Namespace objects in the plan that were already terminating. Kubernetes would delete them again.
-async fn terminating_namespaces(plan: &Plan, source: &View) -> Result<Option<KeySample>, Error> {
-    let mut keys = Vec::new();
-    for step in &plan.steps {
-        let directory = step.key.rsplit(|byte| *byte == b'/').nth(1);
-        if let (Some(entry), Some(b"namespaces")) = (&step.wanted, directory)
-            && Object::decode(&source.value(entry).await?)
-                .is_some_and(|it| it.deletion_time().is_some())
-        {
-            keys.push(&entry.key);
-        }
-    }
-    Ok(KeySample::of(&keys))
-}
-
 /// Saves the undo file and writes the keys, until `stop` is set. Returns a summary, which is an error unless every key
-/// was written.
+/// was written and has lasted.
 pub async fn execute(
     writes: PlannedWrites,
     client: &Client,
@@ -112,9 +97,9 @@ pub async fn execute(
         let report = report.clone();
         throttled(move |unit, done, total| report(Activity::counting(what, unit, done, total).text))
     };
-    let mut journal = match writes {
-        PlannedWrites::Saved(journal) => journal,
-        PlannedWrites::New { plan, undo_file, .. } => {
+    let mut journal = match writes.steps {
+        Steps::Saved(journal) => journal,
+        Steps::New { plan, undo_file } => {
             let (progress, is_new) = (phase("saving the undo file"), !undo_file.exists());
             let created = Box::pin(Journal::create(&undo_file, &plan, &progress));
             match until_stopped(created, &mut stop).await {
@@ -135,7 +120,10 @@ pub async fn execute(
         }
     };
     let progress = phase("writing");
-    let executed = Box::pin(restore::execute(&mut journal, client, &progress));
+    let on_watch =
+        |time: Duration| report(format!("watching the restored keys for {} s", time.as_secs()));
+    let executed =
+        Box::pin(restore::execute(&mut journal, client, &writes.safeguards, progress, on_watch));
     let cause = match until_stopped(executed, &mut stop).await {
         Some(Ok(outcome)) => return summary(&outcome, journal.path()),
         Some(Err(
@@ -184,6 +172,13 @@ fn summary(outcome: &Outcome, undo_file: &Path) -> Result<String, String> {
             "a key that another client created and deleted since the plan may exist again: {reason}"
         )
     }));
+    let (vanished, setback) = (KeySample::of(&outcome.vanished), outcome.setback());
+    lines.extend(vanished.map(|keys| describe(&keys, "lost", "again", usize::MAX)));
+    lines.extend(setback.as_ref().map(ToString::to_string));
     lines.push(format!("undo file: {}", printable_path(undo_file)));
-    if outcome.skipped.is_empty() { Ok(lines.join("\n")) } else { Err(lines.join("\n")) }
+    if outcome.skipped.is_empty() && setback.is_none() {
+        Ok(lines.join("\n"))
+    } else {
+        Err(lines.join("\n"))
+    }
 }

@@ -7,12 +7,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use quorate_client::{Client, Config};
 use quorate_cluster::model::ClusterId;
 use quorate_keyspace::Progress;
-use quorate_keyspace::restore::Journal;
+use quorate_keyspace::restore::{Journal, Safeguards};
 use tokio::sync::mpsc;
 
 use super::PlannedWrites;
 use super::agent::{self, AgentError};
 use super::index::Index;
+use super::restore::Steps;
 use super::scratch::Scratch;
 use crate::app::Message;
 use crate::past::{Activity, Agent, Impact, PastQuery, PastReply, PastState, Restore, Source};
@@ -155,8 +156,9 @@ impl Task {
                 let progress = self.reporter.scan("reading the live cluster");
                 PastReply::Compared(Arc::new(index.compare(prefix, &client, &progress).await?))
             }
-            PastQuery::Plan { restore, undo_file } => {
-                let (writes, impact) = self.plan(&restore, absolute(&undo_file)?).await?;
+            PastQuery::Plan { restore, undo_file, safeguards } => {
+                let (writes, impact) =
+                    self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
                 self.resources.keep(self.reporter.0.ticket, Resource::Writes(writes));
                 PastReply::Planned(Box::new(impact))
             }
@@ -207,21 +209,22 @@ impl Task {
         &self,
         restore: &Restore,
         undo_file: PathBuf,
+        safeguards: Safeguards,
     ) -> Result<(PlannedWrites, Impact), String> {
         let (client, progress) = (self.connect().await?, self.reporter.scan("reading keys"));
-        let writes = match restore {
+        let steps = match restore {
             Restore::Keys(restore) => {
                 let source = self.resources.index(restore.from.ticket)?.view();
-                PlannedWrites::of_keys(restore, source, undo_file, &client, &progress).await
+                Steps::of_keys(restore, source, undo_file, &client, &progress).await
             }
-            Restore::Undo(file) => {
-                PlannedWrites::of_undo(file, undo_file, &client, &progress).await
-            }
-            Restore::Resume(file) => Journal::open(&absolute(file)?).map(PlannedWrites::Saved),
+            Restore::Undo(file) => Steps::of_undo(file, undo_file, &client, &progress).await,
+            Restore::Resume(file) => Journal::open(&absolute(file)?).map(Steps::Saved),
         };
-        let writes = writes.map_err(|error| error.with_hint())?;
-        let impact = writes.impact(&client).await.map_err(|error| error.with_hint())?;
-        Ok((writes, impact))
+        let mut steps = steps.map_err(|error| error.with_hint())?;
+        let impact = Box::pin(steps.review(&client, &safeguards))
+            .await
+            .map_err(|error| error.with_hint())?;
+        Ok((PlannedWrites { steps, safeguards }, impact))
     }
 }
 

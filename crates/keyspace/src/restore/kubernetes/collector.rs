@@ -1,0 +1,236 @@
+//! Keeps Kubernetes' garbage collector from deleting restored objects.
+//!
+//! The collector remembers the UIDs of deleted owners (`absentOwnerCache` in `pkg/controller/garbagecollector`), and
+//! does not forget one when it reappears. Whenever it examines an object with such an owner, it deletes the object
+//! without asking the API server. It examines an object if it sees one of that object's dependents first. Each resource
+//! has a separate watch, so no order of writes prevents that.
+//!
+//! Only a new collector is safe. A controller manager starts its collector when it acquires the leader lease, and exits
+//! when it loses it, so a new holder of the lease has an empty cache.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use bytes::Bytes;
+
+use super::registry::Owner;
+use super::{Item, Registry, decode};
+use crate::restore::review::{Finding, Review, name_keys};
+use crate::{Error, Progress, Result, Selection, View};
+
+/// The maximum length of an owner chain. A limit is needed because owner references can form a cycle.
+const OWNER_DEPTH_MAX: usize = 8;
+const LEADER_LEASE: &str = "leases/kube-system/kube-controller-manager";
+
+/// A rank for each step. In that order, controllers do not delete or duplicate the restored objects.
+pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
+    let mut depths: HashMap<&str, usize> = HashMap::new();
+    for _ in 0..OWNER_DEPTH_MAX {
+        let depth = |item: &Item| {
+            item.owners.iter().filter_map(|owner| Some(depths.get(&*owner.uid)? + 1)).max()
+        };
+        depths = registry.items.iter().map(|it| (&*it.uid, depth(it).unwrap_or(0))).collect();
+    }
+    let owners = owner_uids(registry);
+    let rank = |item: &Item| match depths[&*item.uid] {
+        // The token controller deletes a token whose account is missing.
+        0 if registry.is_in(item, "serviceaccounts/") => 0,
+        // Controllers cannot create competing objects while the namespace is missing.
+        _ if registry.is_in(item, "namespaces/") && !owners.contains(&*item.uid) => usize::MAX,
+        _ if item.is_opaque() => 1 + OWNER_DEPTH_MAX,
+        // The collector deletes an object whose owner is missing.
+        depth => 1 + depth,
+    };
+    registry.items.iter().map(|item| (item.step, rank(item))).collect()
+}
+
+fn owner_uids(registry: &Registry) -> HashSet<&str> {
+    registry.items.iter().flat_map(|item| &item.owners).map(|owner| &*owner.uid).collect()
+}
+
+pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review) -> Result<()> {
+    let written: HashMap<&str, &Item> = registry.items.iter().map(|it| (&*it.uid, it)).collect();
+    let (owners, mut others) = (owner_uids(registry), LiveOwners::default());
+    // The keys whose deletion a running collector must not have seen.
+    let (mut exposed, mut orphans) = (opaque_risks(registry), Vec::new());
+    for item in &registry.items {
+        let mut n_missing = 0;
+        for owner in &item.owners {
+            let revived = match written.get(&*owner.uid) {
+                Some(owner) => {
+                    others.is_replaced(registry, owner).await?.then(|| owner.key.clone())
+                }
+                None => match others.find(registry, item, owner).await? {
+                    // An owner that is newer than the reference to it comes from an earlier restore.
+                    Presence::Created(key, at) => {
+                        item.source_revision.filter(|it| at > *it).map(|_| key)
+                    }
+                    Presence::Missing => {
+                        n_missing += 1;
+                        None
+                    }
+                    Presence::Unknown => None,
+                },
+            };
+            // The collector also examines an object when one of several owners goes, and when a reference names another
+            // API version than the one that it watches.
+            let may_be_examined =
+                owners.contains(&*item.uid) || item.owners.len() > 1 || !has_one_version(owner);
+            if let Some(key) = revived.filter(|_| may_be_examined) {
+                exposed.extend([key, item.key.clone()]);
+            }
+        }
+        if n_missing > 0 && n_missing == item.owners.len() {
+            orphans.push(item.key.clone());
+        }
+    }
+    if !orphans.is_empty() {
+        review.warnings.push(Finding::new(
+            format!("Kubernetes deletes objects whose owner is gone: {}", name_keys(&orphans)),
+            "Restore the owner with them, or use `export --namespace`, which removes owner references.",
+        ));
+    }
+    if !exposed.is_empty() && !is_restarted {
+        review.blockers.extend(require_restart(registry, exposed).await?);
+    }
+    Ok(())
+}
+
+fn has_one_version(owner: &Owner) -> bool {
+    matches!(&*owner.api_version, "v1" | "apps/v1" | "batch/v1")
+}
+
+/// An object that cannot be decrypted may belong to any other. It is safe only beside objects that rarely own any.
+fn opaque_risks(registry: &Registry) -> BTreeSet<Bytes> {
+    let passive = ["secrets/", "configmaps/", "serviceaccounts/", "namespaces/"];
+    let is_at_risk = registry.items.len() > 1 && registry.items.iter().any(Item::is_opaque);
+    let created = registry.items.iter().filter(|item| is_at_risk && item.is_created);
+    created
+        .filter(|item| !passive.iter().any(|it| registry.is_in(item, it)))
+        .map(|item| item.key.clone())
+        .collect()
+}
+
+#[derive(Clone)]
+enum Presence {
+    /// The key, and the revision that created it.
+    Created(Bytes, i64),
+    Missing,
+    Unknown,
+}
+
+/// Looks up owners in the target cluster, and reads each directory once.
+#[derive(Default)]
+struct LiveOwners {
+    /// For each directory, whether all its objects could be decoded.
+    is_readable: HashMap<String, bool>,
+    by_uid: HashMap<String, Presence>,
+    is_replaced: HashMap<usize, bool>,
+}
+
+impl LiveOwners {
+    /// Whether writing `owner` brings back a UID that the cluster does not have now.
+    async fn is_replaced(&mut self, registry: &Registry, owner: &Item) -> Result<bool> {
+        if let Some(known) = self.is_replaced.get(&owner.step) {
+            return Ok(*known);
+        }
+        let is_replaced = owner.is_created
+            || registry.object(&owner.key).await?.is_none_or(|it| it.uid() != owner.uid);
+        self.is_replaced.insert(owner.step, is_replaced);
+        Ok(is_replaced)
+    }
+
+    async fn find(&mut self, registry: &Registry, item: &Item, owner: &Owner) -> Result<Presence> {
+        let namespace = registry.namespace_of(item).unwrap_or_default();
+        let group = owner.api_version.split_once('/').map_or("", |(group, _)| group);
+        let directory = match (group, &*owner.kind) {
+            ("", "Node") => format!("minions/{}", owner.name),
+            ("", "Service") => format!("services/specs/{namespace}/"),
+            ("apps" | "batch", kind) | ("", kind @ ("Pod" | "ConfigMap" | "Secret")) => {
+                format!("{}s/{namespace}/", kind.to_lowercase())
+            }
+            _ if group.contains('.') && !group.ends_with(".k8s.io") => format!("{group}/"),
+            _ => return Ok(Presence::Unknown),
+        };
+        if !self.is_readable.contains_key(&directory) {
+            let mut is_readable =
+                !registry.items.iter().any(|it| it.is_opaque() && registry.is_in(it, &directory));
+            let (selection, progress) =
+                (Selection::Prefix(registry.key(&directory)), Progress::default());
+            let scan = registry.live.scan(&selection, &progress, |kv| {
+                match decode(&kv.key, &kv.value, &registry.encryption) {
+                    Some(object) => {
+                        let presence =
+                            Presence::Created(kv.key.to_vec().into(), kv.create_revision);
+                        self.by_uid.insert(object.uid().to_owned(), presence);
+                    }
+                    None => is_readable = false,
+                }
+            });
+            scan.await?;
+            self.is_readable.insert(directory.clone(), is_readable);
+        }
+        let otherwise =
+            if self.is_readable[&directory] { Presence::Missing } else { Presence::Unknown };
+        Ok(self.by_uid.get(&owner.uid).cloned().unwrap_or(otherwise))
+    }
+}
+
+/// `None` if the current leader of the controller managers took over after the last deletion of `keys`.
+async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<Option<Finding>> {
+    let (place, then) = match leader_at(registry, registry.live.revision).await? {
+        None => (
+            "every control plane host".to_owned(),
+            "Then add --controllers-restarted, because there is no readable leader lease that would show the restart.",
+        ),
+        Some(leader) => {
+            let (before, live) =
+                (before_term(registry, &leader).await?, View::Live(registry.live.clone()));
+            let then = match before {
+                Some(before) => match live
+                    .deleted_after(&Selection::Keys(keys), before, &Progress::default())
+                    .await?
+                {
+                    Selection::Keys(deleted) if deleted.is_empty() => return Ok(None),
+                    _ => "Wait 20 seconds for a new leader, then try again.",
+                },
+                None => {
+                    "Wait 20 seconds for a new leader, then try again. A restart is visible for about 5 minutes. If it was earlier, but after the deletion had finished, add --controllers-restarted."
+                }
+            };
+            // The identity is `HOSTNAME_UUID`.
+            let host = leader.rsplit_once('_').map_or("its leader's host", |(host, _)| host);
+            (host.escape_debug().to_string(), then)
+        }
+    };
+    Ok(Some(Finding::new(
+        "kube-controller-manager must be restarted first: its garbage collector remembers deleted owners, and can delete the restored objects again",
+        format!(
+            "Restart it on {place}. Workloads keep running.\n  kubeadm: sudo crictl stop $(sudo crictl ps -q --name kube-controller-manager)\n  k3s: sudo systemctl restart k3s\n{then}"
+        ),
+    )))
+}
+
+async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>> {
+    let mut earlier = registry.live.clone();
+    earlier.revision = revision;
+    let stored = earlier.get(&registry.key(LEADER_LEASE)).await?;
+    let lease = stored.and_then(|kv| decode(&kv.key, &kv.value, &registry.encryption));
+    Ok(lease.map(|it| it.json()["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned()))
+}
+
+/// The last revision before `leader` acquired the lease, unless it has been compacted. Revisions are compared instead
+/// of the lease's times, because the clocks of the hosts may differ.
+async fn before_term(registry: &Registry, leader: &str) -> Result<Option<i64>> {
+    let (mut before, mut during, mut is_readable) = (0, registry.live.revision, false);
+    while before + 1 < during {
+        let middle = before + (during - before) / 2;
+        match leader_at(registry, middle).await {
+            Ok(found) if found.as_deref() == Some(leader) => during = middle,
+            // A deleted lease proves nothing, because the same process can create it again.
+            Ok(found) => (before, is_readable) = (middle, found.is_some()),
+            Err(Error::Compacted(_)) => (before, is_readable) = (middle, false),
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(is_readable.then_some(before))
+}

@@ -1,0 +1,138 @@
+//! Runs a saved restore: reserves addresses, writes the keys, and checks that they last.
+
+use std::collections::{HashMap, HashSet};
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::{StreamExt, stream};
+use quorate_client::Client;
+
+use super::executor::write;
+use super::journal::CONCURRENT_READS;
+use super::kubernetes::{Item, Registry, Writes, addresses, decode};
+use super::{Finding, Journal, Outcome, Review, Safeguards};
+use crate::{Error, Progress, Result};
+
+/// The garbage collector reacts within a second or two, and the namespace controller after five.
+const KUBERNETES_WATCH: Duration = Duration::from_secs(15);
+
+/// Executes the steps that are not done yet. After an error, calling this again resumes.
+///
+/// `on_watch` is called when the keys are written and the wait begins.
+pub async fn execute(
+    journal: &mut Journal,
+    client: &Client,
+    safeguards: &Safeguards,
+    progress: Progress,
+    on_watch: impl FnOnce(Duration) + Send,
+) -> Result<Outcome> {
+    journal.check_not_undone()?;
+    let live = journal.pin(client).await?;
+    let mut registries =
+        Registry::find(Writes::Saved(journal), &live, &safeguards.encryption).await?;
+    if journal.remaining() > 0 {
+        for registry in &registries {
+            addresses::reserve(registry).await?;
+        }
+        // A Service may have been created while the operator was reading the plan.
+        if let Some(finding) = taken_address(&mut registries, journal, client).await? {
+            return Err(Error::Unsafe(finding));
+        }
+    }
+    let mut outcome = Box::pin(write(journal, client, &progress)).await?;
+    drop(progress);
+    for registry in &mut registries {
+        registry.items.retain(|item| journal.written_at(item.step).is_some());
+    }
+    // Other applications delete keys in normal operation, for example from a queue.
+    let has_controllers = registries.iter().any(|it| it.has_control_plane && !it.items.is_empty());
+    outcome.watched =
+        safeguards.watch.or(has_controllers.then_some(KUBERNETES_WATCH)).unwrap_or_default();
+    if !outcome.watched.is_zero() {
+        on_watch(outcome.watched);
+        tokio::time::sleep(outcome.watched).await;
+        outcome.vanished = vanished(journal, &registries, client, safeguards).await?;
+        outcome.address_conflict =
+            taken_address(&mut registries, journal, client).await?.map(|it| it.what);
+    }
+    Ok(outcome)
+}
+
+impl Outcome {
+    /// Why the restore has not held, although its keys were written.
+    pub fn setback(&self) -> Option<Finding> {
+        if self.vanished.is_empty() {
+            let hint =
+                "Both Services have that address now. Delete one of them, and create it again.";
+            return self.address_conflict.as_ref().map(|what| Finding::new(what, hint));
+        }
+        Some(Finding::new(
+            format!(
+                "the restore did not hold: another client has deleted {} of its keys again",
+                self.vanished.len()
+            ),
+            "Stop that client, then restore again. In Kubernetes, restore any missing owners too, and restart kube-controller-manager first.",
+        ))
+    }
+}
+
+async fn taken_address(
+    registries: &mut [Registry],
+    journal: &Journal,
+    client: &Client,
+) -> Result<Option<Finding>> {
+    let mut review = Review::default();
+    for registry in registries {
+        registry.live = journal.pin(client).await?;
+        addresses::check(registry, &mut review).await?;
+    }
+    Ok(review.blockers.pop())
+}
+
+/// The written keys that were deleted since, or that only a finalizer still holds.
+async fn vanished(
+    journal: &Journal,
+    registries: &[Registry],
+    client: &Client,
+    safeguards: &Safeguards,
+) -> Result<Vec<Bytes>> {
+    let items: HashMap<usize, &Item> =
+        registries.iter().flat_map(|it| &it.items).map(|it| (it.step, it)).collect();
+    let uids: HashSet<&str> = items.values().map(|item| &*item.uid).collect();
+    let mut steps = Vec::from_iter(0..journal.len());
+    steps.retain(|step| {
+        items.get(step).map_or(safeguards.watch.is_some(), |item| !is_short_lived(item, &uids))
+    });
+    let checks = stream::iter(steps).map(|step| if_vanished(journal, step, client, safeguards));
+    let (mut checks, mut keys) = (checks.buffered(CONCURRENT_READS), Vec::new());
+    while let Some(key) = checks.next().await {
+        keys.extend(key?);
+    }
+    keys.sort();
+    Ok(keys)
+}
+
+/// Whether Kubernetes removes or replaces this object in normal operation. A restored owner is watched in its place.
+fn is_short_lived(item: &Item, restored: &HashSet<&str>) -> bool {
+    let is_replaceable = matches!(&*item.kind, "Pod" | "Job" | "EndpointSlice")
+        && item.owners.iter().any(|owner| restored.contains(&*owner.uid));
+    is_replaceable || item.has_ttl || item.is_terminating && item.kind != "Namespace"
+}
+
+/// The creation revision reveals a key that was deleted and created again, even after a compaction.
+async fn if_vanished(
+    journal: &Journal,
+    step: usize,
+    client: &Client,
+    safeguards: &Safeguards,
+) -> Result<Option<Bytes>> {
+    let record = journal.record(step)?;
+    let is_permanent = record.after.is_some_and(|after| after.lease == 0);
+    let Some(written) = journal.written_at(step).filter(|_| is_permanent) else { return Ok(None) };
+    let is_gone = client.kv().get(record.key.clone()).await?.kvs.pop().is_none_or(|kv| {
+        kv.create_revision > written
+            || decode(&kv.key, &kv.value, &safeguards.encryption)
+                .is_some_and(|it| it.deletion_time().is_some())
+    });
+    Ok(is_gone.then(|| record.key.to_vec().into()))
+}
