@@ -22,7 +22,7 @@ use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::Packing;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
-use crate::snapshot::{SnapshotContent, SnapshotHistory, hash_after_compaction, inspect};
+use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, hash_after_compaction, inspect};
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
@@ -130,14 +130,17 @@ impl Context<'_> {
             }
             None => Evidence::default(),
         };
-        let capture = Capture {
-            manifest: &manifest,
-            history: &SnapshotHistory::open(file, &content)?,
-            captured_at: streamed.captured_at,
-            has_quorum: confirmed.is_some(),
-        };
-        let placement = place(catalogue, previous.zip(Some(&evidence)), &capture)?;
-        Ok((manifest, placement))
+        let (captured_at, has_quorum) = (streamed.captured_at, confirmed.is_some());
+        let (catalogue, file) = (catalogue.clone(), file.to_owned());
+        let previous = previous.map(str::to_owned);
+        // Placement reads the whole snapshot.
+        blocking(move || {
+            let history = &SnapshotHistory::open(&file, &content)?;
+            let capture = Capture { manifest: &manifest, history, captured_at, has_quorum };
+            let placement = place(&catalogue, previous.as_deref().zip(Some(&evidence)), &capture)?;
+            Ok((manifest, placement))
+        })
+        .await
     }
 }
 

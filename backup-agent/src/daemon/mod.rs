@@ -23,6 +23,7 @@ mod scheduler;
 mod session;
 mod status_file;
 mod supervisor;
+mod watch_start;
 mod watchdog;
 
 pub use endpoints::serve;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use futures::{StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
+use quorate_client::Client;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::delta_writer::put_to_each;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
+use super::watch_start::open_watch;
 use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
@@ -26,7 +27,7 @@ use crate::format::checkpoint::{Confirmed, checkpoint_object};
 use crate::format::delta::{Delta, LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::format::manifest::Manifest;
 use crate::resolve::restorable_revision;
-use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
+use crate::timeline::{Evidence, NeedsBackup, Recording, is_superseded};
 
 /// A delta is written early when it reaches this size.
 const DELTA_MAX_BYTES: usize = 16 << 20;
@@ -37,10 +38,8 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often the recorder checks that the store can still restore what it has written.
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
 /// How long a watch may deliver nothing while events are known to be outstanding.
-const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// HashKV reads the member's whole database.
-const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a recorder that is stopping waits for the last changes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -62,7 +61,7 @@ impl From<NeedsBackup> for Interruption {
     }
 }
 
-fn broken(error: impl Display) -> Interruption {
+pub(super) fn broken(error: impl Display) -> Interruption {
     Interruption::Broken(error.to_string())
 }
 
@@ -337,82 +336,6 @@ async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Inte
     let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
     let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;
     Ok(Recording::resume(&catalogue, timeline, evidence)?)
-}
-
-async fn open_watch(member: &Client, recording: &mut Recording) -> Result<ReadAhead, Interruption> {
-    // Read the cluster's revision after the catalogue. In that order, a store that is ahead of the cluster means that
-    // the cluster has been rolled back.
-    let revision = linearizable_read(member).await.map_err(broken)?.revision;
-    let raft_index = member.maintenance().status().await.map_err(broken)?.raft_index;
-    let mut position =
-        ClusterPosition { revision, raft_index: Some(raft_index), compact_revision: 0 };
-    let mut start = recording.connect(position)?;
-    if let Some(compact_revision) = compacted_at(member, start.revision).await? {
-        position.compact_revision = compact_revision;
-        start = recording.connect(position)?;
-    }
-    // No fragments: etcd takes quadratic time to split a large response.
-    let options = WatchOptions {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        start_revision: start.revision,
-        ..WatchOptions::default()
-    };
-    let mut watch = ReadAhead::of(member.watch().start(options));
-    let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
-    created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
-    if let Some(expected) = start.hash {
-        recording.verify_by_hash(hash_kv(member, expected.revision).await?)?;
-    }
-    Ok(watch)
-}
-
-/// The member's compact revision, if it is above `revision`. The only cheap way to get it is from the error of a watch
-/// that starts at a compacted revision.
-async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
-    let key = bytes::Bytes::from_static(&[0]);
-    let request = quorate_client::proto::etcdserverpb::RangeRequest {
-        key: key.clone(),
-        revision,
-        serializable: true,
-        ..Default::default()
-    };
-    match member.kv().range(request).await {
-        Ok(_) => return Ok(None),
-        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {}
-        Err(error) => return Err(broken(error)),
-    }
-    let mut watch =
-        member.watch().start(WatchOptions { key, start_revision: revision, ..Default::default() });
-    let rejected = async {
-        loop {
-            match watch.next().await {
-                Some(Ok(_)) => {}
-                Some(Err(ClientError::Compacted { compact_revision })) => {
-                    return Ok(Some(compact_revision));
-                }
-                Some(Err(error)) => return Err(broken(error)),
-                None => return Err(broken("the watch ended")),
-            }
-        }
-    };
-    tokio::time::timeout(WATCH_TIMEOUT, rejected).await.map_err(broken)?
-}
-
-/// `None` if the member cannot hash that revision.
-async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Interruption> {
-    let maintenance = member.with_timeout(Some(HASH_TIMEOUT)).maintenance();
-    // At the compact revision, etcd either rejects the request or answers with the hash from before the compaction. The current revision
-    // is always hashed afresh.
-    let current = maintenance.hash_kv(0).await.map_err(broken)?;
-    let answer = match current.header.is_some_and(|header| header.revision == revision) {
-        true => Some(current),
-        false => match maintenance.hash_kv(revision).await {
-            Err(error) if error.etcd() == Some(EtcdError::Compacted) => None,
-            answer => Some(answer.map_err(broken)?),
-        },
-    };
-    Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
 }
 
 /// The TTLs of the leases that a delta's keys are attached to. A lease that has already expired or been revoked is

@@ -2,8 +2,8 @@
 //! agent can compare fingerprints even if it cannot decrypt its own backups.
 
 use prost::Message;
-use quorate_proto::mvccpb::Event;
 use quorate_proto::mvccpb::event::EventType;
+use quorate_proto::mvccpb::{Event, KeyValue};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
@@ -111,5 +111,27 @@ impl FromIterator<Fingerprint> for Tail {
         let mut tail = Self::default();
         fingerprints.into_iter().for_each(|fingerprint| tail.push(fingerprint));
         tail
+    }
+}
+
+/// A summary of the keys that are live at one revision. Unlike HashKV, it does not depend on the compact revision.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StateDigest {
+    /// The sum of the keys' hashes, so that their order does not matter.
+    pub hash: u32,
+    /// Keys without a lease.
+    pub permanent_keys: u64,
+}
+
+impl StateDigest {
+    pub fn of(kv: &KeyValue) -> Self {
+        let digest = Sha256::digest(kv.encode_to_vec());
+        let hash = u32::from_be_bytes([digest[0], digest[1], digest[2], digest[3]]);
+        Self { hash, permanent_keys: u64::from(kv.lease == 0) }
+    }
+
+    pub fn merge(self, other: Self) -> Self {
+        let permanent_keys = self.permanent_keys + other.permanent_keys;
+        Self { hash: self.hash.wrapping_add(other.hash), permanent_keys }
     }
 }

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use super::timeline_name::selector;
-use crate::format::fingerprint::{Fingerprint, Tail};
+use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
 
 /// A backup's position in its timeline, and the evidence that lets the next backup prove that it follows this one.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -22,6 +22,9 @@ pub struct Lineage {
     pub auth_revision: Option<u64>,
     pub tail: Tail,
     pub samples: Vec<Fingerprint>,
+    /// Absent if an older release took the backup.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub state: Option<StateDigest>,
     /// The previous backup's key count, if this one has less than half of it.
     pub keys_before_loss: Option<u64>,
 }

@@ -101,12 +101,14 @@ impl World {
             start = recording.connect(position)?;
         }
         if let Some(KvHash { revision, .. }) = start.hash {
-            let hash = data.hash_kv(revision).ok();
-            recording.verify_by_hash(hash.map(|hash| KvHash {
-                revision,
-                compact_revision,
-                hash,
-            }))?;
+            // etcd hashes the compact revision only while it is the current one.
+            let can_hash = revision > compact_revision || revision == data.revision();
+            let hash = data.hash_kv(revision).ok().filter(|_| can_hash);
+            let hash = hash.map(|hash| KvHash { revision, compact_revision, hash });
+            if recording.verify_by_hash(hash).is_err() {
+                let state = data.state_at(revision).ok().filter(|_| revision >= compact_revision);
+                recording.verify_by_state(state)?;
+            }
         }
         Ok(Session { recording, next: start.revision, link: Link::Up })
     }

@@ -1,5 +1,6 @@
 //! Read access to the revisions in a snapshot, for comparing it with a timeline. Each lookup is one B-tree search.
 
+use std::collections::HashMap;
 use std::path::Path;
 
 use prost::Message;
@@ -8,9 +9,10 @@ use quorate_etcd_files::rows::{Revision, RevisionKey, bucket, meta};
 use quorate_etcd_files::snapfile::{self, SnapshotFile};
 use quorate_proto::mvccpb::event::EventType;
 use quorate_proto::mvccpb::{Event, KeyValue};
+use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
-use crate::format::fingerprint::{Fingerprint, Hasher, TAIL_LENGTH, Tail};
+use crate::format::fingerprint::{Fingerprint, Hasher, StateDigest, TAIL_LENGTH, Tail};
 use crate::snapshot::{SnapshotContent, file_error};
 
 /// The revisions that a copy of a cluster's data holds.
@@ -33,6 +35,9 @@ pub trait History {
 
     /// HashKV at a revision that is neither compacted nor in the future. Reads all data.
     fn hash_kv(&self, revision: i64) -> Result<u32>;
+
+    /// The live keys at a revision that is not below the compact revision. Reads all data.
+    fn state_at(&self, revision: i64) -> Result<StateDigest>;
 
     fn fingerprint(&self, revision: i64) -> Result<Option<Fingerprint>> {
         Ok(self.fingerprint_from(revision)?.filter(|found| found.revision == revision))
@@ -115,9 +120,7 @@ impl History for SnapshotHistory {
         let (mut hasher, mut found) = (Hasher::default(), None);
         for row in self.rows_from(revision).map_err(file_error)?.into_iter().flatten() {
             let (key, value) = row.map_err(file_error)?;
-            let (Some(key), Ok(kv)) = (RevisionKey::decode(&key), KeyValue::decode(value)) else {
-                return Err(AgentError::damaged("the snapshot has a malformed key-value row"));
-            };
+            let (key, kv) = decode_row(&key, value)?;
             // A revision bump writes a row with an empty key. Skip it, because servers differ in how they treat it.
             if kv.key.is_empty() {
                 continue;
@@ -134,4 +137,26 @@ impl History for SnapshotHistory {
     fn hash_kv(&self, revision: i64) -> Result<u32> {
         Ok(snapfile::hash_kv(&self.database, revision).map_err(file_error)?.hash)
     }
+
+    fn state_at(&self, revision: i64) -> Result<StateDigest> {
+        // Keys are held as hashes, so that memory does not grow with their length.
+        let mut live = HashMap::new();
+        for row in self.rows_from(0).map_err(file_error)?.into_iter().flatten() {
+            let (key, value) = row.map_err(file_error)?;
+            let (key, kv) = decode_row(&key, value)?;
+            if key.revision.main > revision {
+                break;
+            }
+            match key.is_tombstone || kv.key.is_empty() {
+                true => live.remove(&Sha256::digest(&kv.key)),
+                false => live.insert(Sha256::digest(&kv.key), StateDigest::of(&kv)),
+            };
+        }
+        Ok(live.into_values().fold(StateDigest::default(), StateDigest::merge))
+    }
+}
+
+fn decode_row(key: &[u8], value: impl bytes::Buf) -> Result<(RevisionKey, KeyValue)> {
+    let row = RevisionKey::decode(key).zip(KeyValue::decode(value).ok());
+    row.ok_or_else(|| AgentError::damaged("the snapshot has a malformed key-value row"))
 }

@@ -6,7 +6,7 @@ use crate::catalogue::{Catalogue, read_parts};
 use crate::error::Result;
 use crate::format::delta::Delta;
 use crate::format::encryption::Keys;
-use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH, Tail};
+use crate::format::fingerprint::{Fingerprint, StateDigest, TAIL_LENGTH, Tail};
 use crate::snapshot::History;
 use crate::store::SnapshotStore;
 
@@ -26,6 +26,8 @@ pub struct Evidence {
     pub kv_hashes: Vec<KvHash>,
     /// The highest backed-up revision, and its number of keys.
     n_keys: Option<(i64, u64)>,
+    /// The highest backed-up revision, and its live keys.
+    pub(super) state: Option<(i64, StateDigest)>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
     /// An agent records this timeline, so deltas beyond `tip` may still arrive.
@@ -77,6 +79,7 @@ impl Evidence {
             }
             evidence.n_keys =
                 newest.lineage.as_ref().map(|_| (revision, newest.snapshot.total_keys));
+            evidence.state = newest.lineage.as_ref().and_then(|it| Some((revision, it.state?)));
             let raft_index = newest.lineage.as_ref().and_then(|lineage| lineage.raft_index);
             evidence.raft_position = raft_index.map(|index| (revision, index));
         }

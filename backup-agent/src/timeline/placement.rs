@@ -66,6 +66,7 @@ impl Capture<'_> {
             auth_revision: self.history.auth_revision()?,
             tail: self.history.tail()?,
             samples: self.history.samples()?,
+            state: Some(self.history.state_at(self.history.revision())?),
             keys_before_loss: None,
         };
         Ok(Placement { timeline, lineage, protect: Vec::new() })

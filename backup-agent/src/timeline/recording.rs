@@ -14,7 +14,7 @@ use super::placement::has_lost_most_keys;
 use crate::catalogue::Catalogue;
 use crate::format::checkpoint::{Checkpoint, Confirmed};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
-use crate::format::fingerprint::{Fingerprint, Tail};
+use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
 use crate::resolve::{Target, resolve};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
@@ -189,6 +189,15 @@ impl Recording {
         let equal = equal.ok_or(NeedsBackup::Unproved(self.known_revision))?;
         // The watch still has to replay the revisions after the hashed one.
         self.is_proved = equal.revision >= self.known_revision;
+        Ok(())
+    }
+
+    /// The fallback if HashKV is not comparable: it changes with every compaction, and etcd does not compute it at the
+    /// compact revision. Takes the member's keys at the same revision, or `None` if that revision is compacted.
+    pub fn verify_by_state(&mut self, answer: Option<StateDigest>) -> Result<(), NeedsBackup> {
+        let equal = self.evidence.state.filter(|(_, known)| Some(*known) == answer);
+        let (revision, _) = equal.ok_or(NeedsBackup::Unproved(self.known_revision))?;
+        self.is_proved = revision >= self.known_revision;
         Ok(())
     }
 

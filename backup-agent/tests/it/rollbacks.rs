@@ -197,6 +197,26 @@ async fn a_deleted_key_stays_deleted() {
     assert_eq!(restored(&store, "3.5.1", &["--revision", &last.to_string()]).await, ["b=1", "c=1"]);
 }
 
+/// etcd can neither replay nor hash the compact revision once a write has followed it.
+#[tokio::test(flavor = "multi_thread")]
+async fn recording_resumes_from_a_backup_at_the_compact_revision() {
+    for version in ["3.4.23", "3.5.1", "3.7.4", QUORATE] {
+        let cluster = Cluster::start(version, 1).await;
+        let dir = tempfile::tempdir().expect("a temporary directory");
+        let store = Agent::with_directory(&dir.path().join("store"));
+        let take = store.clone().with("--endpoints", &cluster.endpoints());
+        let member = client(&cluster.endpoints()).await;
+        // More than one page of keys.
+        let revision = put_many(&member, "k", 210, 1).await;
+        let compact = pb::CompactionRequest { revision, physical: true };
+        member.kv().compact(compact).await.expect("compacted");
+        take.run(&["backup", "now"]).await.ok();
+        let last = put(&member, "c", "1").await;
+        let _recorder = Running::recorder(&take, "200ms");
+        store.wait_recorded(last).await;
+    }
+}
+
 /// An agent prunes only its own cluster, by its own rules. `copy` includes deltas.
 #[tokio::test(flavor = "multi_thread")]
 async fn clusters_share_a_store() {

@@ -1,0 +1,115 @@
+//! Opens the recorder's watch, and fetches the evidence that the member continues the timeline.
+
+use std::time::Duration;
+
+use quorate_client::proto::etcdserverpb::RangeRequest;
+use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
+
+use super::read_ahead::ReadAhead;
+use super::session::{Interruption, REQUEST_TIMEOUT, WATCH_TIMEOUT, broken};
+use crate::backup::linearizable_read;
+use crate::format::fingerprint::StateDigest;
+use crate::timeline::{ClusterPosition, KvHash, Recording};
+
+/// HashKV reads the member's whole database.
+const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+const PAGE_KEYS: i64 = 200;
+/// etcd walks all remaining keys for each page. With more keys than this, a full backup is cheaper.
+const STATE_KEYS_MAX: i64 = 50_000;
+
+pub(super) async fn open_watch(
+    member: &Client,
+    recording: &mut Recording,
+) -> Result<ReadAhead, Interruption> {
+    // Read the cluster's revision after the catalogue. In that order, a store that is ahead of the cluster means that
+    // the cluster has been rolled back.
+    let revision = linearizable_read(member).await.map_err(broken)?.revision;
+    let raft_index = member.maintenance().status().await.map_err(broken)?.raft_index;
+    let mut position =
+        ClusterPosition { revision, raft_index: Some(raft_index), compact_revision: 0 };
+    let mut start = recording.connect(position)?;
+    if let Some(compact_revision) = compacted_at(member, start.revision).await? {
+        position.compact_revision = compact_revision;
+        start = recording.connect(position)?;
+    }
+    // No fragments: etcd takes quadratic time to split a large response.
+    let options = WatchOptions {
+        key: vec![0].into(),
+        range_end: vec![0].into(),
+        start_revision: start.revision,
+        ..WatchOptions::default()
+    };
+    let mut watch = ReadAhead::of(member.watch().start(options));
+    let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
+    created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
+    if let Some(expected) = start.hash
+        && recording.verify_by_hash(hash_kv(member, expected.revision).await?).is_err()
+    {
+        recording.verify_by_state(state_at(member, expected.revision).await)?;
+    }
+    Ok(watch)
+}
+
+/// The member's compact revision, if it is above `revision`. The only cheap way to get it is from the error of a watch
+/// that starts at a compacted revision.
+async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
+    let key = bytes::Bytes::from_static(&[0]);
+    let request =
+        RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
+    match member.kv().range(request).await {
+        Ok(_) => return Ok(None),
+        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {}
+        Err(error) => return Err(broken(error)),
+    }
+    let mut watch =
+        member.watch().start(WatchOptions { key, start_revision: revision, ..Default::default() });
+    let rejected = async {
+        loop {
+            match watch.next().await {
+                Some(Ok(_)) => {}
+                Some(Err(ClientError::Compacted { compact_revision })) => {
+                    return Ok(Some(compact_revision));
+                }
+                Some(Err(error)) => return Err(broken(error)),
+                None => return Err(broken("the watch ended")),
+            }
+        }
+    };
+    tokio::time::timeout(WATCH_TIMEOUT, rejected).await.map_err(broken)?
+}
+
+/// `None` if the member cannot hash that revision.
+async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Interruption> {
+    let maintenance = member.with_timeout(Some(HASH_TIMEOUT)).maintenance();
+    // At the compact revision, etcd either rejects the request or answers with the hash from before the compaction. The current revision
+    // is always hashed afresh.
+    let current = maintenance.hash_kv(0).await.map_err(broken)?;
+    let answer = match current.header.is_some_and(|header| header.revision == revision) {
+        true => Some(current),
+        false => match maintenance.hash_kv(revision).await {
+            Err(error) if error.etcd() == Some(EtcdError::Compacted) => None,
+            answer => Some(answer.map_err(broken)?),
+        },
+    };
+    Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
+}
+
+/// `None` if the keys cannot be read, for example because the revision is compacted. A full backup then takes over.
+async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
+    let (mut state, mut key) = (StateDigest::default(), vec![0]);
+    loop {
+        let request = RangeRequest {
+            key: key.into(),
+            range_end: vec![0].into(),
+            revision,
+            limit: PAGE_KEYS,
+            serializable: true,
+            ..Default::default()
+        };
+        let page = member.with_timeout(Some(HASH_TIMEOUT)).kv().range(request).await;
+        let page = page.ok().filter(|page| page.count <= STATE_KEYS_MAX)?;
+        state = page.kvs.iter().map(StateDigest::of).fold(state, StateDigest::merge);
+        let Some(last) = page.kvs.last().filter(|_| page.more) else { return Some(state) };
+        key = [&last.key[..], &[0]].concat();
+    }
+}
