@@ -12,7 +12,7 @@ mod stream;
 mod survey;
 mod upload;
 
-pub use pipeline::{BackupOptions, disputed, store_import, store_snapshot, take};
+pub use pipeline::{BackupOptions, disputed, store_import, store_snapshot, take, take_witnessed};
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};
 pub use select::{Selection, rank};

@@ -26,7 +26,7 @@ use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, hash_after_com
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
-use crate::timeline::{Capture, Evidence, Placement, mark_superseded, place};
+use crate::timeline::{Capture, Evidence, Placement, Witness, mark_superseded, place};
 
 #[derive(Clone, Debug)]
 pub struct BackupOptions {
@@ -49,6 +49,16 @@ pub async fn take(
     store: &dyn SnapshotStore,
     options: &BackupOptions,
 ) -> Result<Manifest> {
+    take_witnessed(client, store, options, &Witness::default()).await
+}
+
+/// Like [`take`], in a process whose recorder may be watching the cluster.
+pub async fn take_witnessed(
+    client: &Client,
+    store: &dyn SnapshotStore,
+    options: &BackupOptions,
+    witness: &Witness,
+) -> Result<Manifest> {
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
     let included = included::pack(options, spool.path()).await?;
@@ -56,7 +66,8 @@ pub async fn take(
     // Read the catalogue before taking the snapshot. Otherwise another agent could store a newer backup in between, and
     // the cluster would appear to have gone back to an earlier revision.
     let catalogue = Catalogue::read(store).await?;
-    let context = Context { client, survey: &survey, store, catalogue: &catalogue, options };
+    let context =
+        Context { client, survey: &survey, store, catalogue: &catalogue, options, witness };
     let selection = rank(&survey.states);
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
@@ -99,6 +110,7 @@ struct Context<'a> {
     store: &'a dyn SnapshotStore,
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,
+    witness: &'a Witness,
 }
 
 impl Context<'_> {
@@ -109,7 +121,8 @@ impl Context<'_> {
         file: &Path,
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement)> {
-        let Self { client, survey, store, catalogue, options } = *self;
+        let Self { client, survey, store, catalogue, options, witness } = *self;
+        let since = tokio::time::Instant::now();
         let source = connect(client, survey, state).await.map_err(|error| AgentError::Cluster {
             what: format!("snapshot of {}: {error}", state.endpoint),
         })?;
@@ -124,13 +137,18 @@ impl Context<'_> {
         report_proof(&manifest);
 
         let previous = Capture::previous_timeline(catalogue, &manifest);
-        let evidence = match previous {
+        let mut evidence = match previous {
             Some(timeline) => {
                 Evidence::read(store, catalogue, timeline, &options.packing.keys).await
             }
             None => Evidence::default(),
         };
         let (captured_at, has_quorum) = (streamed.captured_at, confirmed.is_some());
+        if let Some(timeline) = previous.filter(|_| has_quorum)
+            && let Some(tail) = witness.watched_since(timeline, since).await
+        {
+            evidence.add_unbroken_watch(tail);
+        }
         let (catalogue, file) = (catalogue.clone(), file.to_owned());
         let previous = previous.map(str::to_owned);
         // Placement reads the whole snapshot.
@@ -228,7 +246,7 @@ async fn finish(
     if let Some(error) = last_error.filter(|_| n_good < store.n_needed()) {
         return Err(error);
     }
-    if let Some(origin) = manifest.new_timeline().filter(|_| !options.expects_new_timeline) {
+    if let Some(origin) = manifest.history_break().filter(|_| !options.expects_new_timeline) {
         tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
     }
     if let Some(last_good) = protect.first() {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::format::manifest::Manifest;
+use crate::timeline::Witness;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PendingRequests {
@@ -18,6 +19,7 @@ struct PendingRequests {
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct BackupRequests {
+    pub witness: Witness,
     open: watch::Sender<PendingRequests>,
     stored: watch::Sender<Option<Arc<Manifest>>>,
 }

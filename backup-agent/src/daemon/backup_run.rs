@@ -7,7 +7,7 @@ use super::scheduled_drill::drill_if_due;
 use super::scheduler::{Daemon, Retry, with_grace};
 use super::status_file::{DaemonState, LastBackup, Status};
 use crate::backup::included::require_complete;
-use crate::backup::{disputed, take};
+use crate::backup::{disputed, take_witnessed};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::notify::{Event, Kind, no_quorum};
@@ -55,7 +55,10 @@ impl Daemon {
         self.empty_store_guard.check(&self.store).await?;
         let manifest = match self.to_complete() {
             Some(manifest) => self.complete(manifest).await?,
-            None => take(&self.connections.client, &*self.store, &self.connections.take).await?,
+            None => {
+                let (client, options) = (&self.connections.client, &self.connections.take);
+                take_witnessed(client, &*self.store, options, &self.requests.witness).await?
+            }
         };
         if manifest.is_valid_backup() {
             self.empty_store_guard.note(&self.store, &manifest).await;

@@ -28,7 +28,8 @@ impl Daemon {
         let is_pinned = |id| loss.as_ref().is_some_and(|loss| loss.pinned.contains(id));
         let pinned = catalogue.backups.iter().filter(|backup| is_pinned(&backup.id));
         self.key_loss_pins = pinned.map(|backup| Pin::KeyLoss.object(backup)).collect();
-        let origin = catalogue.origin(timeline).filter(|origin| origin.parent.is_some());
+        let origin =
+            catalogue.origin(catalogue.series(timeline)).filter(|origin| origin.is_break());
         self.status.update_if_changed(|status| {
             status.timeline = Some(selector(timeline));
             status.timeline_changed_at = origin.map(|origin| origin.began_at);

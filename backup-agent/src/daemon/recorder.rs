@@ -77,7 +77,9 @@ impl Recorder {
                 }
                 Interruption::NeedsBackup(reason) => {
                     match reason {
-                        NeedsBackup::NoBase => {
+                        NeedsBackup::NoBase
+                        | NeedsBackup::Unproved(_)
+                        | NeedsBackup::Compacted(_) => {
                             tracing::info!(%reason, "recording needs a full backup")
                         }
                         _ => tracing::warn!(%reason, "recording needs a full backup"),

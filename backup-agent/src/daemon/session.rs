@@ -9,7 +9,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::Client;
 use tokio::sync::watch;
@@ -27,7 +27,7 @@ use crate::format::checkpoint::{Confirmed, checkpoint_object};
 use crate::format::delta::{Delta, LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::format::manifest::Manifest;
 use crate::resolve::restorable_revision;
-use crate::timeline::{Evidence, NeedsBackup, Recording, is_superseded};
+use crate::timeline::{Evidence, NeedsBackup, Recording, Watched, is_superseded};
 
 /// A delta is written early when it reaches this size.
 const DELTA_MAX_BYTES: usize = 16 << 20;
@@ -85,6 +85,7 @@ pub struct Session<'a> {
     member: Client,
     recording: Recording,
     watch: ReadAhead,
+    opened_at: Instant,
     checkpointed_at: Option<Instant>,
 }
 
@@ -102,10 +103,19 @@ impl<'a> Session<'a> {
             Some(Err(interruption)) => return interruption,
             None => return Interruption::Stopped,
         };
-        let mut session =
-            Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
+        let mut session = Self {
+            recorder,
+            state,
+            stop,
+            member,
+            recording,
+            watch,
+            opened_at: Instant::now(),
+            checkpointed_at: None,
+        };
         session.report_progress(false);
         let Err(interruption) = session.follow().await;
+        session.recorder.requests.witness.report(None);
         // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
@@ -134,10 +144,13 @@ impl<'a> Session<'a> {
             }
             self.publish().await;
             let next_round = flush_at.min(Instant::now() + CONFIRM_EVERY);
-            while let Some(Ok(received)) = stop
-                .run_until_cancelled(tokio::time::timeout_at(next_round, self.watch.next()))
-                .await
-            {
+            loop {
+                let received = tokio::select! {
+                    () = stop.cancelled() => break,
+                    () = tokio::time::sleep_until(next_round) => break,
+                    () = self.recorder.requests.witness.asked() => break,
+                    received = self.watch.next() => received,
+                };
                 self.receive(received).await?;
                 if Instant::now() >= next_round {
                     break;
@@ -171,7 +184,7 @@ impl<'a> Session<'a> {
 
     /// Reads the cluster's current revision, and then reads the watch until it has delivered that revision.
     async fn catch_up(&mut self) -> Result<(), Interruption> {
-        let at = Timestamp::now();
+        let (at, until) = (Timestamp::now(), Instant::now());
         let header = linearizable_read(&self.member).await.map_err(broken)?;
         if !self.recording.is_plausible(&format!("{:x}", header.cluster_id), header.revision) {
             return Err(broken("another cluster answers at this endpoint"));
@@ -182,7 +195,15 @@ impl<'a> Session<'a> {
                 |_| broken(format!("the watch has not delivered revision {}", header.revision));
             self.receive(received.map_err(stalled)?).await?;
         }
+        // On an idle cluster the loop above reads nothing, and would miss that the watch has ended.
+        if let Some(received) = self.watch.next().now_or_never() {
+            self.receive(received).await?;
+        }
         self.recording.confirm(Confirmed { revision: header.revision, at });
+        let (timeline, tail) =
+            (self.recording.timeline().to_owned(), self.recording.tail().clone());
+        let watched = Watched { timeline, since: self.opened_at, until, tail };
+        self.recorder.requests.witness.report(Some(watched));
         Ok(())
     }
 
@@ -197,7 +218,7 @@ impl<'a> Session<'a> {
         }
         self.recording.receive(message.events, at)?;
         if self.recording.take_key_loss() {
-            tracing::warn!("most keys have been deleted: requesting a full backup");
+            tracing::info!("many keys have been deleted: requesting a full backup");
             self.recorder.requests.request_fresh();
         }
         if self.recording.pending_bytes() >= DELTA_MAX_BYTES {
@@ -217,7 +238,7 @@ impl<'a> Session<'a> {
             return Err(Interruption::Outdated);
         }
         self.state.backups.mark_unchanged();
-        self.recording.count_keys_from(backup.snapshot.total_keys);
+        self.recording.count_keys_from(&backup);
         Ok(())
     }
 

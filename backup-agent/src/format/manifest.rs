@@ -249,6 +249,16 @@ impl Manifest {
         (origin.began_at == self.captured_at() && origin.parent.is_some()).then_some(origin)
     }
 
+    /// Like [`Manifest::new_timeline`], but only with evidence that the cluster was restored, wiped or replaced.
+    pub fn history_break(&self) -> Option<&Origin> {
+        self.new_timeline().filter(|origin| origin.is_break())
+    }
+
+    /// The number of keys without a lease. Older releases did not record it.
+    pub fn permanent_keys(&self) -> Option<u64> {
+        Some(self.lineage.as_ref()?.state?.permanent_keys)
+    }
+
     /// The members that disagree with the majority. Empty if there is no majority.
     pub fn contradicting(&self) -> impl Iterator<Item = &HashAnswer> {
         let is_known = self.proof.verdict == Verdict::Confirmed;

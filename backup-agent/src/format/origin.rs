@@ -25,7 +25,7 @@ pub struct Lineage {
     /// Absent if an older release took the backup.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub state: Option<StateDigest>,
-    /// The previous backup's key count, if this one has less than half of it.
+    /// The previous backup's key count, if this one shows a key loss.
     pub keys_before_loss: Option<u64>,
 }
 
@@ -56,12 +56,18 @@ pub enum Cause {
     Unproved,
 }
 
+impl Origin {
+    pub fn is_break(&self) -> bool {
+        matches!(self.cause, Cause::NewCluster | Cause::Diverged)
+    }
+}
+
 impl fmt::Display for Origin {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parent = self.parent.as_deref().map(selector).unwrap_or_default();
         match (self.cause, self.fork_revision) {
             (Cause::FirstBackup, _) => write!(f, "first backup"),
-            (Cause::Unproved, _) => write!(f, "follows {parent}, continuity not proved"),
+            (Cause::Unproved, _) => write!(f, "follows {parent}, no sign of a rollback"),
             (Cause::NewCluster, _) => write!(f, "new cluster after {parent}"),
             (Cause::Diverged, Some(fork)) => {
                 write!(f, "forked from {parent} at or after revision {fork}")

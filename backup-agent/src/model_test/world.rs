@@ -238,10 +238,18 @@ impl World {
             (id.as_str().len() as u64, data.state.keys.len() as u64);
         facts.hash_kv = data.hash_kv(data.revision())?;
         let previous = Capture::previous_timeline(&catalogue, &manifest);
-        let evidence = match previous {
+        let mut evidence = match previous {
             Some(name) => Evidence::read(&self.store, &catalogue, name, &Keys::default()).await,
             None => Evidence::default(),
         };
+        if let Agent { session: Some(session), is_paused: false, .. } = &self.agents[agent]
+            && has_quorum
+            && session.link != Link::Broken
+            && previous == Some(session.recording.timeline())
+            && session.recording.has_reached(data.revision())
+        {
+            evidence.add_unbroken_watch(session.recording.tail().clone());
+        }
         let capture = Capture { manifest: &manifest, history: data, captured_at, has_quorum };
         let placement = place(&catalogue, previous.zip(Some(&evidence)), &capture)?;
         for backup in placement.apply_to(&mut manifest) {

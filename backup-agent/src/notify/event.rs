@@ -89,7 +89,7 @@ impl Event {
 
     /// What a stored backup has revealed about the cluster.
     pub fn findings(backup: &Manifest) -> Vec<Self> {
-        let timeline = backup.new_timeline().map(|origin| {
+        let timeline = backup.history_break().map(|origin| {
             Self::new(Kind::NewTimeline, format!("{}: {origin}", selector(&backup.cluster_id)))
         });
         let loss = backup.lineage.as_ref().and_then(|it| it.keys_before_loss).map(|before| {

@@ -32,6 +32,8 @@ pub struct Evidence {
     raft_position: Option<(i64, u64)>,
     /// An agent records this timeline, so deltas beyond `tip` may still arrive.
     is_recorded: bool,
+    /// The newest fingerprints of a watch that followed this timeline while the snapshot was taken.
+    pub(super) watched: Option<Tail>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,9 +53,10 @@ pub struct Overlap {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Continuity {
-    Proved,
-    Unproved,
-    Diverged,
+    Continued,
+    /// Compaction has removed the evidence, which is normal in a healthy cluster.
+    Unknown,
+    Broken,
     /// The snapshot is older than the timeline's end, and may come from a member that was cut off.
     Stale,
 }
@@ -110,6 +113,17 @@ impl Evidence {
             }
         }
         evidence
+    }
+
+    /// Leaves `tip` unchanged, because the watch may be ahead of the snapshot.
+    pub fn add_unbroken_watch(&mut self, tail: Tail) {
+        self.complete.extend(tail.as_slice());
+        self.watched = Some(tail);
+    }
+
+    /// Whether a delta could lead from this timeline to a snapshot with this compact revision, now or later.
+    pub(super) fn can_join(&self, compact_revision: i64) -> bool {
+        self.is_recorded || compact_revision < self.tip
     }
 
     fn add(&mut self, fingerprints: &[Fingerprint]) {
@@ -182,6 +196,21 @@ impl Evidence {
         Ok(overlap)
     }
 
+    /// Refines an overlap by comparing the live keys at the newest backup's revision, if fingerprints are too few.
+    pub(super) fn compare_state(&self, history: &dyn History, overlap: Overlap) -> Result<Overlap> {
+        let compacted = history.compact_revision();
+        let is_needed = !overlap.is_contradicted && lacks_tail(compacted, self.tip);
+        let readable = compacted..=history.revision();
+        let Some((at, known)) = self.state.filter(|(at, _)| is_needed && readable.contains(at))
+        else {
+            return Ok(overlap);
+        };
+        Ok(match history.state_at(at)? == known {
+            true => Overlap { shared: overlap.shared.max(Some(at)), ..overlap },
+            false => Overlap { shared: None, is_contradicted: true },
+        })
+    }
+
     /// Decides whether the snapshot continues the timeline. `has_quorum` means that the snapshot is known to hold every
     /// committed change, so a low revision cannot be explained by a lagging member.
     pub fn evaluate(
@@ -192,10 +221,10 @@ impl Evidence {
     ) -> Continuity {
         let revision = history.revision();
         if overlap.is_contradicted || self.is_log_restarted(revision, history.raft_index()) {
-            return Continuity::Diverged;
+            return Continuity::Broken;
         }
         if revision < self.tip {
-            return if has_quorum { Continuity::Diverged } else { Continuity::Stale };
+            return if has_quorum { Continuity::Broken } else { Continuity::Stale };
         }
         // Revision 1 is the empty store, which all histories share.
         let has_tip = self.tip <= 1 || overlap.shared == Some(self.tip);
@@ -206,13 +235,14 @@ impl Evidence {
         let has_ancestor = compacted >= self.tip && overlap.shared.is_some();
         // Two histories may differ only in revisions that a recent compaction erased, and deltas would then mix them.
         // That includes deltas that a paused agent has yet to upload. So a timeline with deltas needs either a complete
-        // tail of fingerprints or an equal HashKV.
+        // tail of fingerprints or an equal hash.
         let joint = if compacted > self.tip { revision } else { self.tip };
-        let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted);
+        let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
+            || self.state.is_some_and(|(at, _)| at >= compacted);
         let is_weak = self.is_recorded && lacks_tail(compacted, joint) && !is_hashed;
-        match (has_tip || has_ancestor) && !is_weak {
-            true => Continuity::Proved,
-            false => Continuity::Unproved,
+        match self.watched.is_some() || ((has_tip || has_ancestor) && !is_weak) {
+            true => Continuity::Continued,
+            false => Continuity::Unknown,
         }
     }
 }

@@ -3,8 +3,8 @@
 //! A cluster id and a revision do not identify a state. `etcdutl snapshot restore` and wiped data directories both keep the id and
 //! reuse revisions. So every backup and delta belongs to a timeline, and two rules keep histories apart:
 //!
-//! - A backup continues the current timeline only if its content proves that it has the same history. Otherwise it
-//!   starts the next one (`placement`).
+//! - A backup continues the current timeline if its content or an unbroken watch (`witness`) proves that it has the
+//!   same history. It starts the next one after a break, or if deltas might otherwise join two histories (`placement`).
 //! - The recorder never starts a timeline. It appends deltas only after the cluster has replayed the last recorded revisions, and
 //!   asks for a full backup if the cluster cannot replay them (`recording`).
 //!
@@ -14,6 +14,7 @@ mod evidence;
 mod placement;
 mod recording;
 mod superseded;
+mod witness;
 
 pub use evidence::{Continuity, Evidence, KvHash, Overlap};
 pub use placement::{
@@ -21,3 +22,4 @@ pub use placement::{
 };
 pub use recording::{ClusterPosition, NeedsBackup, Recording, WatchStart};
 pub use superseded::{is_superseded, mark_superseded};
+pub use witness::{Watched, Witness};

@@ -110,7 +110,7 @@ pub fn place(
     if !manifest.is_valid_backup() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
     }
-    let mut overlap = evidence.overlap(history)?;
+    let mut overlap = evidence.compare_state(history, evidence.overlap(history)?)?;
     if evidence.contradicts_key_count(history.revision(), manifest.snapshot.total_keys)
         && !overlap.is_contradicted
     {
@@ -123,9 +123,9 @@ pub fn place(
     };
     let mut placement = match evidence.evaluate(history, overlap, has_quorum) {
         _ if !is_same_cluster => start(cluster_id, Cause::NewCluster, None)?,
-        Continuity::Proved => capture.within(catalogue, previous)?,
-        Continuity::Diverged => start(next(previous), Cause::Diverged, None)?,
-        Continuity::Unproved => {
+        Continuity::Continued => capture.within(catalogue, previous)?,
+        Continuity::Broken => start(next(previous), Cause::Diverged, None)?,
+        Continuity::Unknown => {
             start(next(previous), Cause::Unproved, Some(catalogue.series(previous)))?
         }
         Continuity::Stale => {
@@ -140,6 +140,18 @@ pub fn place(
         }
     };
     protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
+    let Placement { timeline, lineage, protect } = &mut placement;
+    // An unknown boundary exists only to keep deltas apart. With a key loss, though, the cluster may have been wiped.
+    let is_unknown = lineage.origin.as_ref().is_some_and(|it| it.cause == Cause::Unproved);
+    if is_unknown && protect.is_empty() && !evidence.can_join(history.compact_revision()) {
+        (*timeline, lineage.origin) = (previous.to_owned(), catalogue.origin(previous).cloned());
+    }
+    // The watch supplies the fingerprints that compaction removed, so that a restore can still reject a foreign delta.
+    if let Some(watched) = evidence.watched.as_ref().filter(|_| timeline.as_str() == previous) {
+        let erased =
+            watched.as_slice().iter().filter(|it| it.revision <= history.compact_revision());
+        lineage.tail = erased.chain(lineage.tail.as_slice()).copied().collect();
+    }
     Ok(placement)
 }
 
@@ -154,13 +166,17 @@ fn protect_from_key_loss(
     let Some(newest) = backups.first() else { return };
     let before = newest.snapshot.total_keys;
     let origin = placement.lineage.origin.as_ref().filter(|_| placement.timeline != previous);
-    let is_unrelated =
-        origin.is_some_and(|it| it.cause != Cause::Unproved && it.fork_revision.is_none());
+    let is_unrelated = origin.is_some_and(|it| it.is_break() && it.fork_revision.is_none());
     // A cluster that restarted with empty data has lost its keys, however many new keys it has by now. Detecting this
     // requires the previous backup's fingerprints, which older releases did not store.
     let is_restored = catalogue.notes(previous).successors.contains(&placement.timeline);
     let is_replaced = newest.lineage.is_some() && !is_restored && before > 0;
-    if has_lost_most_keys(before, n_keys) || (is_unrelated && (is_replaced || n_keys * 2 < before))
+    // Leased keys are meant to disappear.
+    let permanent =
+        newest.permanent_keys().zip(placement.lineage.state.map(|it| it.permanent_keys));
+    let (counted_before, counted_now) = permanent.unwrap_or((before, n_keys));
+    if has_lost_most_keys(counted_before, counted_now)
+        || (is_unrelated && (is_replaced || n_keys * 2 < before))
     {
         placement.lineage.keys_before_loss = Some(before);
         placement.protect = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();

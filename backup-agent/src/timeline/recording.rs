@@ -15,6 +15,7 @@ use crate::catalogue::Catalogue;
 use crate::format::checkpoint::{Checkpoint, Confirmed};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
+use crate::format::manifest::Manifest;
 use crate::resolve::{Target, resolve};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
@@ -82,6 +83,7 @@ pub struct Recording {
     /// Becomes `confirmed` once `pending` is stored.
     received: Option<Confirmed>,
     auth_revision_at_backup: Option<u64>,
+    /// Excludes leased keys, while `keys_now` includes them: a deletion event does not say whether the key had a lease.
     keys_at_backup: u64,
     keys_now: u64,
 }
@@ -112,13 +114,18 @@ impl Recording {
             inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
             received: None,
             auth_revision_at_backup: plan.base.lineage.as_ref().and_then(|it| it.auth_revision),
-            keys_at_backup: plan.base.snapshot.total_keys,
+            keys_at_backup: plan.base.permanent_keys().unwrap_or(plan.base.snapshot.total_keys),
             keys_now: plan.base.snapshot.total_keys,
         })
     }
 
     pub fn timeline(&self) -> &str {
         &self.timeline
+    }
+
+    /// The newest fingerprints, including those of changes that are not stored yet.
+    pub fn tail(&self) -> &Tail {
+        &self.tail
     }
 
     pub fn stored_revision(&self) -> i64 {
@@ -285,8 +292,9 @@ impl Recording {
     }
 
     /// Restarts the key count from a new backup. The count is an estimate, and only decides when to take the next backup.
-    pub fn count_keys_from(&mut self, n_keys: u64) {
-        (self.keys_at_backup, self.keys_now) = (n_keys, n_keys);
+    pub fn count_keys_from(&mut self, backup: &Manifest) {
+        self.keys_now = backup.snapshot.total_keys;
+        self.keys_at_backup = backup.permanent_keys().unwrap_or(self.keys_now);
     }
 
     /// Returns true if most keys have disappeared since the last backup. Each such loss is reported only once.
