@@ -231,6 +231,13 @@ impl Catalogue {
         self.origin(timeline).map_or(timeline, |origin| &origin.series)
     }
 
+    /// This timeline and those before it, back to the last known break. Newest first.
+    pub fn unbroken_timelines(&self, timeline: &str) -> Vec<&str> {
+        let numbers = number(self.series(timeline))..=number(timeline);
+        let all = self.timelines_of(cluster_of(timeline)).into_iter().rev();
+        all.filter(|it| numbers.contains(&number(it))).collect()
+    }
+
     /// The highest revision of any backup or delta in the timeline, including unusable ones.
     pub fn tip(&self, timeline: &str) -> i64 {
         self.timelines.get(timeline).map_or(0, |timeline| timeline.tip)

@@ -96,7 +96,11 @@ pub fn resolve(
             if is_imported(timeline) {
                 return Err(Refusal::ImportsUnordered);
             }
-            at_revision(catalogue, timeline, *revision)
+            let may_look_back = !names_a_timeline(scope) && *revision < catalogue.tip(timeline);
+            let candidates = catalogue.unbroken_timelines(timeline).into_iter();
+            candidates
+                .filter(|it| may_look_back || *it == timeline)
+                .find_map(|it| at_revision(catalogue, it, *revision))
                 .ok_or_else(|| no_revision(catalogue, timeline, *revision))
         }
         Target::Time(time) => at_time(catalogue, scope, *time),

@@ -66,12 +66,9 @@ impl SecondPoint {
                 Point { from_backup, ..Point::default() }
             }
             Self { to_file: from_file @ Some(_), .. } => Point { from_file, ..Point::default() },
-            Self { to_revision: revision @ Some(_), .. } => Point {
-                revision,
-                time: None,
-                cluster_id: opened.facts.timeline.clone(),
-                ..first.clone()
-            },
+            Self { to_revision: revision @ Some(_), .. } => {
+                Point { revision, time: None, cluster_id: opened.scope.clone(), ..first.clone() }
+            }
             _ => Point { live: true, ..Point::default() },
         }
     }

@@ -6,7 +6,7 @@ use std::path::Path;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use quorate_cluster::text::printable;
-use quorate_keyspace::history::{self, Event, History, Options};
+use quorate_keyspace::history::{self, Event, Options};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
 
@@ -44,6 +44,19 @@ pub struct HistoryCommand {
     source: SourceFlags,
 }
 
+/// The changes in one or more restore windows. Each window is read on top of its own backup.
+#[derive(Default)]
+struct Listing {
+    /// Oldest first, each with the command that undoes it.
+    events: Vec<(Event, String)>,
+    omitted: u64,
+    starts_after: i64,
+    /// The first and last revision of each gap between two windows, newest first.
+    gaps: Vec<(i64, i64)>,
+    last_late: Option<i64>,
+    namespace_note: Option<String>,
+}
+
 impl HistoryCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let (selection, point) = (self.keys.selection()?, &self.source.point);
@@ -56,49 +69,92 @@ impl HistoryCommand {
         };
         let reach = Reach { since: Some(since), until: None };
         let source = self.source.open(point, &selection, reach).await?;
+        let mut listing = Listing::default();
+        self.read(&source, &selection, &mut listing).await?;
+        let mut earlier = source.earlier.clone();
+        while let Some(point) = earlier {
+            let older = match self.source.open(&point, &selection, reach).await {
+                Ok(older) => older,
+                Err(error) => {
+                    tracing::warn!(%error, "cannot read earlier changes");
+                    break;
+                }
+            };
+            self.read(&older, &selection, &mut listing).await?;
+            earlier = older.earlier;
+        }
+        let (namespace, notes) = (self.keys.namespace.namespace(), notes(&listing, &source));
+        if output == Output::Json {
+            let events = listing.events.iter().map(|(event, undo)| event_json(event, undo.clone()));
+            print::json(&json!({
+                "source": source.facts,
+                "complete_after_revision": listing.gaps.first().map_or(listing.starts_after, |gap| gap.1),
+                "omitted": listing.omitted,
+                "events": Value::from_iter(events),
+                "notes": notes,
+            }));
+            return Ok(());
+        }
+        match listing.events.is_empty() {
+            true => println!("No changes were found."),
+            false => println!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"),
+        }
+        // All events of a namespace's deletion have the same command.
+        for events in listing.events.chunk_by(|a, b| a.1 == b.1) {
+            events
+                .iter()
+                .for_each(|(event, _)| println!("{}", event_line(event, namespace.as_ref())));
+            println!("    undo: {}", events[0].1);
+        }
+        println!("\n{}", notes.join("\n"));
+        Ok(())
+    }
+
+    /// Adds the changes in `source`, which precede those that are already listed.
+    async fn read(
+        &self,
+        source: &Source,
+        selection: &Selection,
+        listing: &mut Listing,
+    ) -> Result<()> {
+        // Where two windows overlap, the earlier one also knows the times.
+        let overlap_end = source.earlier.as_ref().and_then(|it| it.revision).unwrap_or(0);
         let options = Options {
-            after: self.since.map_or(0, |since| source.last_revision_before(since)),
+            after: self
+                .since
+                .map_or(0, |since| source.last_revision_before(since))
+                .max(overlap_end),
             limit: self.limit,
             only_deletions: self.deletions,
             groups_revisions: !self.by_revision,
             times: source.times.clone(),
         };
         let progress = display::progress("reading changes");
-        let history = history::read(&source.view, &selection, options, &progress).await?;
+        let history = history::read(&source.view, selection, options, &progress).await?;
         drop(progress);
-        let (namespace, mut notes) = (self.keys.namespace.namespace(), notes(&history, &source));
-        let deletions = match &namespace {
-            Some(namespace) => {
-                let found = deletions(&source.view, namespace, source.encryption.clone()).await?;
-                let (key, progress) =
-                    (Selection::key(namespace.key()), display::progress("reading keys"));
-                let exists = !source.view.entries(&key, &progress).await?.is_empty();
-                notes.splice(..0, self.namespace_note(found.last(), exists, &source));
-                found
-            }
-            None => Vec::new(),
-        };
-        let undo = |event: &Event| self.undo_command(event, &deletions, &source);
-        if output == Output::Json {
-            print::json(&json!({
-                "source": source.facts,
-                "complete_after_revision": history.complete_after,
-                "omitted": history.omitted,
-                "events": Value::from_iter(history.events.iter().map(|it| event_json(it, undo(it)))),
-                "notes": notes,
-            }));
-            return Ok(());
+        let mut deleted = Vec::new();
+        if let Some(namespace) = &self.keys.namespace.namespace() {
+            deleted = deletions(&source.view, namespace, source.encryption.clone()).await?;
+            let (key, progress) =
+                (Selection::key(namespace.key()), display::progress("reading keys"));
+            let exists = !source.view.entries(&key, &progress).await?.is_empty();
+            let newer = listing.namespace_note.take();
+            listing.namespace_note =
+                newer.or_else(|| self.namespace_note(deleted.last(), exists, source));
         }
-        match history.events.is_empty() {
-            true => println!("No changes were found."),
-            false => println!("{:<20}  {:<15}  {:<7}  KEY", "TIME", "REVISION", "CHANGE"),
+        if source.view.revision() < listing.starts_after {
+            listing.gaps.push((source.view.revision() + 1, listing.starts_after));
         }
-        // All events of a namespace's deletion have the same command.
-        for events in history.events.chunk_by(|a, b| undo(a) == undo(b)) {
-            events.iter().for_each(|event| println!("{}", event_line(event, namespace.as_ref())));
-            println!("    undo: {}", undo(&events[0]));
-        }
-        println!("\n{}", notes.join("\n"));
+        listing.starts_after = history.complete_after.max(overlap_end);
+        let n_excess = (history.events.len() + listing.events.len()).saturating_sub(self.limit);
+        listing.omitted += history.omitted + n_excess as u64;
+        let events = history.events.iter().skip(n_excess);
+        let revisions = events.clone().map(|event| event.first_revision);
+        let last_late = revisions.filter(|at| source.late_revisions.contains(at)).max();
+        listing.last_late = listing.last_late.max(last_late);
+        listing
+            .events
+            .splice(..0, events.map(|it| (it.clone(), self.undo_command(it, &deleted, source))));
         Ok(())
     }
 
@@ -238,22 +294,30 @@ fn event_json(event: &Event, undo: String) -> Value {
 }
 
 /// Which parts of the past the list does not cover, and how to see them.
-fn notes(history: &History, source: &Source) -> Vec<String> {
-    let mut notes = Vec::new();
+fn notes(history: &Listing, source: &Source) -> Vec<String> {
+    let mut notes = Vec::from_iter(history.namespace_note.clone());
     if history.omitted > 0 {
         notes.push(format!(
             "{} older events are not shown. Raise --limit to see them.",
             history.omitted
         ));
     }
-    let (after, is_store) = (history.complete_after, source.facts.backup.is_some());
+    let (after, is_store) = (history.starts_after, source.facts.backup.is_some());
     if after > 1 {
         notes.push(match is_store {
             true => format!("Changes up to revision {after} are not shown. If the timeline has older backups and deltas, an earlier --since reads them."),
             false => format!("Changes up to revision {after} are not shown, because they have been compacted."),
         });
     }
-    if history.events.iter().any(|event| event.time_ms.is_none()) {
+    if !history.gaps.is_empty() {
+        let gaps: Vec<_> =
+            history.gaps.iter().rev().map(|(from, to)| format!("{from}-{to}")).collect();
+        notes.push(format!(
+            "Revisions {} are not shown, because they were not recorded.",
+            gaps.join(", ")
+        ));
+    }
+    if history.events.iter().any(|(event, _)| event.time_ms.is_none()) {
         notes.push("etcd stores no times. They are known only for changes that the agent recorded in deltas.".into());
     }
     if let Some(previous) = &source.previous_timeline {
@@ -261,8 +325,7 @@ fn notes(history: &History, source: &Source) -> Vec<String> {
             "Earlier changes are in another timeline: add --cluster-id {previous}. Changes between the two timelines were not recorded. `diff` with that flag shows what has been deleted since that timeline's last revision."
         ));
     }
-    let revisions = history.events.iter().map(|event| event.first_revision);
-    if let Some(last) = revisions.filter(|at| source.late_revisions.contains(at)).max() {
+    if let Some(last) = history.last_late {
         notes.push(format!(
             "Some changes up to revision {last} happened before the agent connected, and are dated too late."
         ));

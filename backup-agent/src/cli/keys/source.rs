@@ -17,8 +17,9 @@ use crate::cli::print;
 use crate::cli::selection::parse_time;
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
+use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
-use crate::resolve::{Request, Target, find_backup, open_view, resolve};
+use crate::resolve::{Request, Target, find_backup, open_view, resolve, windows};
 use crate::snapshot::blocking;
 use crate::system::progress::Progress;
 use crate::system::spool::Spool;
@@ -86,7 +87,11 @@ pub struct Source {
     pub base: Option<(i64, Timestamp)>,
     pub times: BTreeMap<i64, i64>,
     pub late_revisions: BTreeSet<i64>,
-    /// The timeline before the one that was read, as `--cluster-id` takes it.
+    /// The `--cluster-id` that selects other revisions of the same history.
+    pub scope: Option<String>,
+    /// The end of the previous restore window, if [`Reach::since`] reaches it and no break lies in between.
+    pub earlier: Option<Point>,
+    /// The newest earlier timeline that has to be named with `--cluster-id`.
     pub previous_timeline: Option<String>,
     pub encryption: EncryptionConfig,
     _spool: Option<Spool>,
@@ -207,7 +212,14 @@ impl SourceFlags {
             }
         }
         let related = catalogue.related_timelines(timeline).into_iter();
-        let previous_timeline = related.take_while(|it| *it != timeline).last().map(selector);
+        let unbroken = catalogue.unbroken_timelines(timeline);
+        let previous_timeline =
+            related.take_while(|it| !unbroken.contains(it)).last().map(selector);
+        let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
+        let spans_timelines = catalogue.series(current) != current
+            && catalogue.series(current) == catalogue.series(timeline)
+            && catalogue.key_loss(current).is_none()
+            && point.cluster_id != Some(selector(timeline));
         let facts = Facts {
             revision: viewed.view.revision(),
             timeline: Some(selector(&viewed.base.cluster_id)),
@@ -222,6 +234,12 @@ impl SourceFlags {
             base: Some((viewed.base.snapshot.revision, viewed.base.captured_at())),
             times: viewed.times,
             late_revisions: viewed.late_revisions,
+            scope: Some(if spans_timelines {
+                cluster_of(timeline).to_owned()
+            } else {
+                selector(timeline)
+            }),
+            earlier: reach.since.and_then(|since| earlier_window(&catalogue, &viewed.base, since)),
             previous_timeline,
             ..Source::new(View::File(viewed.view), Some(spool))
         })
@@ -258,6 +276,8 @@ impl Source {
             base: None,
             times: BTreeMap::new(),
             late_revisions: BTreeSet::new(),
+            scope: None,
+            earlier: None,
             previous_timeline: None,
             encryption: EncryptionConfig::default(),
             _spool: spool,
@@ -273,6 +293,19 @@ impl Source {
         let older = self.times.iter().take_while(|(_, at)| **at < time.as_millisecond());
         older.last().map_or(base, |(revision, _)| *revision)
     }
+}
+
+fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> Option<Point> {
+    let (timeline, revision) = (&base.cluster_id, base.snapshot.revision);
+    let timelines = catalogue.unbroken_timelines(timeline).into_iter();
+    let window = timelines.flat_map(|it| windows(catalogue, it).into_iter().rev()).find(|it| {
+        it.has_deltas && it.from < revision && (it.to < revision || it.cluster_id != *timeline)
+    })?;
+    (base.captured_at() > since && window.until >= since).then(|| Point {
+        revision: Some(window.to.min(revision)),
+        cluster_id: Some(selector(&window.cluster_id)),
+        ..Point::default()
+    })
 }
 
 /// A plain snapshot is read in place. Any other file is unpacked into `scratch` first.
