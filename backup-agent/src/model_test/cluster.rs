@@ -16,6 +16,8 @@ use crate::snapshot::History;
 
 /// A new Raft log starts with the membership and an election.
 pub const FIRST_RAFT_INDEX: u64 = 4;
+/// Keys from this one on have a lease.
+pub const FIRST_LEASED_KEY: u8 = 200;
 
 #[derive(Clone, Debug)]
 pub struct Data {
@@ -42,6 +44,7 @@ impl Data {
                     let [created, _, version] = old.unwrap_or([mod_revision, 0, 0]);
                     (kv.create_revision, kv.version) = (created, version + 1);
                     kv.value = vec![*value].into();
+                    kv.lease = i64::from(*key >= FIRST_LEASED_KEY);
                     EventType::Put
                 }
                 None if old.is_some() => EventType::Delete,

@@ -7,6 +7,7 @@
 
 mod cluster;
 mod oracle;
+mod quiet_month;
 mod recorder;
 mod restore;
 mod script;

@@ -389,14 +389,24 @@ impl Oracle {
     }
 
     fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
-        let has_filled = |it: &Promise| self.state(it.position).keys.len() >= 10;
-        // Two eras look unrelated only if one started empty, or if compaction has erased the revisions that they share.
-        let may_look_unrelated = self.eras.len() > 1
-            && (self.eras.iter().skip(1).any(|era| era.forked_at == 1)
-                || self.eras.iter().any(|era| era.compact_revision > 0));
+        let mut backups = self.promises.iter().filter(|it| it.backup.is_some());
         error.contains("lost most of its keys")
             && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
-            && (may_look_unrelated || self.promises.iter().any(has_filled))
+            && backups.any(|backup| self.may_look_lost(backup.position))
+    }
+
+    /// Whether the cluster later had fewer than half of this state's keys, or a history that may look unrelated to it.
+    fn may_look_lost(&self, position: Position) -> bool {
+        let (own, n_keys) = (&self.eras[position.0], self.state(position).keys.len());
+        self.eras.iter().enumerate().skip(position.0).any(|(index, era)| {
+            let from = if index == position.0 { position.1 } else { era.forked_at };
+            let mut later = era.states.iter().skip(from as usize - 1);
+            let has_shrunk = n_keys >= 10 && later.any(|(it, _)| it.keys.len() * 2 < n_keys);
+            let first_write = |era: &Era| era.states.get(1).map(|(state, _)| state.clone());
+            let is_unrelated = era.forked_at == 1 || first_write(era) != first_write(own);
+            let is_erased = era.compact_revision.max(own.compact_revision) > 0;
+            has_shrunk || (index > position.0 && n_keys > 0 && (is_unrelated || is_erased))
+        })
     }
 
     fn evaluate_state(

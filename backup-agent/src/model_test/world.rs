@@ -16,6 +16,7 @@ use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::format::manifest::tests::sample;
 use crate::format::pin::Pin;
+use crate::notify::Event;
 use crate::policy::RetentionPolicy;
 use crate::retention::delta_merge::merge_deltas;
 use crate::retention::prune::{PrunePlan, plan_prune, prune};
@@ -35,6 +36,7 @@ pub struct World {
     pub agents: [Agent; N_AGENTS],
     /// The content of each backup. Its object in the store holds only the ID.
     pub snapshots: BTreeMap<BackupId, Data>,
+    pub n_notifications: usize,
     /// The data of a member that is cut off.
     cut_off: Option<Data>,
     saved: Vec<Data>,
@@ -49,7 +51,7 @@ pub struct PlannedPrune {
 }
 
 impl World {
-    fn new(script: &Script) -> Self {
+    pub fn new(script: &Script) -> Self {
         let now = "2026-06-01T00:00:00Z".parse().expect("a time");
         let (keep_last, age) = (script.keep_last, script.keep_deltas_seconds);
         let keep_deltas = Some(SignedDuration::from_secs(age));
@@ -60,6 +62,7 @@ impl World {
             cluster_id: ORIGINAL_CLUSTER.to_owned(),
             agents: Default::default(),
             snapshots: BTreeMap::new(),
+            n_notifications: 0,
             cut_off: None,
             saved: Vec::new(),
             policy: RetentionPolicy { keep_last, keep_deltas, ..RetentionPolicy::default() },
@@ -68,7 +71,7 @@ impl World {
         }
     }
 
-    async fn run(&mut self, op: &Op) -> Verdict {
+    pub async fn run(&mut self, op: &Op) -> Verdict {
         self.now += SignedDuration::from_secs(1);
         self.store.contents().now = self.now;
         match *op {
@@ -220,6 +223,7 @@ impl World {
         };
         let (id, timeline) = (manifest.id.as_str(), &manifest.cluster_id);
         self.oracle.backed_up(id, timeline, &data.state, manifest.captured_at())?;
+        self.n_notifications += Event::findings(&manifest).len();
         self.snapshots.insert(manifest.id, data);
         Ok(())
     }

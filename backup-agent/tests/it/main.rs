@@ -22,6 +22,7 @@ mod point_in_time;
 mod point_in_time_after_failure;
 mod point_in_time_edge_cases;
 mod progress;
+mod quiet;
 mod recover;
 mod recover_edge_cases;
 mod recover_obstacles;

@@ -1,0 +1,100 @@
+//! A month in the life of a healthy cluster must raise no alarm, and must not grow the store.
+
+use rand::rngs::StdRng;
+use rand::{Rng, SeedableRng};
+
+use super::cluster::FIRST_LEASED_KEY;
+use super::oracle::Verdict;
+use super::script::{N_AGENTS, Op, Script, Txn, seeds};
+use super::world::World;
+use crate::resolve::{Target, resolve, restorable_revision, windows};
+use crate::snapshot::History;
+
+const DAY: i64 = 24 * 3600;
+const STEPS_PER_DAY: i64 = 3;
+
+fn writes(rng: &mut StdRng, workload: u64) -> Vec<Txn> {
+    let value = Some(rng.random::<u8>());
+    match workload {
+        0 => Vec::new(),
+        1 => (0..rng.random_range(0..3))
+            .map(|key| vec![(key, value.filter(|it| *it > 50))])
+            .collect(),
+        // No row outlives two compactions.
+        2 => (0..18).map(|n| vec![(n % 12, value)]).collect(),
+        _ => vec![(0..20).map(|n| (FIRST_LEASED_KEY + n, value.filter(|it| *it > 127))).collect()],
+    }
+}
+
+/// Returns the script, and whether the recorder ever reconnects. Any 48 consecutive seeds cover every combination.
+fn month(seed: u64) -> (Script, bool) {
+    let mut rng = StdRng::seed_from_u64(seed);
+    let (workload, compaction) = (seed % 4, seed / 4 % 4);
+    let (has_deltas, reconnects) = (!seed.is_multiple_of(3), seed % 3 > 1);
+    let (mut ops, mut agent) =
+        (vec![Op::Write((0..12).map(|key| vec![(key, Some(0))]).collect())], 0);
+    for step in 1..=30 * STEPS_PER_DAY {
+        ops.extend(has_deltas.then_some(Op::Record { agent }));
+        ops.push(Op::Wait { seconds: DAY / STEPS_PER_DAY });
+        match rng.random_range(0..16) {
+            // To the recorder, a member's restart, upgrade or defragmentation is a lost connection.
+            0 if reconnects => ops.push(Op::Stop { agent }),
+            1 if reconnects => {
+                ops.push(Op::Kill { agent, after_checkpoint: rng.random() });
+                agent = (agent + 1) % N_AGENTS;
+            }
+            // Elections and lease grants.
+            2 => ops.push(Op::RaftEntries(rng.random_range(1..50))),
+            3 => ops.extend([Op::Outage { after: rng.random_range(0..2) }, Op::Backup { agent }]),
+            _ => {}
+        }
+        let txns = writes(&mut rng, workload);
+        // Never, periodic, by revision count, and up to the current revision.
+        let keep = [None, Some(txns.len() as i64), Some(5), Some(0)][compaction as usize];
+        ops.push(Op::Write(txns));
+        ops.extend(keep.map(|keep| Op::Compact { keep }));
+        ops.extend((has_deltas && rng.random()).then_some(Op::Record { agent }));
+        ops.push(Op::Heal);
+        if step % STEPS_PER_DAY == 0 {
+            ops.extend([Op::Backup { agent }, Op::Prune]);
+        }
+    }
+    ops.push(Op::Restore { seed });
+    (
+        Script { seed, keep_last: rng.random_range(1..=3), keep_deltas_seconds: 2 * DAY, ops },
+        reconnects,
+    )
+}
+
+async fn check_quiet(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
+    let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
+    let current = catalogue.current_timeline(&world.cluster_id).ok_or("no timeline")?;
+    let all: Vec<_> = catalogue.timelines().flat_map(|it| windows(&catalogue, it)).collect();
+    // `--keep-deltas` needs one base for each window that it covers.
+    let cutoff = catalogue.read_at().as_second() - script.keep_deltas_seconds - 1;
+    let n_bases = all.iter().filter(|it| it.has_deltas && it.until.as_second() >= cutoff).count();
+    let is_refused = |revision| resolve(&catalogue, None, &Target::Revision(revision)).is_err();
+    let faults = [
+        (world.n_notifications > 0, "a notification was sent"),
+        (catalogue.key_loss(current).is_some(), "a backup was pinned"),
+        (restorable_revision(&catalogue, current) != world.data.revision(), "the store is behind"),
+        (catalogue.backups.len() > script.keep_last as usize + n_bases, "too many backups"),
+        (!reconnects && current != world.cluster_id, "a timeline was started"),
+        (all.iter().any(|it| is_refused(it.from) || is_refused(it.to)), "a revision was refused"),
+    ];
+    faults.iter().find(|fault| fault.0).map_or(Ok(()), |fault| Err(fault.1.to_owned()))
+}
+
+#[tokio::test]
+async fn a_healthy_month_is_quiet() {
+    for (script, reconnects) in seeds(48).map(month) {
+        let mut world = World::new(&script);
+        for (at, op) in script.ops.iter().enumerate() {
+            let mut verdict = Box::pin(world.run(op)).await;
+            if verdict.is_ok() && matches!(op, Op::Prune) {
+                verdict = check_quiet(&mut world, &script, reconnects).await;
+            }
+            verdict.unwrap_or_else(|what| panic!("{}", script.failure(at, &what)));
+        }
+    }
+}
