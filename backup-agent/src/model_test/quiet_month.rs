@@ -7,7 +7,8 @@ use super::cluster::FIRST_LEASED_KEY;
 use super::oracle::Verdict;
 use super::script::{N_AGENTS, Op, Script, Txn, seeds};
 use super::world::World;
-use crate::resolve::{Target, resolve, restorable_revision, windows};
+use crate::catalogue::Catalogue;
+use crate::resolve::{Target, Window, resolve, restorable_revision, windows};
 use crate::snapshot::History;
 
 const DAY: i64 = 24 * 3600;
@@ -66,13 +67,20 @@ fn month(seed: u64) -> (Script, bool) {
     )
 }
 
-async fn check_quiet(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
+fn all_windows(catalogue: &Catalogue) -> Vec<Window> {
+    catalogue.timelines().flat_map(|it| windows(catalogue, it)).collect()
+}
+
+async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
+    let before = world.catalogue(0).await.map_err(|error| error.to_string())?;
+    // `--keep-deltas` needs one base for each window that it covers.
+    let cutoff = before.read_at().as_second() - script.keep_deltas_seconds;
+    let is_covered = |it: &Window| it.has_deltas && it.until.as_second() >= cutoff;
+    let n_bases = all_windows(&before).into_iter().filter(is_covered).count();
+    Box::pin(world.run(&Op::Prune)).await?;
     let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
     let current = catalogue.current_timeline(&world.cluster_id).ok_or("no timeline")?;
-    let all: Vec<_> = catalogue.timelines().flat_map(|it| windows(&catalogue, it)).collect();
-    // `--keep-deltas` needs one base for each window that it covers.
-    let cutoff = catalogue.read_at().as_second() - script.keep_deltas_seconds - 1;
-    let n_bases = all.iter().filter(|it| it.has_deltas && it.until.as_second() >= cutoff).count();
+    let all = all_windows(&catalogue);
     let is_refused = |revision| resolve(&catalogue, None, &Target::Revision(revision)).is_err();
     let faults = [
         (world.n_notifications > 0, "a notification was sent"),
@@ -90,10 +98,10 @@ async fn a_healthy_month_is_quiet() {
     for (script, reconnects) in seeds(48).map(month) {
         let mut world = World::new(&script);
         for (at, op) in script.ops.iter().enumerate() {
-            let mut verdict = Box::pin(world.run(op)).await;
-            if verdict.is_ok() && matches!(op, Op::Prune) {
-                verdict = check_quiet(&mut world, &script, reconnects).await;
-            }
+            let verdict = match op {
+                Op::Prune => prune_and_check(&mut world, &script, reconnects).await,
+                _ => Box::pin(world.run(op)).await,
+            };
             verdict.unwrap_or_else(|what| panic!("{}", script.failure(at, &what)));
         }
     }
