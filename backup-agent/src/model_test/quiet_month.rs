@@ -73,10 +73,13 @@ fn all_windows(catalogue: &Catalogue) -> Vec<Window> {
 
 async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
     let before = world.catalogue(0).await.map_err(|error| error.to_string())?;
-    // `--keep-deltas` needs one base for each window that it covers.
+    // `--keep-deltas` needs one base for each window that it covers, and the successor of the oldest base. With
+    // `--keep-last 1`, the gaps that pruning leaves look like clock jumps, which delays expiry by one backup.
     let cutoff = before.read_at().as_second() - script.keep_deltas_seconds;
     let is_covered = |it: &Window| it.has_deltas && it.until.as_second() >= cutoff;
     let n_bases = all_windows(&before).into_iter().filter(is_covered).count();
+    let n_spare = if script.keep_last == 1 { 2 } else { 1 };
+    let n_bases = n_bases + before.deltas().next().map_or(0, |_| n_spare);
     Box::pin(world.run(&Op::Prune)).await?;
     let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
     let current = catalogue.current_timeline(&world.cluster_id).ok_or("no timeline")?;
@@ -87,6 +90,10 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
         (catalogue.key_loss(current).is_some(), "a backup was pinned"),
         (restorable_revision(&catalogue, current) != world.data.revision(), "the store is behind"),
         (catalogue.backups.len() > script.keep_last as usize + n_bases, "too many backups"),
+        (
+            catalogue.deltas().any(|it| it.until.as_second() < cutoff - 10 * DAY),
+            "deltas do not expire",
+        ),
         (!reconnects && current != world.cluster_id, "a timeline was started"),
         (all.iter().any(|it| is_refused(it.from) || is_refused(it.to)), "a revision was refused"),
     ];

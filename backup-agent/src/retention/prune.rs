@@ -65,7 +65,16 @@ pub fn plan_prune(
         needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
     }
     for (timeline, age) in timelines.into_iter().filter_map(|it| Some((it, policy.keep_deltas?))) {
-        let kept = kept_ranges(catalogue, timeline, cutoff(catalogue, timeline, age, now));
+        let reference = reference_time(catalogue, timeline, age, now);
+        let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
+        let mut kept = kept_ranges(catalogue, timeline, cutoff);
+        // A gap between backups stops deltas from expiring until enough backups follow it, so those have to survive.
+        if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
+        {
+            let later =
+                catalogue.valid_backups(Some(timeline)).filter(|it| it.started_at > reference);
+            kept.bases.extend(later.map(|backup| backup.id.to_string()));
+        }
         needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
         deltas.extend(kept.expired);
     }
@@ -109,13 +118,17 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
     catalogue.of_timeline(Some(timeline)).map(kept).collect()
 }
 
-/// The oldest time that `--keep-deltas` still covers.
-fn cutoff(catalogue: &Catalogue, timeline: &str, age: SignedDuration, now: Timestamp) -> Timestamp {
+/// The time from which `--keep-deltas` counts back.
+fn reference_time(
+    catalogue: &Catalogue,
+    timeline: &str,
+    age: SignedDuration,
+    now: Timestamp,
+) -> Timestamp {
     let series = catalogue.series(timeline);
     let backups = catalogue.backups.iter().rev().filter(|backup| catalogue.is_valid(backup));
     let backups = backups.filter(|backup| catalogue.series(&backup.cluster_id) == series);
-    let from = retention_reference(backups.map(|backup| backup.started_at), now, age);
-    from.checked_sub(age).unwrap_or(Timestamp::MIN)
+    retention_reference(backups.map(|backup| backup.started_at), now, age)
 }
 
 struct KeptRanges {
@@ -136,7 +149,14 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
             ranges.push((from.unwrap_or(window.from), window.to));
         }
     }
-    let bases = ranges.iter().filter_map(|(from, _)| plan(Target::Revision(*from)));
+    // Deltas expire only when a newer backup reaches the cutoff and takes over as their base.
+    let next_base =
+        ranges.iter().find(|(from, _)| Some(*from) == at_cutoff).and_then(|(from, to)| {
+            let revisions = catalogue.valid_backups(Some(timeline)).map(|it| it.snapshot.revision);
+            revisions.filter(|at| at > from && at <= to).min()
+        });
+    let bases = ranges.iter().map(|(from, _)| *from).chain(next_base);
+    let bases = bases.filter_map(|revision| plan(Target::Revision(revision)));
     let bases = bases.map(|plan| plan.base.id.to_string()).collect();
     ranges.extend(plan(Target::LatestRecorded).map(|it| (it.base.snapshot.revision, i64::MAX)));
     let backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
