@@ -9,9 +9,9 @@ use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{StreamExt, stream};
+use futures::{FutureExt, StreamExt, stream};
 use jiff::{SignedDuration, Timestamp};
-use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
+use quorate_client::Client;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
@@ -19,6 +19,7 @@ use tokio_util::sync::CancellationToken;
 use super::delta_writer::put_to_each;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
+use super::watch_start::open_watch;
 use crate::backup::linearizable_read;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
@@ -26,7 +27,7 @@ use crate::format::checkpoint::{Confirmed, checkpoint_object};
 use crate::format::delta::{Delta, LeaseFacts, UNKNOWN_LEASE_TTL};
 use crate::format::manifest::Manifest;
 use crate::resolve::restorable_revision;
-use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording, is_superseded};
+use crate::timeline::{Evidence, NeedsBackup, Recording, Watched, is_superseded};
 
 /// A delta is written early when it reaches this size.
 const DELTA_MAX_BYTES: usize = 16 << 20;
@@ -37,10 +38,8 @@ const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often the recorder checks that the store can still restore what it has written.
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
 /// How long a watch may deliver nothing while events are known to be outstanding.
-const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
-const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
-/// HashKV reads the member's whole database.
-const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
+pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a recorder that is stopping waits for the last changes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
@@ -62,7 +61,7 @@ impl From<NeedsBackup> for Interruption {
     }
 }
 
-fn broken(error: impl Display) -> Interruption {
+pub(super) fn broken(error: impl Display) -> Interruption {
     Interruption::Broken(error.to_string())
 }
 
@@ -86,6 +85,7 @@ pub struct Session<'a> {
     member: Client,
     recording: Recording,
     watch: ReadAhead,
+    opened_at: Instant,
     checkpointed_at: Option<Instant>,
 }
 
@@ -103,10 +103,19 @@ impl<'a> Session<'a> {
             Some(Err(interruption)) => return interruption,
             None => return Interruption::Stopped,
         };
-        let mut session =
-            Self { recorder, state, stop, member, recording, watch, checkpointed_at: None };
+        let mut session = Self {
+            recorder,
+            state,
+            stop,
+            member,
+            recording,
+            watch,
+            opened_at: Instant::now(),
+            checkpointed_at: None,
+        };
         session.report_progress(false);
         let Err(interruption) = session.follow().await;
+        session.recorder.requests.witness.report(None);
         // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
@@ -135,10 +144,13 @@ impl<'a> Session<'a> {
             }
             self.publish().await;
             let next_round = flush_at.min(Instant::now() + CONFIRM_EVERY);
-            while let Some(Ok(received)) = stop
-                .run_until_cancelled(tokio::time::timeout_at(next_round, self.watch.next()))
-                .await
-            {
+            loop {
+                let received = tokio::select! {
+                    () = stop.cancelled() => break,
+                    () = tokio::time::sleep_until(next_round) => break,
+                    () = self.recorder.requests.witness.asked() => break,
+                    received = self.watch.next() => received,
+                };
                 self.receive(received).await?;
                 if Instant::now() >= next_round {
                     break;
@@ -172,7 +184,7 @@ impl<'a> Session<'a> {
 
     /// Reads the cluster's current revision, and then reads the watch until it has delivered that revision.
     async fn catch_up(&mut self) -> Result<(), Interruption> {
-        let at = Timestamp::now();
+        let (at, until) = (Timestamp::now(), Instant::now());
         let header = linearizable_read(&self.member).await.map_err(broken)?;
         if !self.recording.is_plausible(&format!("{:x}", header.cluster_id), header.revision) {
             return Err(broken("another cluster answers at this endpoint"));
@@ -183,7 +195,15 @@ impl<'a> Session<'a> {
                 |_| broken(format!("the watch has not delivered revision {}", header.revision));
             self.receive(received.map_err(stalled)?).await?;
         }
+        // On an idle cluster the loop above reads nothing, and would miss that the watch has ended.
+        if let Some(received) = self.watch.next().now_or_never() {
+            self.receive(received).await?;
+        }
         self.recording.confirm(Confirmed { revision: header.revision, at });
+        let (timeline, tail) =
+            (self.recording.timeline().to_owned(), self.recording.tail().clone());
+        let watched = Watched { timeline, since: self.opened_at, until, tail };
+        self.recorder.requests.witness.report(Some(watched));
         Ok(())
     }
 
@@ -198,7 +218,7 @@ impl<'a> Session<'a> {
         }
         self.recording.receive(message.events, at)?;
         if self.recording.take_key_loss() {
-            tracing::warn!("most keys have been deleted: requesting a full backup");
+            tracing::info!("many keys have been deleted: requesting a full backup");
             self.recorder.requests.request_fresh();
         }
         if self.recording.pending_bytes() >= DELTA_MAX_BYTES {
@@ -218,7 +238,7 @@ impl<'a> Session<'a> {
             return Err(Interruption::Outdated);
         }
         self.state.backups.mark_unchanged();
-        self.recording.count_keys_from(backup.snapshot.total_keys);
+        self.recording.count_keys_from(&backup);
         Ok(())
     }
 
@@ -337,82 +357,6 @@ async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Inte
     let timeline = catalogue.current_timeline(cluster_id).ok_or(NeedsBackup::NoBase)?;
     let evidence = Evidence::read(store, &catalogue, timeline, &recorder.keys).await;
     Ok(Recording::resume(&catalogue, timeline, evidence)?)
-}
-
-async fn open_watch(member: &Client, recording: &mut Recording) -> Result<ReadAhead, Interruption> {
-    // Read the cluster's revision after the catalogue. In that order, a store that is ahead of the cluster means that
-    // the cluster has been rolled back.
-    let revision = linearizable_read(member).await.map_err(broken)?.revision;
-    let raft_index = member.maintenance().status().await.map_err(broken)?.raft_index;
-    let mut position =
-        ClusterPosition { revision, raft_index: Some(raft_index), compact_revision: 0 };
-    let mut start = recording.connect(position)?;
-    if let Some(compact_revision) = compacted_at(member, start.revision).await? {
-        position.compact_revision = compact_revision;
-        start = recording.connect(position)?;
-    }
-    // No fragments: etcd takes quadratic time to split a large response.
-    let options = WatchOptions {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        start_revision: start.revision,
-        ..WatchOptions::default()
-    };
-    let mut watch = ReadAhead::of(member.watch().start(options));
-    let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
-    created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
-    if let Some(expected) = start.hash {
-        recording.verify_by_hash(hash_kv(member, expected.revision).await?)?;
-    }
-    Ok(watch)
-}
-
-/// The member's compact revision, if it is above `revision`. The only cheap way to get it is from the error of a watch
-/// that starts at a compacted revision.
-async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
-    let key = bytes::Bytes::from_static(&[0]);
-    let request = quorate_client::proto::etcdserverpb::RangeRequest {
-        key: key.clone(),
-        revision,
-        serializable: true,
-        ..Default::default()
-    };
-    match member.kv().range(request).await {
-        Ok(_) => return Ok(None),
-        Err(error) if error.etcd() == Some(EtcdError::Compacted) => {}
-        Err(error) => return Err(broken(error)),
-    }
-    let mut watch =
-        member.watch().start(WatchOptions { key, start_revision: revision, ..Default::default() });
-    let rejected = async {
-        loop {
-            match watch.next().await {
-                Some(Ok(_)) => {}
-                Some(Err(ClientError::Compacted { compact_revision })) => {
-                    return Ok(Some(compact_revision));
-                }
-                Some(Err(error)) => return Err(broken(error)),
-                None => return Err(broken("the watch ended")),
-            }
-        }
-    };
-    tokio::time::timeout(WATCH_TIMEOUT, rejected).await.map_err(broken)?
-}
-
-/// `None` if the member cannot hash that revision.
-async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Interruption> {
-    let maintenance = member.with_timeout(Some(HASH_TIMEOUT)).maintenance();
-    // At the compact revision, etcd either rejects the request or answers with the hash from before the compaction. The current revision
-    // is always hashed afresh.
-    let current = maintenance.hash_kv(0).await.map_err(broken)?;
-    let answer = match current.header.is_some_and(|header| header.revision == revision) {
-        true => Some(current),
-        false => match maintenance.hash_kv(revision).await {
-            Err(error) if error.etcd() == Some(EtcdError::Compacted) => None,
-            answer => Some(answer.map_err(broken)?),
-        },
-    };
-    Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
 }
 
 /// The TTLs of the leases that a delta's keys are attached to. A lease that has already expired or been revoked is
