@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{Client, MemberError};
+use quorate_client::{Client, ClientError, EtcdError, MaintenanceClient, MemberError};
 
 use super::connect::connect;
 use super::survey::{MemberState, Survey};
@@ -33,7 +33,7 @@ pub async fn cross_check_hash(
 ) -> Proof {
     let others = survey.states.iter().filter(|state| state.member_id != source_id);
     let asked = others.map(|state| async move {
-        let answer = request_hash(client, survey, state, snapshot.revision).await;
+        let answer = request_hash(client, survey, state, snapshot).await;
         compare(state, snapshot, answer, hash_after)
     });
     let mut answers = join_all(asked).await;
@@ -52,16 +52,15 @@ async fn request_hash(
     client: &Client,
     survey: &Survey,
     state: &MemberState,
-    revision: i64,
+    snapshot: &SnapshotFacts,
 ) -> Result<pb::HashKvResponse, MemberError> {
     let maintenance =
         connect(client, survey, state).await?.with_timeout(Some(HASH_TIMEOUT)).maintenance();
     let mut n_tries = 1;
     loop {
-        match maintenance.hash_kv(revision).await {
+        match hash_at(&maintenance, snapshot).await {
             Err(error)
-                if error.etcd() == Some(quorate_client::EtcdError::FutureRevision)
-                    && n_tries < CATCH_UP_TRIES =>
+                if error.etcd() == Some(EtcdError::FutureRevision) && n_tries < CATCH_UP_TRIES =>
             {
                 n_tries += 1;
                 tokio::time::sleep(CATCH_UP_PAUSE).await;
@@ -69,6 +68,22 @@ async fn request_hash(
             answer => return Ok(answer?),
         }
     }
+}
+
+/// A member's HashKV at the snapshot's revision.
+pub async fn hash_at(
+    member: &MaintenanceClient,
+    snapshot: &SnapshotFacts,
+) -> Result<pb::HashKvResponse, ClientError> {
+    // At the compact revision, etcd rejects the request or returns the hash from before the compaction, depending on the release.
+    // It always hashes the current revision afresh.
+    if snapshot.revision == snapshot.compact_revision {
+        let current = member.hash_kv(0).await?;
+        if current.header.is_some_and(|header| header.revision == snapshot.revision) {
+            return Ok(current);
+        }
+    }
+    member.hash_kv(snapshot.revision).await
 }
 
 fn compare(

@@ -6,12 +6,14 @@ pub mod import;
 pub mod included;
 mod pipeline;
 mod position;
+mod proxy;
 mod seal;
 mod select;
 mod stream;
 mod survey;
 mod upload;
 
+pub use cross_check::hash_at;
 pub use pipeline::{BackupOptions, disputed, store_import, store_snapshot, take};
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};

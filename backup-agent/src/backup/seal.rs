@@ -1,11 +1,16 @@
-//! Builds the ID and manifest of a verified snapshot, without I/O.
+//! Builds the ID and manifest of a verified snapshot.
+
+use std::path::Path;
 
 use jiff::Timestamp;
+use quorate_etcd_files::rows::{Member, bucket};
+use quorate_etcd_files::snapfile::SnapshotFile;
 
 use super::survey::{MemberState, Survey};
+use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::{Manifest, MemberFacts, Proof, SnapshotFacts, Source, Verdict};
-use crate::snapshot::SnapshotContent;
+use crate::snapshot::{SnapshotContent, file_error, member_facts, stored_alarms};
 
 /// The member and the cluster that a snapshot came from.
 #[derive(Clone, Debug)]
@@ -18,7 +23,58 @@ pub struct Provenance {
 
 impl Provenance {
     /// States where a streamed snapshot came from.
-    pub fn of_member(survey: &Survey, state: &MemberState, content: &SnapshotContent) -> Self {
+    pub fn of_stream(
+        survey: &Survey,
+        state: &MemberState,
+        file: &Path,
+        content: &SnapshotContent,
+    ) -> Result<Self> {
+        if !state.is_proxy() {
+            return Ok(Self::of_member(survey, state, content));
+        }
+        let (cluster_id, endpoint) = (format!("{:x}", state.cluster_id), state.endpoint.clone());
+        let mut provenance =
+            Self::of_file(cluster_id, endpoint, file, content).map_err(file_error)?;
+        provenance.source.server_version.clone_from(&state.version);
+        Ok(provenance)
+    }
+
+    /// Reads the members and alarms from a snapshot whose source member is unknown.
+    pub(super) fn of_file(
+        cluster_id: String,
+        endpoint: String,
+        file: &Path,
+        content: &SnapshotContent,
+    ) -> quorate_etcd_files::Result<Self> {
+        let database = SnapshotFile::open(file)?.database()?;
+        let mut members: Vec<MemberFacts> = Vec::new();
+        if let Some(bucket) = database.bucket(bucket::MEMBERS)? {
+            for row in bucket.rows()? {
+                members.extend(Member::from_json(&row?.1).map(member_facts));
+            }
+        }
+        members.sort_by(|a, b| a.name.cmp(&b.name));
+        let alarms = stored_alarms(&database)?
+            .into_iter()
+            .map(|alarm| format!("{} member {:x}", alarm.alarm().as_str_name(), alarm.member_id));
+        Ok(Self {
+            cluster_id,
+            source: Source {
+                endpoint,
+                member_id: String::new(),
+                member_name: String::new(),
+                is_leader: false,
+                server_version: String::new(),
+                cluster_version: content.cluster_version.clone(),
+                storage_version: content.storage_version.clone(),
+                applied_index: None,
+            },
+            members,
+            alarms: alarms.collect(),
+        })
+    }
+
+    fn of_member(survey: &Survey, state: &MemberState, content: &SnapshotContent) -> Self {
         let member_name = survey.member(state.member_id).map(|member| member.name.clone());
         let leader = survey.states.iter().find(|state| state.is_leader);
         Self {

@@ -8,6 +8,8 @@ use super::survey::MemberState;
 /// How many applied entries a member may lag behind the most advanced one and still count as caught up. On a busy cluster this is stricter
 /// than etcd's 10% rule for promoting learners.
 const LAG_ENTRIES_MAX: u64 = 1_000;
+/// A gRPC proxy is tried repeatedly, because each attempt may reach another member.
+const PROXY_ATTEMPTS: usize = 3;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Selection {
@@ -24,6 +26,9 @@ pub fn rank(states: &[MemberState]) -> Selection {
     for state in states {
         match exclusion(state) {
             Some(reason) => selection.excluded.push((state.endpoint.clone(), reason)),
+            None if state.is_proxy() => {
+                selection.ranked.extend(vec![state.clone(); PROXY_ATTEMPTS])
+            }
             None => selection.ranked.push(state.clone()),
         }
     }

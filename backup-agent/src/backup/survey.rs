@@ -2,13 +2,17 @@
 //!
 //! It uses the same model as the dashboard (`quorate_cluster::model`), which also lists members that do not respond.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
+use futures::future::join_all;
 use quorate_client::Client;
 use quorate_cluster::model::{
     Address, AlarmKind, ClusterSnapshot, Collector, Contact, MemberSnapshot, Role, UnmatchedState,
 };
 
+use super::connect::connect;
+use super::proxy::proxy_state;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 
@@ -20,6 +24,7 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 pub struct MemberState {
     pub endpoint: String,
     pub cluster_id: u64,
+    /// Zero for a gRPC proxy.
     pub member_id: u64,
     pub is_leader: bool,
     pub has_leader: bool,
@@ -34,6 +39,12 @@ pub struct MemberState {
     pub version: String,
     /// Storage version, empty before 3.6.
     pub storage_version: String,
+}
+
+impl MemberState {
+    pub fn is_proxy(&self) -> bool {
+        self.member_id == 0
+    }
 }
 
 /// The cluster's state before a backup.
@@ -76,6 +87,11 @@ impl Survey {
                  `sudo quorate-backup-agent recover --dry-run` on the recovered host checks that.",
             ));
         }
+        if cluster.cluster_id.last().is_some()
+            && let Some(states) = Box::pin(survey.proxies(client)).await
+        {
+            return Ok(Self { states, ..Self::default() });
+        }
         if survey.states.is_empty() {
             let reasons = survey.silent.iter().map(|(endpoint, why)| format!("{endpoint}: {why}"));
             let reasons: Vec<String> = reasons.collect();
@@ -88,6 +104,23 @@ impl Survey {
             return Err(AgentError::Cluster { what });
         }
         Ok(survey)
+    }
+
+    /// The endpoints that are gRPC proxies, if no member can be reached in another way.
+    async fn proxies(&self, client: &Client) -> Option<Vec<MemberState>> {
+        let used: BTreeSet<_> = self.states.iter().map(|state| &state.endpoint).collect();
+        if !used.is_empty() && used.len() == self.members.len() {
+            return None;
+        }
+        let mut endpoints = client.endpoints();
+        endpoints.retain(|endpoint| used.is_empty() || used.contains(endpoint));
+        let proxies = join_all(endpoints.iter().map(|it| proxy_state(client, it))).await;
+        let proxies: Vec<_> = proxies.into_iter().flatten().collect();
+        if proxies.is_empty() {
+            return None;
+        }
+        let direct = join_all(self.states.iter().map(|state| connect(client, self, state))).await;
+        direct.iter().all(Result::is_err).then_some(proxies)
     }
 
     /// Extracts each member's state. The order of `endpoints` breaks ties.

@@ -5,7 +5,7 @@ use std::time::Duration;
 use quorate_client::{Config, http_get};
 use testbed::Process;
 
-use crate::support::{Agent, Cluster, client, free_ports, put_many, text, tool};
+use crate::support::{Agent, Cluster, Running, client, free_ports, put_many, text, tool};
 
 /// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members.
 async fn balancer(
@@ -14,6 +14,17 @@ async fn balancer(
     port: u16,
     directory: &std::path::Path,
 ) -> Process {
+    advertising_balancer(kind, cluster, port, directory, "").await
+}
+
+/// With a URL to advertise, the gRPC proxy lists itself as the only member.
+async fn advertising_balancer(
+    kind: &str,
+    cluster: &Cluster,
+    port: u16,
+    directory: &std::path::Path,
+    advertised: &str,
+) -> Process {
     let mut arguments = vec![
         kind.to_owned(),
         "start".to_owned(),
@@ -21,9 +32,8 @@ async fn balancer(
         format!("--listen-addr=127.0.0.1:{port}"),
     ];
     if kind == "grpc-proxy" {
-        // With a client URL to advertise, the proxy would list itself as the only member.
         arguments.extend([
-            "--advertise-client-url=".to_owned(),
+            format!("--advertise-client-url={advertised}"),
             format!("--data-dir={}", text(directory)),
         ]);
     }
@@ -111,4 +121,39 @@ async fn a_paused_member_behind_the_balancer_does_not_fail_a_backup() {
     let failed =
         agent.with("--endpoints", &paused.client_url).run(&["backup", "now"]).await.fails(5);
     assert!(failed.stderr.contains("no usable endpoint"), "{}", failed.stderr);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
+    let [port] = free_ports();
+    let url = format!("http://127.0.0.1:{port}");
+    let cluster = Cluster::start_with("3.7.4", 3, &["--advertise-client-urls", &url]).await;
+    let direct = client(&cluster.endpoints()).await;
+    for advertised in [url.as_str(), ""] {
+        let directory = tempfile::tempdir().expect("a directory");
+        let _proxy =
+            advertising_balancer("grpc-proxy", &cluster, port, directory.path(), advertised).await;
+        // The proxy connects to the members one by one.
+        let (proxy, mut seen) = (client(&url).await, std::collections::BTreeSet::new());
+        while seen.len() < 3 {
+            let status = proxy.maintenance().status().await.expect("a status");
+            seen.insert(status.header.expect("a header").member_id);
+        }
+        let store = Agent::with_directory(&directory.path().join("store"));
+        let agent = store.clone().with("--endpoints", &url);
+        let _recorder = Running::recorder(&agent, "200ms");
+        store.wait_for_backups(1).await;
+        let last = put_many(&direct, "k", 5, 10).await;
+        store.wait_recorded(last).await;
+
+        let taken = agent.run(&["backup", "now", "--output", "json"]).await.ok();
+        assert!(!taken.stderr.contains("could confirm"), "{}", taken.stderr);
+        let manifest = taken.json();
+        assert_eq!(manifest["proof"]["verdict"], "unconfirmed", "{manifest}");
+        assert_eq!(manifest["snapshot"]["revision"], last);
+        // `recover` rebuilds the cluster from this list.
+        for (index, member) in cluster.members.iter().enumerate() {
+            assert_eq!(manifest["members"][index]["peer_urls"][0], member.peer_url);
+        }
+    }
 }

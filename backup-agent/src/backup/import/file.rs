@@ -3,16 +3,14 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use quorate_etcd_files::rows::{Member, bucket};
-use quorate_etcd_files::snapfile::SnapshotFile;
 
 use super::date;
 use super::unpack::{Unpacked, damaged, unpack};
 use crate::backup::{Provenance, seal};
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::{DateSource, IMPORTED, ImportFacts};
-use crate::format::manifest::{Manifest, MemberFacts, Source};
-use crate::snapshot::{SnapshotContent, file_error, inspect, member_facts, stored_alarms};
+use crate::format::manifest::Manifest;
+use crate::snapshot::{SnapshotContent, file_error, inspect};
 
 /// A verified private copy. The original is only read.
 pub struct ExternalSnapshot {
@@ -37,8 +35,15 @@ impl ExternalSnapshot {
             other => other,
         };
         let content = inspect(&file).await.map_err(name_original)?;
-        let provenance =
-            provenance(path, &file, &content).map_err(file_error).map_err(name_original)?;
+        let original = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
+        let provenance = Provenance::of_file(
+            IMPORTED.to_owned(),
+            original.display().to_string(),
+            &file,
+            &content,
+        )
+        .map_err(file_error)
+        .map_err(name_original)?;
         let mut manifest = seal(provenance, &content, (size_bytes, sha256), taken_at);
         manifest.import = Some(ImportFacts { dated_by, is_bare_database });
         Ok(Self { file, content, manifest })
@@ -70,38 +75,4 @@ fn date_of(path: &Path, given: Option<Timestamp>) -> Result<(Timestamp, DateSour
     let modified = metadata.modified();
     let modified = modified.and_then(|at| Timestamp::try_from(at).map_err(std::io::Error::other));
     Ok((modified.map_err(AgentError::io("read the date of", path))?, DateSource::ModificationTime))
-}
-
-fn provenance(
-    original: &Path,
-    file: &Path,
-    content: &SnapshotContent,
-) -> quorate_etcd_files::Result<Provenance> {
-    let database = SnapshotFile::open(file)?.database()?;
-    let mut members: Vec<MemberFacts> = Vec::new();
-    if let Some(bucket) = database.bucket(bucket::MEMBERS)? {
-        for row in bucket.rows()? {
-            members.extend(Member::from_json(&row?.1).map(member_facts));
-        }
-    }
-    members.sort_by(|a, b| a.name.cmp(&b.name));
-    let alarms = stored_alarms(&database)?
-        .into_iter()
-        .map(|alarm| format!("{} member {:x}", alarm.alarm().as_str_name(), alarm.member_id));
-    let original = std::path::absolute(original).unwrap_or_else(|_| original.to_owned());
-    Ok(Provenance {
-        cluster_id: IMPORTED.to_owned(),
-        source: Source {
-            endpoint: original.display().to_string(),
-            member_id: String::new(),
-            member_name: String::new(),
-            is_leader: false,
-            server_version: String::new(),
-            cluster_version: content.cluster_version.clone(),
-            storage_version: content.storage_version.clone(),
-            applied_index: None,
-        },
-        members,
-        alarms: alarms.collect(),
-    })
 }

@@ -78,7 +78,10 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
     let survey = Survey::make(&client).await?;
     let (responding, all) = (survey.states.len(), survey.members.len());
     let id = survey.states.first().map_or(0, |state| state.cluster_id);
-    dialogue.report.line(format!("Found cluster {id:x}: {responding} of {all} members respond."));
+    dialogue.report.line(match survey.states.iter().any(|state| state.is_proxy()) {
+        true => format!("Found cluster {id:x} behind a gRPC proxy."),
+        false => format!("Found cluster {id:x}: {responding} of {all} members respond."),
+    });
     dialogue.report.cluster_id = format!("{id:x}");
     for (url, _) in survey.silent.iter().filter(|(url, _)| config.endpoints.contains(url)) {
         dialogue.report.line(format!(

@@ -1,0 +1,65 @@
+//! Recognizes `etcd grpc-proxy`, which picks a member for each request.
+//!
+//! If the members can be reached only through it, the source of a snapshot is unknown. The snapshot then stays unconfirmed, because
+//! a HashKV could come from that same member.
+
+use std::time::Duration;
+
+use futures::future::join_all;
+use quorate_client::{Client, MaintenanceClient};
+
+use super::survey::{MemberState, STATUS_TIMEOUT};
+
+/// Enough for the proxy's rotation to reach every member.
+const STATUS_REQUESTS: usize = 7;
+const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
+
+/// The combined state of the members behind `endpoint`, or `None` if it is not a gRPC proxy.
+pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<MemberState> {
+    let proxy = client.at(endpoint).ok()?.with_timeout(Some(STATUS_TIMEOUT));
+    let maintenance = proxy.maintenance();
+    let statuses = join_all((0..STATUS_REQUESTS).map(|_| maintenance.status())).await;
+    let statuses: Vec<_> = statuses.into_iter().flatten().collect();
+    let newest = statuses.iter().max_by_key(|status| status.raft_applied_index)?;
+    let header = newest.header?;
+    if statuses.iter().filter_map(|it| it.header).all(|it| it.member_id == header.member_id) {
+        // A proxy with an advertised URL lists itself, without an ID, in place of the members.
+        let members = proxy.cluster().member_list_local().await.ok()?.members;
+        members.first().filter(|member| member.id == 0)?;
+    }
+    Some(MemberState {
+        endpoint: endpoint.to_owned(),
+        cluster_id: header.cluster_id,
+        member_id: 0,
+        is_leader: false,
+        has_leader: statuses.iter().any(|status| status.leader != 0),
+        is_learner: false,
+        // The proxy may pick the corrupt member.
+        is_corrupt: newest.errors.iter().any(|error| error.contains("alarm:CORRUPT")),
+        revision: header.revision,
+        applied_index: newest.raft_applied_index,
+        size_bytes: u64::try_from(newest.db_size).unwrap_or_default(),
+        version: newest.version.clone(),
+        storage_version: newest.storage_version.clone(),
+    })
+}
+
+/// Gives all members some time to apply `revision`, because the proxy may pick any of them for the snapshot.
+pub(super) async fn await_members(proxy: &MaintenanceClient, revision: i64) {
+    let caught_up = async {
+        loop {
+            let statuses = join_all((0..STATUS_REQUESTS).map(|_| proxy.status())).await;
+            if statuses
+                .iter()
+                .flatten()
+                .filter_map(|it| it.header)
+                .all(|it| it.revision >= revision)
+            {
+                return;
+            }
+            tokio::time::sleep(CATCH_UP_PAUSE).await;
+        }
+    };
+    // The snapshot's own revision is checked afterwards.
+    let _ = tokio::time::timeout(STATUS_TIMEOUT, caught_up).await;
+}
