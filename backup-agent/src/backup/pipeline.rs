@@ -3,11 +3,12 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use quorate_client::{Client, MemberClient};
+use quorate_client::{Client, KvClient, MaintenanceClient};
 
-use super::connect::connect;
+use super::connect::connect_source;
 use super::cross_check::cross_check_hash;
-use super::position::{READ_TIMEOUT, read_header};
+use super::position::read_header;
+use super::proxy::await_members;
 use super::seal::{Provenance, seal};
 use super::select::rank;
 use super::stream::{Streamed, stream};
@@ -110,13 +111,13 @@ impl Context<'_> {
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement)> {
         let Self { client, survey, store, catalogue, options } = *self;
-        let source = connect(client, survey, state).await.map_err(|error| AgentError::Cluster {
-            what: format!("snapshot of {}: {error}", state.endpoint),
+        let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
+            AgentError::Cluster { what: format!("snapshot of {}: {error}", state.endpoint) }
         })?;
-        let confirmed = confirmed_revision(&source, state).await;
+        let confirmed = confirmed_revision(&kv, state).await;
         let at_least = confirmed.unwrap_or_default().max(state.revision);
         let (streamed, content) = stream_and_verify(&source, state, at_least, file).await?;
-        let provenance = Provenance::of_member(survey, state, &content);
+        let provenance = Provenance::of_stream(survey, state, file, &content)?;
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
         let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
         manifest.proof =
@@ -143,11 +144,9 @@ impl Context<'_> {
 
 /// The member's revision, or `None` if no quorum confirms it. The member can still be backed up, since it may be the
 /// only survivor.
-async fn confirmed_revision(source: &MemberClient, state: &MemberState) -> Option<i64> {
+async fn confirmed_revision(kv: &KvClient, state: &MemberState) -> Option<i64> {
     let read = match state.has_leader {
-        true => read_header(&source.with_timeout(Some(READ_TIMEOUT)).kv())
-            .await
-            .map_err(|error| error.to_string()),
+        true => read_header(kv).await.map_err(|error| error.to_string()),
         false => Err("the member has no leader".to_owned()),
     };
     let warn = |error| {
@@ -269,13 +268,16 @@ async fn store_at(
 }
 
 async fn stream_and_verify(
-    source: &MemberClient,
+    source: &MaintenanceClient,
     state: &MemberState,
     at_least: i64,
     file: &Path,
 ) -> Result<(Streamed, SnapshotContent)> {
     tracing::info!(endpoint = %state.endpoint, is_leader = state.is_leader, "streaming snapshot");
-    let streamed = stream(&source.maintenance(), &state.endpoint, file, state.size_bytes).await?;
+    if state.is_proxy() {
+        await_members(source, at_least).await;
+    }
+    let streamed = stream(source, &state.endpoint, file, state.size_bytes).await?;
     let content = inspect(file).await?;
     if content.revision < at_least {
         return Err(AgentError::damaged(format!(
@@ -295,6 +297,8 @@ fn report_proof(manifest: &Manifest) {
         Verdict::Confirmed => {}
         // A single-node cluster has no other member to ask.
         Verdict::Unconfirmed if manifest.members.len() == 1 => {}
+        // A gRPC proxy hides the members.
+        Verdict::Unconfirmed if manifest.source.member_id.is_empty() => {}
         Verdict::Unconfirmed => tracing::warn!(
             answers = proof.answers.len(),
             "no other member could confirm the snapshot's content"
