@@ -371,10 +371,10 @@ async fn open_watch(member: &Client, recording: &mut Recording) -> Result<ReadAh
 /// that starts at a compacted revision.
 async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
     let key = bytes::Bytes::from_static(&[0]);
+    // The read is linearizable, because a gRPC proxy answers serializable reads from its cache.
     let request = quorate_client::proto::etcdserverpb::RangeRequest {
         key: key.clone(),
         revision,
-        serializable: true,
         ..Default::default()
     };
     match member.kv().range(request).await {
