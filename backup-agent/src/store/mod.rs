@@ -24,6 +24,7 @@ pub use s3::S3Store;
 pub use s3_lock::{LockMode, ObjectLock};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
-    ObjectFacts, Observed, Replica, SnapshotStore, StoredObject, check_name, replicas,
+    ObjectFacts, Observed, Replica, RequiredSetting, SnapshotStore, StoredObject, check_name,
+    replicas,
 };
 pub use spec::{StoreList, StoreSpec};

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -17,11 +17,13 @@ use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
 use super::location::S3Options;
-use super::s3_client::{connect, store_error};
+use super::s3_client::{connect, required_setting, store_error};
 use super::s3_conditional::Precondition;
 use super::s3_delete_markers::HiddenVersions;
 use super::s3_upload::{SHA256_METADATA, Upload};
-use super::snapshot_store::{ObjectFacts, Observed, SnapshotStore, StoredObject, check_name};
+use super::snapshot_store::{
+    ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject, check_name,
+};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::system::durable::create_private_file;
@@ -201,7 +203,7 @@ impl SnapshotStore for S3Store {
         // Only manifests are locked: notes, the index and deltas are overwritten regularly.
         let is_locked = matches!(object_kind(name), ObjectKind::Manifest(_));
         let put = || self.put_object(&key, bytes.clone(), None, is_locked, Precondition::None);
-        self.with_accepted_checksum(put).await
+        Ok(self.with_accepted_checksum(put).await?)
     }
 
     async fn get_bytes(&self, name: &str, size_max: u64) -> Result<Bytes> {
@@ -278,6 +280,15 @@ impl SnapshotStore for S3Store {
 
     async fn locked_until(&self, name: &str) -> Result<Option<Timestamp>> {
         self.lock_of(&self.key(name)?).await
+    }
+
+    async fn required_setting(&self) -> Option<RequiredSetting> {
+        if self.refuses_checksums.load(Ordering::Relaxed) {
+            let reason = "the store rejects checksum headers";
+            return Some(RequiredSetting { flag: "s3-checksum", value: "none".into(), reason });
+        }
+        let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(self.key_prefix());
+        required_setting(&request.max_keys(1).send().await.err()?)
     }
 
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {

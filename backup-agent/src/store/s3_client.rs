@@ -13,6 +13,7 @@ use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::http::http_client_fn;
 
 use super::location::S3Options;
+use super::snapshot_store::RequiredSetting;
 use crate::error::{AgentError, Result};
 use crate::system::http::{CONNECT_TIMEOUT, connector};
 use crate::system::secret::{first_line, systemd_credential};
@@ -94,6 +95,62 @@ fn causes(error: &dyn std::error::Error) -> String {
     if messages.is_empty() { DisplayErrorContext(error).to_string() } else { messages.join(": ") }
 }
 
+/// The setting that an error response asks for.
+pub(super) fn required_setting<E: ProvideErrorMetadata>(
+    error: &SdkError<E>,
+) -> Option<RequiredSetting> {
+    let (response, code) = (error.raw_response()?, error.code());
+    if matches!(code, Some("SecondLevelDomainForbidden" | "PathStyleDomainForbidden")) {
+        let reason = "the store needs the bucket in the host name";
+        return Some(RequiredSetting { flag: "s3-path-style", value: "false".into(), reason });
+    }
+    if response.status().as_u16() != MOVED_PERMANENTLY
+        && code != Some("AuthorizationHeaderMalformed")
+    {
+        return None;
+    }
+    // Some stores name the region only in the message: "the region is wrong; expecting 'eu-west-1'".
+    let in_message = || error.message()?.split_once("expecting ")?.1.split(['\'', '"']).nth(1);
+    let region = response.headers().get("x-amz-bucket-region").or_else(in_message)?;
+    let is_name = region.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));
+    (is_name && !region.is_empty()).then(|| RequiredSetting {
+        flag: "s3-region",
+        value: region.to_owned(),
+        reason: "the bucket is in another region",
+    })
+}
+
+/// A failed write, with the S3 error code that decides whether another kind of request is tried.
+pub(super) struct WriteError {
+    pub error: AgentError,
+    pub code: Option<String>,
+}
+
+impl WriteError {
+    pub fn new<E>(store: &str, action: &str, error: &SdkError<E>) -> Self
+    where
+        E: ProvideErrorMetadata + std::error::Error + 'static,
+    {
+        Self { error: store_error(store, action, error), code: error.code().map(str::to_owned) }
+    }
+
+    pub fn has_code(&self, code: &str) -> bool {
+        self.code.as_deref() == Some(code)
+    }
+}
+
+impl From<AgentError> for WriteError {
+    fn from(error: AgentError) -> Self {
+        Self { error, code: None }
+    }
+}
+
+impl From<WriteError> for AgentError {
+    fn from(failed: WriteError) -> Self {
+        failed.error
+    }
+}
+
 /// Converts an SDK error, keeping the store's own message.
 pub fn store_error<E>(store: &str, action: &str, error: &SdkError<E>) -> AgentError
 where
@@ -111,12 +168,14 @@ where
                 (None, None) => "the request failed".to_owned(),
             };
             let is_busy = (status >= 500 && status != NOT_IMPLEMENTED) || status == 429;
-            let advice = match (status, service.raw().headers().get("x-amz-bucket-region")) {
-                (MOVED_PERMANENTLY, Some(region)) => {
-                    format!("; the bucket is in {region}, so pass --s3-region {region}")
+            let advice = match required_setting(error) {
+                Some(RequiredSetting { flag, value, reason }) => {
+                    format!("; {reason}, so pass --{flag} {value}")
                 }
-                (MOVED_PERMANENTLY, None) => "; check --s3-region and --s3-endpoint".to_owned(),
-                _ => String::new(),
+                None if status == MOVED_PERMANENTLY => {
+                    "; check --s3-region and --s3-endpoint".to_owned()
+                }
+                None => String::new(),
             };
             (format!("{reason} (HTTP {status}){advice}"), is_busy && code != Some(ARCHIVED))
         }

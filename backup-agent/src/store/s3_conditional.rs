@@ -46,8 +46,8 @@ impl S3Store {
             let put = || self.put_object(&key, bytes.clone(), None, false, precondition);
             match self.with_accepted_checksum(put).await {
                 Ok(()) => return Ok(true),
-                Err(error) if error.is_retryable() => return Err(error),
-                Err(error) => rejection = Some(error.to_string()),
+                Err(failed) if failed.error.is_retryable() => return Err(failed.error),
+                Err(failed) => rejection = Some(failed),
             }
         }
         // Stores return different status codes for a failed precondition, so read the object to find out
@@ -57,12 +57,12 @@ impl S3Store {
             // The SDK may have retried a write that had already succeeded.
             return Ok(current == Some(bytes));
         }
-        if rejection.as_ref().is_some_and(|error| error.contains("ConditionalRequestConflict")) {
+        if rejection.as_ref().is_some_and(|failed| failed.has_code("ConditionalRequestConflict")) {
             return Ok(false);
         }
         self.put_bytes(name, bytes).await?;
-        if let Some(error) = rejection {
-            tracing::info!(%error, "the store rejects conditional writes; using plain writes");
+        if let Some(failed) = rejection {
+            tracing::info!(error = %failed.error, "the store rejects conditional writes; using plain writes");
             self.rejects_preconditions.store(true, Ordering::Relaxed);
         }
         Ok(true)

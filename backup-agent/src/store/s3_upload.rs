@@ -9,7 +9,6 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use aws_sdk_s3::config::{Builder, RequestChecksumCalculation};
-use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::operation::upload_part::UploadPartOutput;
 use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use aws_sdk_s3::types::{
@@ -24,7 +23,7 @@ use md5::{Digest, Md5};
 
 use super::location::S3Checksum;
 use super::s3::S3Store;
-use super::s3_client::{store_error, timeouts};
+use super::s3_client::{WriteError, store_error, timeouts};
 use super::s3_conditional::Precondition;
 use super::s3_lock::ObjectLock;
 use super::snapshot_store::{ObjectFacts, SnapshotStore};
@@ -61,7 +60,7 @@ impl S3Store {
         sha256: Option<&str>,
         is_locked: bool,
         precondition: Precondition<'_>,
-    ) -> Result<()> {
+    ) -> Result<(), WriteError> {
         let config = self.body_config(bytes.len() as u64);
         let (lock_mode, lock_until) = self.lock_headers(is_locked);
         let mut request = self.client.put_object().bucket(&self.bucket).key(key);
@@ -85,33 +84,36 @@ impl S3Store {
             .config_override(config)
             .send()
             .await
-            .map_err(|error| store_error(&self.describe(), "write", &error))?;
+            .map_err(|error| WriteError::new(&self.describe(), "write", &error))?;
         Ok(())
     }
 
     /// Sends the request. If the store rejects the automatic checksum header, retries without it and omits it from then on.
-    pub(super) async fn with_accepted_checksum<F>(&self, send: impl Fn() -> F) -> Result<()>
+    pub(super) async fn with_accepted_checksum<F>(
+        &self,
+        send: impl Fn() -> F,
+    ) -> Result<(), WriteError>
     where
-        F: Future<Output = Result<()>>,
+        F: Future<Output = Result<(), WriteError>>,
     {
         let has_checksum = self.checksum().is_some();
-        let mut error = match send().await {
-            Err(error) if has_checksum => error,
+        let mut failed = match send().await {
+            Err(failed) if has_checksum => failed,
             sent => return sent,
         };
-        let mut is_refused = error.is_checksum_refusal();
+        let mut is_refused = failed.error.is_checksum_refusal();
         // Some stores reject the header with the S3 error code for a wrong secret key.
-        if let AgentError::Store { what, .. } = &mut error
-            && what.contains("SignatureDoesNotMatch")
+        if failed.has_code("SignatureDoesNotMatch")
+            && let AgentError::Store { what, .. } = &mut failed.error
             && Box::pin(self.accepts_credentials()).await
         {
             what.push_str("; the credentials are valid, so try --s3-checksum none");
             is_refused = true;
         }
         if !is_refused || self.options.checksum != S3Checksum::Auto {
-            return Err(error);
+            return Err(failed);
         }
-        tracing::warn!(%error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
+        tracing::info!(error = %failed.error, "the store rejects checksums; set --s3-checksum none to skip this attempt");
         self.refuses_checksums.store(true, Ordering::Relaxed);
         send().await
     }
@@ -164,7 +166,7 @@ impl<'a> Upload<'a> {
     }
 
     /// Uploads `source`. A failed upload leaves no visible object.
-    pub async fn send(&self, source: &Path) -> Result<()> {
+    pub(super) async fn send(&self, source: &Path) -> Result<(), WriteError> {
         let file = File::open(source).map_err(AgentError::io("open", source))?;
         let size = file.metadata().map_err(AgentError::io("stat", source))?.len();
         if size != self.facts.size {
@@ -172,7 +174,8 @@ impl<'a> Upload<'a> {
                 "{} has {size} bytes, but {} were verified",
                 source.display(),
                 self.facts.size
-            )));
+            ))
+            .into());
         }
         let (file, progress) = (Arc::new(file), Progress::bytes("uploading", size));
         if size <= PART_SIZE {
@@ -191,7 +194,7 @@ impl<'a> Upload<'a> {
         result
     }
 
-    async fn begin(&self) -> Result<Multipart> {
+    async fn begin(&self) -> Result<Multipart, WriteError> {
         let store = self.store;
         let (lock_mode, lock_until) = store.lock_headers(true);
         let answer = store
@@ -207,7 +210,7 @@ impl<'a> Upload<'a> {
             .set_object_lock_retain_until_date(lock_until)
             .send()
             .await
-            .map_err(|error| store_error(&store.describe(), "begin upload", &error))?;
+            .map_err(|error| WriteError::new(&store.describe(), "begin upload", &error))?;
         let upload_id = answer.upload_id.ok_or_else(|| AgentError::Store {
             store: store.describe(),
             what: "begin upload: the store returned no upload ID".into(),
@@ -223,7 +226,7 @@ impl<'a> Upload<'a> {
         file: &Arc<File>,
         source: &Path,
         progress: &Progress,
-    ) -> Result<Vec<CompletedPart>> {
+    ) -> Result<Vec<CompletedPart>, WriteError> {
         let n_parts = self.facts.size.div_ceil(multipart.part_size);
         stream::iter(0..n_parts)
             .map(|index| async move {
@@ -243,7 +246,7 @@ impl<'a> Upload<'a> {
         file: &Arc<File>,
         source: &Path,
         index: u64,
-    ) -> Result<CompletedPart> {
+    ) -> Result<CompletedPart, WriteError> {
         let offset = index * multipart.part_size;
         let length = multipart.part_size.min(self.facts.size - offset);
         let body = read_part(file, source, offset, length).await?;
@@ -264,13 +267,17 @@ impl<'a> Upload<'a> {
             .send()
             .await
             .map_err(|error| {
-                store_error(&store.describe(), &format!("upload part {number}"), &error)
+                WriteError::new(&store.describe(), &format!("upload part {number}"), &error)
             })?;
         tracing::debug!(key = %self.key, part = number, bytes = length, "part uploaded");
         Ok(completed_part(number, answer))
     }
 
-    async fn complete(&self, multipart: &Multipart, parts: Vec<CompletedPart>) -> Result<()> {
+    async fn complete(
+        &self,
+        multipart: &Multipart,
+        parts: Vec<CompletedPart>,
+    ) -> Result<(), WriteError> {
         let store = self.store;
         let sent = store
             .client
@@ -282,10 +289,10 @@ impl<'a> Upload<'a> {
             .send()
             .await;
         let Err(cause) = sent else { return Ok(()) };
-        let error = store_error(&store.describe(), "complete upload", &cause);
+        let failed = WriteError::new(&store.describe(), "complete upload", &cause);
         // If only the response was lost, the SDK's retry no longer finds the upload.
-        let may_be_complete = error.is_retryable() || cause.code() == Some("NoSuchUpload");
-        if may_be_complete && Box::pin(self.is_stored()).await { Ok(()) } else { Err(error) }
+        let may_be_complete = failed.error.is_retryable() || failed.has_code("NoSuchUpload");
+        if may_be_complete && Box::pin(self.is_stored()).await { Ok(()) } else { Err(failed) }
     }
 
     /// Whether the object exists with this upload's size and hash.

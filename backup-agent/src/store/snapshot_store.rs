@@ -43,6 +43,15 @@ pub struct ObjectFacts {
     pub sha256: String,
 }
 
+/// A setting that a provider needs.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RequiredSetting {
+    /// Without the leading dashes.
+    pub flag: &'static str,
+    pub value: String,
+    pub reason: &'static str,
+}
+
 /// One of several stores.
 #[derive(Clone, Debug)]
 pub struct Replica {
@@ -152,6 +161,11 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
     /// When the object's lock expires. `None` if it is not locked.
     async fn locked_until(&self, _name: &str) -> Result<Option<Timestamp>> {
         Ok(None)
+    }
+
+    /// A setting to change, according to the provider's responses to earlier writes and to a test request.
+    async fn required_setting(&self) -> Option<RequiredSetting> {
+        None
     }
 
     /// Removes unfinished uploads started before `before`, and returns their number.

@@ -180,3 +180,16 @@ async fn a_redirect_names_the_region() {
     });
     assert_fails(store.await.list().await, "--s3-region eu-west-1");
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn advice_follows_the_error_code_and_not_the_message() {
+    let provider = Provider::start().await;
+    let store = provider.open(|request, _| {
+        let body =
+            "<Error><Code>AccessDenied</Code><Message>SignatureDoesNotMatch</Message></Error>";
+        request.contains("x-amz-checksum").then(|| response(403, body))
+    });
+    assert_fails(store.await.put_bytes("c", "x".into()).await, "AccessDenied");
+    let store = provider.open(|_, _| Some(rejection(403, "PathStyleDomainForbidden"))).await;
+    assert_fails(store.list().await, "--s3-path-style false");
+}

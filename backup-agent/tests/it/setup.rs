@@ -9,7 +9,9 @@ use std::process::{Command, Stdio};
 use tempfile::TempDir;
 use testbed::{Cluster, Pki, Plan, Version, reference};
 
-use crate::support::{ACCESS_KEY, Agent, BUCKET, S3Server, SECRET_KEY, text};
+use crate::support::{
+    ACCESS_KEY, Agent, BUCKET, FaultyS3Proxy, ProxyFault, S3Server, SECRET_KEY, StrictS3, text,
+};
 
 const SETTINGS: &str = "etc/default/quorate-backup-agent";
 
@@ -292,4 +294,19 @@ async fn certificates_inside_a_container_are_not_saved() {
     let agent = agent.with("--cacert", text(&root.path().join("proc/500/root/ca.crt")));
     let refused = agent.run(&["setup", "--dry-run", "--endpoints", "https://127.0.0.1:1"]).await;
     assert_shows(&refused.fails(2).stderr, &["ca.crt: it exists only while the container runs"]);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_settings_that_a_provider_needs_are_found_and_saved() {
+    let (host, s3) = (Host::new(), StrictS3::start().await);
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    proxy.set(ProxyFault::RefuseChecksums);
+    let agent = Agent::with_s3_at(&proxy.url, "prod")
+        .with_variable("AWS_EC2_METADATA_DISABLED", "true")
+        .with_variable("QUORATE_HOST_ROOT", text(host.root.path()));
+    let shown = agent.run(&["setup", "--yes", "--s3-region", "eu-west-1"]).await.ok().stdout;
+    assert_shows(&shown, &["Using --s3-region us-east-1", "Using --s3-checksum none"]);
+    let saved = ["\nQUORATE_BACKUP_S3_REGION=us-east-1", "\nQUORATE_BACKUP_S3_CHECKSUM=none"];
+    assert_shows(&host.read(SETTINGS), &saved);
+    assert_eq!(proxy.n_refused(), 1, "the first backup must use the saved settings");
 }

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use futures::future::join_all;
 
 use super::command::Dialogue;
 use super::report::Report;
@@ -10,7 +11,7 @@ use super::systemd;
 use crate::cli::flags::StoreFlags;
 use crate::cli::prompt::{ask, ask_secret};
 use crate::error::{AgentError, Result};
-use crate::store::{StoreList, StoreLocation};
+use crate::store::{RequiredSetting, SnapshotStore, StoreList, StoreLocation, replicas};
 use crate::system::mount_point::is_vacant_volume;
 
 pub(super) const KEY_ID: &str = "s3-access-key-id-file";
@@ -86,7 +87,7 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
         [KEY_ID, SECRET_KEY].into_iter().for_each(|flag| dialogue.settings.set(flag, ""));
     } else {
         ask_s3(dialogue)?;
-        check_buckets(dialogue, directories.is_empty()).await?;
+        check_buckets(dialogue, stores.0.len() - directories.len(), directories.is_empty()).await?;
     }
     dialogue.report.store = dialogue.settings.parse::<StoreFlags>()?.describe();
     Ok(directories)
@@ -111,20 +112,44 @@ fn ask_s3(dialogue: &mut Dialogue) -> Result<()> {
     Ok(())
 }
 
-/// Checks access to the S3 stores. `may_write` is false if one of the stores is a directory, because a test write would
-/// create that directory before the operator has confirmed.
-async fn check_buckets(dialogue: &mut Dialogue, may_write: bool) -> Result<()> {
-    let store = dialogue.settings.parse::<StoreFlags>()?.open().await?;
-    store.list().await?;
-    if may_write && !dialogue.is_dry_run {
-        store
-            .put_bytes(PROBE, Bytes::from_static(b"written by quorate-backup-agent setup\n"))
-            .await?;
-        if let Err(error) = store.delete(PROBE).await {
-            dialogue
-                .report
-                .warn(format!("old backups cannot be pruned with these credentials: {error}"));
+/// Checks access to the S3 stores, and adopts the settings that the provider turns out to need. `may_write` is false if one of the
+/// stores is a directory, because a test write would create that directory before the operator has confirmed.
+async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: bool) -> Result<()> {
+    let may_write = may_write && !dialogue.is_dry_run;
+    let (mut settings, mut adopted) = (dialogue.settings.clone(), Vec::<RequiredSetting>::new());
+    let store = loop {
+        let store = settings.parse::<StoreFlags>()?.open().await?;
+        let tried = try_access(store.as_ref(), may_write).await;
+        // The flags apply to all buckets, so one provider's needs must not change them for another.
+        if n_buckets == 1 && !tried.as_ref().is_err_and(AgentError::is_retryable) {
+            let all = replicas(&store);
+            let required = join_all(all.iter().map(|it| it.store.required_setting())).await;
+            let is_new = |new: &RequiredSetting| adopted.iter().all(|it| it.flag != new.flag);
+            if let Some(required) = required.into_iter().flatten().find(is_new) {
+                settings.set(required.flag, &required.value);
+                adopted.push(required);
+                continue;
+            }
         }
+        break tried.map(|()| store)?;
+    };
+    dialogue.settings = settings;
+    for RequiredSetting { flag, value, reason } in adopted {
+        dialogue.report.line(format!("Using --{flag} {value}, because {reason}."));
+    }
+    if may_write && let Err(error) = store.delete(PROBE).await {
+        dialogue
+            .report
+            .warn(format!("old backups cannot be pruned with these credentials: {error}"));
+    }
+    Ok(())
+}
+
+async fn try_access(store: &dyn SnapshotStore, may_write: bool) -> Result<()> {
+    store.list().await?;
+    if may_write {
+        let content = Bytes::from_static(b"written by quorate-backup-agent setup\n");
+        store.put_bytes(PROBE, content).await?;
     }
     Ok(())
 }
