@@ -1,6 +1,6 @@
 //! `drill`: restores a backup, boots it on loopback and compares.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
@@ -13,7 +13,7 @@ use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::catalogue::{BackupSelector, Catalogue};
 use crate::error::Result;
 use crate::resolve::find_backup;
-use crate::restore::drill::{DrillReport, drill, drill_file};
+use crate::restore::drill::{DrillReport, default_server, drill, drill_file};
 use crate::system::spool::Spool;
 
 #[derive(Args, Debug)]
@@ -29,9 +29,9 @@ pub struct DrillCommand {
     /// Cluster ID (hex) for `latest`, if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Server binary: etcd or quorate-server
-    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", default_value = "quorate-server")]
-    server_binary: PathBuf,
+    /// Server binary [default: quorate-server if it is on the PATH, or else etcd]
+    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
+    server_binary: Option<PathBuf>,
     #[command(flatten)]
     access: AccessFlags,
     /// Directory for the restored data
@@ -41,13 +41,14 @@ pub struct DrillCommand {
 
 impl DrillCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let (spool, binary) = (Spool::open(&self.spool_dir)?, &self.server_binary);
+        let spool = Spool::open(&self.spool_dir)?;
+        let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let (report, kind, reference) = match &self.from_file {
             Some(path) => {
                 let drilled = drill_file(path, binary, spool.path(), self.access.login()?);
                 (Box::pin(drilled).await?, "file", "file")
             }
-            None => (Box::pin(self.drill_backup(&spool)).await?, "backup", "manifest"),
+            None => (Box::pin(self.drill_backup(binary, &spool)).await?, "backup", "manifest"),
         };
         match output {
             Output::Json => print::json(&report),
@@ -65,12 +66,11 @@ impl DrillCommand {
         Ok(())
     }
 
-    async fn drill_backup(&self, spool: &Spool) -> Result<DrillReport> {
+    async fn drill_backup(&self, binary: &Path, spool: &Spool) -> Result<DrillReport> {
         let store = required_store(&self.store).await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
         let credentials = self.access.login()?;
-        let binary = &self.server_binary;
         let keys = &self.store.keys()?;
         let drilled =
             drill(store.as_ref(), manifest, binary, spool.path(), credentials, keys).await;

@@ -8,6 +8,7 @@ use quorate_client::Credentials;
 use quorate_etcd_files::datadir::InitialUrls;
 use serde::Serialize;
 
+use crate::backup::hash_at;
 use crate::backup::import::ExternalSnapshot;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
@@ -17,6 +18,7 @@ use crate::restore::loopback_server::{LoopbackOptions, LoopbackServer, is_auth_e
 use crate::snapshot::{SnapshotContent, fetch, verify_against};
 use crate::store::SnapshotStore;
 
+const SERVERS: [&str; 2] = ["quorate-server", "etcd"];
 const NAME: &str = "drill";
 /// Only used to derive the IDs. The server listens on free loopback ports.
 const PEER_URL: &str = "http://127.0.0.1:2380";
@@ -32,6 +34,13 @@ pub struct DrillReport {
     pub hash_kv: Option<u32>,
     /// Seconds from the start of the download until the server was ready.
     pub seconds: f64,
+}
+
+/// The server for drills without `--server-binary`.
+pub fn default_server() -> PathBuf {
+    let path = std::env::var_os("PATH").unwrap_or_default();
+    let is_on_path = |name: &&str| std::env::split_paths(&path).any(|it| it.join(name).is_file());
+    SERVERS.into_iter().find(is_on_path).unwrap_or(SERVERS[0]).into()
 }
 
 /// Runs a drill in `directory`, which the caller removes.
@@ -126,7 +135,7 @@ async fn compare(
         hash_kv,
         seconds,
     };
-    let answer = match server.client().await?.maintenance().hash_kv(expected).await {
+    let answer = match hash_at(&server.client().await?.maintenance(), &manifest.snapshot).await {
         Ok(answer) => answer,
         Err(error) if is_auth_error(&error) => {
             tracing::warn!("auth is enabled in this backup: pass --user to compare HashKV too");

@@ -5,7 +5,9 @@ use quorate_backup_agent::snapshot::inspect;
 use quorate_client::proto::etcdserverpb as pb;
 
 use crate::damaged_survivor::export;
-use crate::support::{Agent, Cluster, QUORATE, S3Server, client, get_all, put_many, server_binary};
+use crate::support::{
+    Agent, Cluster, QUORATE, S3Server, client, get_all, put_many, server_binary, text,
+};
 
 /// A restored directory boots real etcd with the same keys, mod revisions, revision and leases; the old member ids are
 /// not in it; the drill agrees.
@@ -137,4 +139,34 @@ async fn a_snapshot_that_changes_after_its_inspection_leaves_no_member() {
     let error = restore(&file, &content, &target).await.expect_err("a wrong digest").to_string();
     assert!(error.contains("sha256"), "{error}");
     assert!(!target.data_dir.join("member").exists());
+}
+
+/// etcd 3.5.1 rejects HashKV at the compact revision, and 3.7 returns the hash from before the compaction.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_backup_at_the_compact_revision_is_confirmed_and_drilled_with_etcd_from_the_path() {
+    for version in ["3.5.1", "3.7.4"] {
+        let cluster = Cluster::start(version, 2).await;
+        let live = client(&cluster.endpoints()).await;
+        put_many(&live, "k", 3, 10).await;
+        let revision = put_many(&live, "k", 2, 10).await;
+        live.kv()
+            .compact(pb::CompactionRequest { revision, physical: true })
+            .await
+            .expect("compacted");
+        for member in &cluster.members {
+            // A linearizable read waits until the member has applied the compaction.
+            get_all(&client(&member.client_url).await).await;
+        }
+        let directory = tempfile::tempdir().expect("a temporary directory");
+        let store = Agent::with_directory(directory.path());
+        let take = store.clone().with("--endpoints", &cluster.endpoints());
+        let manifest = take.run(&["backup", "now", "--output", "json"]).await.ok().json();
+        assert_eq!(manifest["proof"]["verdict"], "confirmed", "{manifest}");
+
+        let etcd = server_binary(version);
+        let store = store.with_variable("PATH", text(etcd.parent().expect("a directory")));
+        let report = store.run(&["drill", "--output", "json"]).await.ok().json();
+        assert_eq!(report["server_version"], version);
+        store.run(&["drill", "--server-binary", "quorate-server"]).await.fails(1);
+    }
 }
