@@ -19,6 +19,7 @@ use crate::daemon::{
 };
 use crate::error::{AgentError, Result};
 use crate::policy::{Jitter, Schedule, parse_duration};
+use crate::restore::drill::default_server;
 use crate::system::secret::systemd_credentials;
 
 /// The flag that shows the settings instead of running.
@@ -66,9 +67,9 @@ pub struct RunCommand {
     /// Cron schedule for restore drills. A drill runs after the first backup that follows each scheduled time
     #[arg(long, env = "QUORATE_BACKUP_DRILL_SCHEDULE", value_name = "CRON")]
     drill_schedule: Option<String>,
-    /// Server binary for drills: etcd or quorate-server
-    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY", default_value = "quorate-server")]
-    server_binary: PathBuf,
+    /// Server binary for drills [default: quorate-server if it is on the PATH, or else etcd]
+    #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
+    server_binary: Option<PathBuf>,
     /// Serve /metrics and /health on this address, for example 127.0.0.1:9379
     #[arg(long, env = "QUORATE_BACKUP_METRICS_ADDRESS", value_name = "IP:PORT")]
     metrics_address: Option<SocketAddr>,
@@ -108,7 +109,7 @@ impl RunCommand {
         let drill = match &self.drill_schedule {
             Some(cron) => Some(DrillOptions {
                 schedule: Schedule::parse(cron, &self.time_zone)?,
-                binary: self.server_binary.clone(),
+                binary: self.server_binary.clone().unwrap_or_else(default_server),
             }),
             None => None,
         };
