@@ -66,6 +66,7 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
             backup.revision()
         )));
     }
+    state.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     adopt(workspace, &state.file, state.content)
 }
 
