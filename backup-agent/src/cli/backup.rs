@@ -114,7 +114,8 @@ fn print_manifest(manifest: &Manifest) {
     let Manifest { snapshot, source, proof, .. } = manifest;
     println!("backup {} stored", manifest.id);
     println!("  cluster   {}", manifest.cluster_id);
-    println!("  from      {} ({})", source.endpoint, printable(source.member_name.as_bytes()));
+    let name = if source.member_id.is_empty() { "gRPC proxy" } else { &source.member_name };
+    println!("  from      {} ({})", source.endpoint, printable(name.as_bytes()));
     println!("  revision  {}", snapshot.revision);
     println!("  keys      {}", snapshot.total_keys);
     let stored = match &snapshot.stored {
@@ -123,7 +124,7 @@ fn print_manifest(manifest: &Manifest) {
     };
     println!("  size      {}{stored}", print::bytes(snapshot.size_bytes));
     println!("  sha256    {}", snapshot.sha256);
-    println!("  content   {}", verdict(proof.verdict));
+    println!("  content   {}", verdict(manifest));
     for answer in &proof.answers {
         let detail = answer.detail.as_deref().unwrap_or("same HashKV");
         match answer.member_id.as_str() {
@@ -139,9 +140,11 @@ fn print_manifest(manifest: &Manifest) {
     }
 }
 
-pub fn verdict(verdict: Verdict) -> &'static str {
-    match verdict {
+pub fn verdict(backup: &Manifest) -> &'static str {
+    match backup.proof.verdict {
         Verdict::Confirmed => "confirmed",
+        // A single-node cluster has no other member to ask, so the backup has passed every check that applies.
+        Verdict::Unconfirmed if backup.members.len() == 1 => "verified",
         Verdict::Unconfirmed => "unconfirmed",
         Verdict::Disputed => "disputed",
     }

@@ -140,7 +140,7 @@ fn print_listing(backups: &[&Manifest], timelines: &[TimelineSummary], catalogue
             backup.snapshot.total_keys.to_string(),
             print::bytes(backup.snapshot.size_bytes),
             backup.source.server_version.clone(),
-            verdict(backup.proof.verdict).to_owned(),
+            verdict(backup).to_owned(),
         ]
     };
     let rows: Vec<_> = backups.iter().map(row).collect();

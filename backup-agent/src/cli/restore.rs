@@ -83,6 +83,14 @@ struct Restored<'a> {
     as_of: Timestamp,
     warnings: &'a [String],
     other_members: Vec<MemberCommand>,
+    newer_changes: Option<NewerChanges>,
+}
+
+/// The recorded changes that `latest` leaves out, and the command that includes them.
+#[derive(Serialize)]
+struct NewerChanges {
+    revision: i64,
+    command: String,
 }
 
 /// The command that restores the same state for another member.
@@ -204,6 +212,7 @@ impl RestoreCommand {
             as_of: state.as_of,
             warnings: &state.warnings,
             other_members: others.collect(),
+            newer_changes: None,
         })
     }
 
@@ -241,28 +250,22 @@ impl RestoreCommand {
         let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
         let (base, revision) = (&state.base, state.content.revision);
         let source = stored_source(base, revision);
-        let restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
+        let mut restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
         record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
-        if output == Output::Json {
-            print::json(&restored);
-            return Ok(());
-        }
-        print_restored(&restored, &state, &target, false);
         let newest =
             resolve(&catalogue, Some(&restored.timeline), &resolve::Target::LatestRecorded);
         if let (resolve::Target::Latest, Ok(newest)) = (self.state.target(), newest)
             && newest.base.id == base.id
             && newest.last_revision() > revision
         {
-            println!(
-                "\nChanges after this backup are recorded up to revision {}. To include them, remove the new directory and run this instead:\n  {}",
-                newest.last_revision(),
-                self.target.command(
-                    &target,
-                    &target.name,
-                    &stored_source(base, newest.last_revision())
-                )
-            );
+            let revision = newest.last_revision();
+            let command =
+                self.target.command(&target, &target.name, &stored_source(base, revision));
+            restored.newer_changes = Some(NewerChanges { revision, command });
+        }
+        match output {
+            Output::Json => print::json(&restored),
+            Output::Table => print_restored(&restored, &state, &target, false),
         }
         Ok(())
     }
@@ -349,5 +352,11 @@ fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target
             "\nEach command must print cluster {}. Then start all members.",
             restored.member.cluster_id
         );
+    }
+    if let Some(NewerChanges { revision, command }) = &restored.newer_changes {
+        println!(
+            "\nNewer changes, up to revision {revision}, are in the store but were not restored."
+        );
+        println!("To include them, remove the new directory and run this instead:\n  {command}");
     }
 }

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use jiff::Timestamp;
 
+use super::approximations::{UnknownLeases, auth_warning};
 use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
@@ -15,7 +16,9 @@ use crate::error::{AgentError, Result};
 use crate::format::delta::{Delta, DeltaName};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
-use crate::snapshot::{SnapshotContent, SnapshotHistory, fetch, inspect, verify_against};
+use crate::snapshot::{
+    History, SnapshotContent, SnapshotHistory, fetch, file_error, inspect, verify_against,
+};
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
 
@@ -39,7 +42,7 @@ pub struct Materialized {
     pub content: SnapshotContent,
     /// When the agent saw this state.
     pub as_of: Timestamp,
-    /// Why the state may be older than the operator expects.
+    /// Why the state may differ from what the operator expects.
     pub warnings: Vec<String>,
 }
 
@@ -130,7 +133,11 @@ async fn execute(
     let read = quarantine_if_damaged(request.store, catalogue, base, read.await).await;
     let mut content =
         read.map_err(|error| classify_failure(&base.snapshot.object, error, scratch_dir))?;
-    let mut replay = Replay::new(plan, &SnapshotHistory::open(&file, &content)?)?;
+    let (mut replay, auth_revision) = {
+        let history = SnapshotHistory::open(&file, &content)?;
+        (Replay::new(plan, &history)?, history.auth_revision()?)
+    };
+    let mut leases = UnknownLeases::after(&file).map_err(file_error)?;
     let mut rows = Rows::default();
     for name in &plan.deltas {
         let unusable = |error| classify_failure(&name.object, error, scratch_dir);
@@ -138,6 +145,7 @@ async fn execute(
             let delta = Delta::decode(name, &part, request.keys).map_err(unusable)?;
             let events = replay.feed(&delta).map_err(|error| rejected(name, error))?;
             rows.extend(&events, &delta.leases);
+            leases.extend(&events, &delta.leases);
             if rows.n_bytes > ROWS_MAX_BYTES {
                 file = write_rows(file, std::mem::take(&mut rows), replay.revision()).await?;
             }
@@ -153,7 +161,9 @@ async fn execute(
     if replay.revision() > content.revision {
         content = inspect(&file).await?;
     }
-    let warnings = warnings(request.target, catalogue, plan, &replay);
+    let mut warnings = warnings(request.target, catalogue, plan, &replay);
+    warnings.extend(leases.warning());
+    warnings.extend(auth_warning(catalogue, plan, auth_revision, replay.revision()));
     Ok(Materialized { base: base.clone(), file, content, as_of: replay.as_of(), warnings })
 }
 

@@ -3,6 +3,7 @@
 //! `resolver` plans from the catalogue alone, `replay` decides which recorded events to apply, and `materialize` does the I/O.
 //! `view` carries out the same plans for reading keys.
 
+mod approximations;
 mod imported;
 mod materialize;
 mod refusal;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use age::secrecy::ExposeSecret;
-use quorate_client::proto::etcdserverpb::CompactionRequest;
+use quorate_client::proto::etcdserverpb::{CompactionRequest, PutRequest};
 
 use crate::support::{Agent, Cluster, QUORATE, Running, client, put_many, text};
 
@@ -177,4 +177,65 @@ async fn changes_during_a_store_outage_keep_their_times() {
         let restored = restore.run(&["restore", "--output", "json"]).await.ok().json();
         assert_eq!(restored["revision"].as_i64(), Some(revision), "at {at}");
     }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_reports_what_it_approximates_or_leaves_out() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let member = client(&cluster.endpoints()).await;
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let store = Agent::with_directory(&dir.path().join("store"));
+    let take = store.clone().with("--endpoints", &cluster.endpoints());
+    member.auth().user_add("anna", Some("a word for tests")).await.expect("a user");
+    member.lease().grant(3600, 1).await.expect("a lease");
+    let base = put_many(&member, "k", 5, 10).await;
+    let shown = take.run(&["backup", "now"]).await.ok().stdout;
+    assert!(shown.contains("content   verified"), "{shown}");
+
+    // The backup has lease 1, and the recorder can read lease 2. Only the TTL of lease 3 is unknown.
+    for lease in 1..=3 {
+        if lease > 1 {
+            member.lease().grant(3600, lease).await.expect("a lease");
+        }
+        let put = PutRequest { key: format!("lock{lease}").into(), lease, ..Default::default() };
+        member.kv().put(put).await.expect("a put");
+    }
+    for lease in [1, 3] {
+        member.lease().revoke(lease).await.expect("revoked");
+    }
+    let (leased, last) = (base + 3, put_many(&member, "k", 1, 10).await);
+    let recorder = Running::recorder(&take, "200ms");
+    store.wait_recorded(last).await;
+    drop(recorder);
+
+    let data_dir = dir.path().join("data");
+    let restore = async |arguments: &[&str]| {
+        let output = store.clone().with("--data-dir", text(&data_dir)).run(arguments).await.ok();
+        std::fs::remove_dir_all(&data_dir).expect("removed");
+        output
+    };
+    let warnings = async |revision: i64| {
+        let arguments = ["restore", "--output=json", "--revision", &revision.to_string()];
+        restore(&arguments).await.json()["warnings"].to_string()
+    };
+    assert_eq!(warnings(base).await, "[]");
+    let both = warnings(leased).await;
+    assert!(both.contains("key lock3 will expire 60 s") && both.contains("users and"), "{both}");
+
+    let newer = restore(&["restore", "latest", "--output=json"]).await.json();
+    assert_eq!(newer["newer_changes"]["revision"], last);
+    let shown = restore(&["restore", "latest"]).await.stdout;
+    let advised = Agent::shell(shown.lines().last().expect("a command")).await.ok().stdout;
+    assert!(advised.contains(&format!("revision  {last}\n")), "{advised}");
+    std::fs::remove_dir_all(&data_dir).expect("removed");
+
+    // The next backup shows whether users have changed.
+    put_many(&member, "k", 1, 10).await;
+    take.run(&["backup", "now"]).await.ok();
+    assert_eq!(warnings(last).await, "[]");
+    let before_deletion = jiff::Timestamp::now().to_string();
+    member.auth().user_delete("anna").await.expect("deleted");
+    take.run(&["backup", "now"]).await.ok();
+    let logged = restore(&["restore", "--time", &before_deletion]).await.stderr;
+    assert!(logged.contains("users and roles"), "{logged}");
 }
