@@ -32,7 +32,7 @@ pub fn is_drawn(letter: char) -> bool {
 }
 
 /// Formats a duration in a single unit.
-pub(crate) fn short_duration(span: Duration) -> String {
+pub fn short_duration(span: Duration) -> String {
     match span.as_secs() {
         0..10 => format!("{:.1} s", span.as_secs_f64()),
         seconds @ 10..120 => format!("{seconds}s"),

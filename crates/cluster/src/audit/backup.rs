@@ -75,9 +75,10 @@ impl BackupSource {
             Self::Agent(command) => {
                 let mut command = command.clone();
                 command.extend(cluster.map(|id| format!("--cluster-id={id}")));
-                let (source, last_success) = (self.label(), by_command(&command).await?);
-                let status =
-                    BackupStatus { source, last_success, is_agent_healthy: None, problem: None };
+                let (last_success, problem) = by_command(&command).await?;
+                // A store without problems does not prove that an agent is running.
+                let (source, is_agent_healthy) = (self.label(), problem.as_ref().map(|_| false));
+                let status = BackupStatus { source, last_success, is_agent_healthy, problem };
                 Ok((status, None))
             }
         }
@@ -199,10 +200,12 @@ pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> C
     command
 }
 
-async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
+/// Returns the time of the last backup, and the reason if the check fails.
+async fn by_command(command: &[String]) -> Result<(Option<Timestamp>, Option<String>), String> {
     #[derive(Deserialize)]
     struct Checked {
         age_seconds: i64,
+        problem: Option<String>,
     }
     let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
     let mut command = background_command(program, arguments);
@@ -210,12 +213,13 @@ async fn by_command(command: &[String]) -> Result<Option<Timestamp>, String> {
     let output = output.map_err(|_| format!("{program} timed out"))?;
     let output = output.map_err(|error| format!("{program}: {error}"))?;
     if output.status.code() == Some(NO_BACKUP) {
-        return Ok(None);
+        return Ok((None, None));
     }
     match serde_json::from_slice::<Checked>(&output.stdout) {
-        Ok(Checked { age_seconds }) => {
+        Ok(Checked { age_seconds, problem }) => {
             let age = SignedDuration::from_secs(age_seconds);
-            Timestamp::now().checked_sub(age).map(Some).map_err(|error| error.to_string())
+            let at = Timestamp::now().checked_sub(age).map_err(|error| error.to_string())?;
+            Ok((Some(at), problem.map(|problem| printable(problem.as_bytes()))))
         }
         Err(_) => {
             let errors = String::from_utf8_lossy(&output.stderr);
@@ -267,6 +271,17 @@ mod tests {
         assert_eq!(status.last_success, Timestamp::from_second(1_780_272_000).ok());
         assert_eq!(status.is_agent_healthy, Some(false));
         assert!(in_metrics(String::new(), "other 1\n").is_err());
+    }
+
+    #[cfg(unix)]
+    #[tokio::test]
+    async fn a_failed_check_is_unhealthy_despite_a_recent_backup() {
+        let source = BackupSource::Agent(words(r#"echo {"age_seconds":1,"problem":"gap"}"#));
+        let status = look_up(Some(&source), None).await.unwrap();
+        assert_eq!(
+            (status.is_agent_healthy, status.problem.as_deref()),
+            (Some(false), Some("gap"))
+        );
     }
 
     #[tokio::test]
