@@ -6,7 +6,6 @@ use serde::Serialize;
 use super::backup::verdict;
 use super::flags::{Output, StoreFlags};
 use super::print;
-use super::store_summary::{StoreSummary, store_summaries};
 use super::timelines::{self, TimelineSummary};
 use crate::catalogue::Catalogue;
 use crate::catalogue::pins::KeyLoss;
@@ -15,6 +14,7 @@ use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::is_of;
+use crate::health::{StoreSummary, store_summaries};
 use crate::resolve::Window;
 
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.

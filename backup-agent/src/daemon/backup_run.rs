@@ -10,6 +10,7 @@ use crate::backup::included::require_complete;
 use crate::backup::{disputed, take};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
+use crate::health::Cause;
 use crate::notify::{Event, Kind, no_quorum};
 
 impl Daemon {
@@ -36,7 +37,9 @@ impl Daemon {
                 tracing::warn!("stopping: the running backup was cancelled");
             }
             Err(error) => {
-                self.note_failure(&error, None, Retry::AfterPause);
+                if !self.retry_quietly(&error) {
+                    self.note_failure(&error, None, Retry::AfterPause);
+                }
                 let cleanup = async {
                     self.note_partial_upload(started_at).await;
                     // Prune before retrying if a store is full, or if at least one store has the backup.
@@ -96,7 +99,7 @@ impl Daemon {
         // Pruning and the drill are safe to interrupt, and are repeated after the next backup.
         let maintenance = async {
             self.expect_next_backup(manifest, "pruning");
-            self.refresh_timeline().await;
+            self.refresh_health().await;
             // Without a quorum the backup may be stale. Skip pruning, so that such backups do not
             // displace those that a quorum has confirmed.
             if manifest.has_quorum() {
@@ -193,6 +196,7 @@ fn note_stored(status: &mut Status, manifest: &Manifest) {
     status.last_backup_id = Some(manifest.id.to_string());
     status.last_success_at = Some(manifest.started_at);
     status.n_stored += 1;
+    status.store_problem.take_if(|(cause, _)| *cause != Cause::PruningFails);
     status.last_backup = Some(last_backup(manifest));
     status.corrupt_members =
         manifest.contradicting().map(|answer| answer.endpoint.clone()).collect();
