@@ -7,6 +7,7 @@
 //! recover     guided recovery: inventory → plan → journaled steps, on this host or over ssh
 //! daemon      the long-running agent: scheduler, delta recorder, lease, metrics
 //! notify      webhooks, hooks and the heartbeat
+//! health      the verdict on a store, for `status`, `check` and the daemon
 //! restore     writes a data directory; a drill boots it on loopback and compares
 //! retention   prunes backups and merges deltas
 //! backup      takes a backup or imports a snapshot file
@@ -33,6 +34,7 @@ pub mod cli;
 pub mod daemon;
 pub mod error;
 pub mod format;
+pub mod health;
 #[cfg(test)]
 mod model_test;
 pub mod notify;

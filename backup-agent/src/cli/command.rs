@@ -13,6 +13,7 @@ use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
 use super::flags::{LogFormat, Output};
+use super::help::with_layout;
 use super::import::ImportCommand;
 use super::keys::{
     DiffCommand, ExportCommand, GetCommand, HistoryCommand, KeysCommand, RestoreKeysCommand,
@@ -26,13 +27,16 @@ use super::run::{PRINT_CONFIG, RunCommand};
 use super::service::adopt_settings;
 use super::settings::{cluster_arguments, print_settings, store_arguments, with_settings};
 use super::setup::SetupCommand;
+use super::status::StatusCommand;
 use super::variables::with_clean_variables;
 use super::verify::VerifyCommand;
 use crate::advice;
 use crate::error::Result;
 use crate::system::progress::Lines;
 
-const AFTER_HELP: &str = "\
+const AFTER_HELP: &str = "To get started, run `sudo quorate-backup-agent setup`.";
+
+const AFTER_LONG_HELP: &str = "\
 Examples:
   sudo quorate-backup-agent setup
   quorate-backup-agent backup now --endpoints http://10.0.0.1:2379 --store file:///mnt/backups
@@ -67,7 +71,7 @@ const LOG_LEVEL: &str = "info,aws_config=warn";
 
 /// Back up, restore and recover etcd and Quorate clusters
 #[derive(Debug, Parser)]
-#[command(name = "quorate-backup-agent", version, after_help = AFTER_HELP)]
+#[command(name = "quorate-backup-agent", version, after_help = AFTER_HELP, after_long_help = AFTER_LONG_HELP)]
 pub struct CommandLine {
     /// Configuration warnings, logged once logging has started.
     #[arg(skip)]
@@ -111,6 +115,12 @@ enum Command {
     /// List the backups in a store
     #[command(after_help = "Example:\n  quorate-backup-agent list --store s3://backups/etcd")]
     List(ListCommand),
+    /// Show whether the cluster is protected by its backups
+    ///
+    /// Reads only the store, so it works on any host. It has the same limits and exit codes as `check`. It also warns if the
+    /// agent has stopped or reports a problem.
+    #[command(after_help = "Example:\n  quorate-backup-agent status --store s3://backups/etcd")]
+    Status(StatusCommand),
     /// Fail if backups are too old or unhealthy (for monitoring)
     ///
     /// Fails if the newest backup is older than --max-age, a key loss alert is unacknowledged, the recording of changes has stopped
@@ -124,7 +134,9 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent verify latest --store s3://backups/etcd"
     )]
     Verify(VerifyCommand),
-    /// Download a backup as a plain snapshot file, for etcdutl, quoratectl and quorate-server
+    /// Download a backup as a plain snapshot file
+    ///
+    /// etcdutl, quoratectl and quorate-server can read the file.
     #[command(
         after_help = "Example:\n  quorate-backup-agent fetch latest snapshot.db --store s3://backups/etcd"
     )]
@@ -142,7 +154,7 @@ enum Command {
     /// Exempt backups from retention
     #[command(after_help = "Example:\n  quorate-backup-agent pin latest --store s3://backups/etcd")]
     Pin(PinCommand),
-    /// Remove the pins of backups. This also acknowledges a key loss alert
+    /// Remove the pins of backups, and acknowledge a key loss alert
     #[command(
         after_help = "Example:\n  quorate-backup-agent unpin 20261121T085857Z-1234-0123abcd --store s3://backups/etcd"
     )]
@@ -162,14 +174,14 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent restore latest --data-dir /var/lib/etcd-restored --store s3://backups/etcd"
     )]
     Restore(RestoreCommand),
-    /// List the keys in a backup, a snapshot file, a stopped member or the live cluster
+    /// List the keys in a backup, snapshot, data directory or cluster
     ///
     /// Reads the newest state in the store, including deltas. The flags under "State to read" select another.
     #[command(
         after_help = "Example:\n  quorate-backup-agent keys /app/ --time \"10 minutes ago\" --store s3://backups/etcd"
     )]
     Keys(KeysCommand),
-    /// Print a key's value from a backup, a snapshot file, a stopped member or the live cluster
+    /// Print a value from a backup, snapshot, data directory or cluster
     ///
     /// Reads the newest state in the store, or the one under "State to read". Kubernetes objects are shown as YAML, with
     /// Secrets masked.
@@ -177,14 +189,14 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent get /app/config --from-file snapshot.db"
     )]
     Get(GetCommand),
-    /// Show when keys were changed or deleted, and the command that undoes each change
+    /// Show when keys were changed or deleted, and how to undo it
     ///
     /// The list ends at the newest state in the store, or at the one under "State to read".
     #[command(
         after_help = "Example:\n  quorate-backup-agent history /app/ --deletions --store s3://backups/etcd"
     )]
     History(HistoryCommand),
-    /// Show which keys were added, changed and deleted since an earlier state
+    /// Show which keys differ from an earlier state
     ///
     /// By default, compares the newest state in the store with the live cluster. Value diffs mask
     /// Kubernetes Secrets.
@@ -203,7 +215,7 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent restore-keys /app/ --time \"10 minutes ago\" --dry-run --store s3://backups/etcd"
     )]
     RestoreKeys(RestoreKeysCommand),
-    /// Print the objects of a Kubernetes namespace as manifests for `kubectl apply`
+    /// Print a Kubernetes namespace as manifests for `kubectl apply`
     ///
     /// Reads the newest state in the store, or the one under "State to read". Leaves out what the cluster assigns or creates by
     /// itself, and reports it.
@@ -211,7 +223,7 @@ enum Command {
         after_help = "Example:\n  quorate-backup-agent export --namespace shop --time \"10 minutes ago\" --reveal --store s3://backups/etcd > shop.yaml"
     )]
     Export(ExportCommand),
-    /// Test a restore: boot a temporary server from a backup and compare its data
+    /// Test a restore on a temporary server, and compare its data
     #[command(
         after_help = "Example:\n  quorate-backup-agent drill latest --server-binary etcd --store s3://backups/etcd"
     )]
@@ -229,7 +241,7 @@ enum Command {
         after_help = "Examples:\n  sudo quorate-backup-agent recover\n  sudo quorate-backup-agent recover --ssh cp2,cp3\n  quorate-backup-agent recover --from-data-dir /var/lib/etcd --data-dir /var/lib/etcd-new --dry-run"
     )]
     Recover(RecoverCommand),
-    /// Add this host to a running cluster, or replace a failed member with it
+    /// Add this host to a running cluster, or replace a failed member
     ///
     /// Stops this host's member, keeps its old data, edits its settings, adds it as a learner and promotes it. A member that responds
     /// is never removed. Run it again to resume.
@@ -266,7 +278,7 @@ pub fn read_command_line() -> Result<CommandLine> {
             std::process::exit(0);
         }
     }
-    let matches = command.clone().get_matches_from(arguments);
+    let matches = with_layout(command.clone(), &arguments).get_matches_from(arguments);
     advice::set_store_arguments(store_arguments(&command, &matches));
     advice::set_cluster_arguments(cluster_arguments(&command, &matches));
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
@@ -299,6 +311,7 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Setup(command) => Box::pin(command.run(output)).await,
         Command::Backup(command) => command.run(output).await,
         Command::List(command) => command.run(output).await,
+        Command::Status(command) => Box::pin(command.run(output)).await,
         Command::Check(command) => command.run(output).await,
         Command::Verify(command) => command.run(output).await,
         Command::Fetch(command) => command.run(output).await,

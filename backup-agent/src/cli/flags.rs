@@ -48,7 +48,9 @@ pub enum LogFormat {
 #[derive(Args, Clone, Debug)]
 #[command(next_help_heading = "Store")]
 pub struct StoreFlags {
-    /// Where backups are stored: s3://bucket/prefix or /path. To write to several stores, repeat the flag or separate the URLs
+    /// Where backups are stored: s3://bucket/prefix or /path
+    ///
+    /// To write to several stores, repeat the flag or separate the URLs
     /// with commas. Per-store options go in the query: s3://bucket?endpoint=https://host&keep-daily=30
     #[arg(long, env = "QUORATE_BACKUP_STORE", required = true, value_name = "URL")]
     store: Vec<StoreList>,
@@ -137,7 +139,9 @@ struct S3Flags {
         help_heading = "Store"
     )]
     store_timeout: u64,
-    /// Encrypt backups to these age public keys, comma-separated. Any one of the private keys can decrypt them
+    /// Encrypt backups to these age public keys, comma-separated
+    ///
+    /// Any one of the private keys can decrypt them
     #[arg(
         long,
         env = "QUORATE_BACKUP_ENCRYPT_TO",
@@ -158,10 +162,10 @@ struct S3Flags {
     #[arg(long, env = "QUORATE_BACKUP_STORES_NEEDED", value_name = "N", help_heading = "Store")]
     stores_needed: Option<usize>,
     /// Endpoint URL of an S3-compatible store [default: AWS]
-    #[arg(long, env = "QUORATE_BACKUP_S3_ENDPOINT")]
+    #[arg(long, env = "QUORATE_BACKUP_S3_ENDPOINT", value_name = "URL")]
     s3_endpoint: Option<String>,
     /// Region [default: from the AWS environment, or us-east-1]
-    #[arg(long, env = "QUORATE_BACKUP_S3_REGION")]
+    #[arg(long, env = "QUORATE_BACKUP_S3_REGION", value_name = "REGION")]
     s3_region: Option<String>,
     /// Put the bucket name in the path instead of the host name [default: true with --s3-endpoint]
     #[arg(long, env = "QUORATE_BACKUP_S3_PATH_STYLE")]
@@ -193,6 +197,7 @@ struct S3Flags {
     #[arg(
         long,
         env = "QUORATE_BACKUP_S3_ACCESS_KEY_ID_FILE",
+        value_name = "FILE",
         requires = "s3_secret_access_key_file"
     )]
     s3_access_key_id_file: Option<PathBuf>,
@@ -200,6 +205,7 @@ struct S3Flags {
     #[arg(
         long,
         env = "QUORATE_BACKUP_S3_SECRET_ACCESS_KEY_FILE",
+        value_name = "FILE",
         requires = "s3_access_key_id_file"
     )]
     s3_secret_access_key_file: Option<PathBuf>,

@@ -51,7 +51,9 @@ pub struct RunCommand {
     /// Timeout of each backup, in seconds
     #[arg(long, env = "QUORATE_BACKUP_DEADLINE", default_value_t = 3600)]
     deadline: u64,
-    /// Report as unhealthy when a backup has not started this long after it was due
+    /// Report as unhealthy when a backup has not started this long after it was due, or recording has failed for this long
+    ///
+    /// The agent also checks this often that the newest backup still exists, and tolerates an unreadable store for twice as long.
     #[arg(long, env = "QUORATE_BACKUP_OVERDUE_AFTER", value_name = "DURATION", default_value = "60s", value_parser = parse_interval)]
     overdue_after: Duration,
     /// With several agents on one store, a standby takes over when the active agent has not renewed its lease for this long

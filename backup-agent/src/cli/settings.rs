@@ -266,8 +266,9 @@ pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting])
     );
     for arg in command.get_arguments() {
         let Some(name) = setting_name(arg) else { continue };
-        let help = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        let _ = write!(text, "\n# {}\n", help.replace('\n', "\n# "));
+        let help =
+            arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+        let _ = write!(text, "\n# {}\n", help.replace("\n\n", "\n").replace('\n', "\n# "));
         let values: Vec<_> = matches
             .get_raw(arg.get_id().as_str())
             .into_iter()

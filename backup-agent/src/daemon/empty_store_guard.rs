@@ -1,7 +1,8 @@
-//! Detects a store that had backups and is suddenly empty. The usual cause is an unmounted disk, where new backups would silently go
-//! to the root file system.
+//! Detects a directory store whose disk has been unmounted, where new backups would silently go to the root file system.
+//! A bucket or a directory that was emptied in place may receive new backups.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
 use std::sync::Arc;
 
 use crate::error::{AgentError, Result};
@@ -21,10 +22,24 @@ struct KnownManifests {
     /// Manifests that were written into the empty mount point while the disk was unmounted. Finding them does not mean
     /// that the disk is mounted again.
     strays: BTreeSet<String>,
+    /// See [`directory_id`].
+    directory: Option<(u64, u64)>,
+}
+
+const DIRECTORY_SCHEME: &str = "file://";
+
+/// The device and inode of a store's directory. Unmounting its disk changes them.
+async fn directory_id(store: &dyn SnapshotStore) -> Option<(u64, u64)> {
+    let url = store.describe();
+    let metadata = tokio::fs::metadata(url.strip_prefix(DIRECTORY_SCHEME)?).await.ok()?;
+    Some((metadata.dev(), metadata.ino()))
 }
 
 impl KnownManifests {
     async fn is_gone(&self, store: &Arc<dyn SnapshotStore>) -> bool {
+        if self.directory.is_some() && self.directory == directory_id(store.as_ref()).await {
+            return false;
+        }
         let is_evidence = |name: &str| {
             matches!(object_kind(name), ObjectKind::Manifest(_)) && !self.strays.contains(name)
         };
@@ -41,7 +56,10 @@ impl EmptyStoreGuard {
     pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
         let object = backup.id.manifest_object(&backup.cluster_id);
         for (number, replica) in replicas(store).iter().enumerate() {
-            if !matches!(replica.store.stat(&object).await, Ok(Some(_))) {
+            let directory = directory_id(replica.store.as_ref()).await;
+            if !replica.store.describe().starts_with(DIRECTORY_SCHEME)
+                || !matches!(replica.store.stat(&object).await, Ok(Some(_)))
+            {
                 continue;
             }
             if let Some(held) = self.0.get_mut(&number) {
@@ -50,8 +68,8 @@ impl EmptyStoreGuard {
                     continue;
                 }
             }
-            self.0
-                .insert(number, KnownManifests { newest: object.clone(), strays: BTreeSet::new() });
+            let (newest, strays) = (object.clone(), BTreeSet::new());
+            self.0.insert(number, KnownManifests { newest, strays, directory });
         }
     }
 
@@ -74,7 +92,7 @@ impl EmptyStoreGuard {
         let what = "the store had backups but is now empty: is its disk mounted? To start over with an empty store, restart the agent";
         if n_left < store.n_needed().max(1) {
             let what = what.to_owned();
-            return Err(AgentError::Store { store: store_names, what, retryable: true });
+            return Err(AgentError::Store { store: store_names, what, retryable: false });
         }
         Ok(Some(format!("{store_names}: {what}")))
     }

@@ -41,13 +41,17 @@ pub(super) struct Lease {
     pub(super) report: Report,
 }
 
+pub(super) fn lease_object(cluster_id: &str) -> String {
+    format!("{cluster_id}/lease.json")
+}
+
 impl Lease {
     fn encode(&self) -> Bytes {
         serde_json::to_vec_pretty(self).expect("a lease is plain data").into()
     }
 
     /// `None` if it is damaged. Such a lease expires like any other.
-    fn decode(object: &Observed) -> Option<Self> {
+    pub(super) fn decode(object: &Observed) -> Option<Self> {
         serde_json::from_slice(&object.bytes).ok()
     }
 }
@@ -82,7 +86,7 @@ struct LeaseObservation {
 
 impl Candidate {
     pub(super) fn new(cluster_id: u64) -> Self {
-        let object = format!("{cluster_id:x}/lease.json");
+        let object = lease_object(&format!("{cluster_id:x}"));
         Self { object, observation: None, better_since: None, has_held: false }
     }
 

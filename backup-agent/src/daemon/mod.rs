@@ -1,5 +1,6 @@
 //! The long-running agent: takes backups on a schedule, records deltas, prunes and reports its status.
 
+mod active_agent;
 mod backfill;
 mod backup_requests;
 mod backup_run;
@@ -22,9 +23,11 @@ mod scheduled_drill;
 mod scheduler;
 mod session;
 mod status_file;
+mod store_health;
 mod supervisor;
 mod watchdog;
 
+pub use active_agent::ActiveAgent;
 pub use endpoints::serve;
 pub use reload::{Connect, Connections, Reloader};
 pub use scheduled_drill::DrillOptions;

@@ -21,7 +21,8 @@ use super::probe::Reachability;
 use super::recorder::Recorder;
 use super::reload::{Connections, Reloader};
 use super::scheduled_drill::DrillOptions;
-use super::status_file::StatusFile;
+use super::status_file::{DaemonState, StatusFile};
+use super::store_health::StoreWatch;
 use super::watchdog::WatchdogDeadline;
 use crate::backup::Survey;
 use crate::catalogue::Catalogue;
@@ -32,8 +33,12 @@ use crate::store::{PinsAcrossStores, SnapshotStore, mark_unresponsive};
 
 /// Initial retry delay. It doubles after each failure.
 const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
+/// The pause between reads of a store that is down.
+const OUTAGE_PAUSE: Duration = Duration::from_secs(5);
 /// Longest pause after a failure.
 const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(15);
+
+const STILL_READING: &str = "cannot schedule a backup: still reading the store";
 
 #[derive(Clone, Debug)]
 pub struct DaemonOptions {
@@ -97,6 +102,7 @@ pub struct Daemon {
     pub(super) pins: PinsAcrossStores,
     /// The objects whose removal acknowledges the reported key loss.
     pub(super) key_loss_pins: Vec<String>,
+    pub(super) store_watch: StoreWatch,
     recorder: Option<(CancellationToken, JoinSet<()>)>,
 }
 
@@ -131,6 +137,7 @@ impl Daemon {
             requests: BackupRequests::default(),
             pins: PinsAcrossStores::default(),
             key_loss_pins: Vec::new(),
+            store_watch: StoreWatch::default(),
             recorder: None,
         }
     }
@@ -144,15 +151,13 @@ impl Daemon {
         // Discard the cached state, because another agent may have taken backups while this one was a standby.
         (self.cluster_id, self.last_run_at, self.partial_upload) = (None, None, None);
         (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
+        self.store_watch = StoreWatch::default();
         self.adopt_reload(term).await;
         term.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
         self.start_recorder(term);
         let result = loop {
             let now = Timestamp::now();
-            self.set_watchdog_deadline(
-                now,
-                "cannot schedule a backup: still reading the store".to_owned(),
-            );
+            self.set_watchdog_deadline(now, STILL_READING.to_owned());
             let due_at = match term.run_until_cancelled(Box::pin(self.due(now))).await {
                 None => break Ok(()),
                 Some(Ok(due_at)) => due_at,
@@ -218,7 +223,7 @@ impl Daemon {
                     break WakeReason::Due;
                 }
                 _ = reloads.changed() => {}
-                never = self.watch_timeline() => match never {},
+                never = Box::pin(self.watch_store()) => match never {},
             }
         };
         if woken != WakeReason::Due {
@@ -315,10 +320,44 @@ impl Daemon {
         })
     }
 
+    /// Gives a backup that ran into a store outage a second attempt before anyone is alerted. Returns whether it did.
+    pub(super) fn retry_quietly(&mut self, error: &AgentError) -> bool {
+        let is_tolerated = matches!(error, AgentError::Store { retryable: true, .. })
+            && self.retry == Retry::OnSchedule
+            && self.options.runs_max.is_none()
+            && self.status.status().healthy;
+        if is_tolerated {
+            tracing::warn!(%error, "cannot store the backup, retrying in a minute");
+            self.retry = Retry::AfterPause;
+            self.status.update(|status| {
+                (status.state, status.last_error) = (DaemonState::Waiting, Some(error.to_string()));
+                status.n_failed += 1;
+            });
+        }
+        is_tolerated
+    }
+
+    /// A store outage makes every standby start working. That is no failure unless the outage lasts.
+    async fn read_through_outage(&self) -> Result<Catalogue> {
+        let mut patience = Duration::ZERO;
+        if self.status.status().healthy {
+            patience = self.outage_max();
+            let until = Timestamp::now().checked_add(patience).unwrap_or(Timestamp::MAX);
+            self.set_watchdog_deadline(until, STILL_READING.to_owned());
+        }
+        let started = tokio::time::Instant::now();
+        loop {
+            match Catalogue::read(self.store.as_ref()).await {
+                Err(_) if started.elapsed() < patience => tokio::time::sleep(OUTAGE_PAUSE).await,
+                result => return result,
+            }
+        }
+    }
+
     /// Reads the time of this cluster's last backup from the store. If the cluster is down its ID is unknown, so any backup is used,
     /// and the next run reports the outage.
     async fn load_history(&mut self) -> Result<()> {
-        let catalogue = Catalogue::read(self.store.as_ref()).await?;
+        let catalogue = self.read_through_outage().await?;
         if self.cluster_id.is_none() {
             match Survey::make(&self.connections.client).await {
                 Ok(survey) => {
@@ -337,10 +376,10 @@ impl Daemon {
         let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
         let proved = timeline.and_then(|timeline| catalogue.notes(timeline).proved.as_ref());
         self.status.update(|status| {
-            (status.last_success_at, status.is_reading_store) = (last_success_at, false);
+            status.last_success_at = last_success_at;
             status.last_proved_at = proved.map(|proved| proved.at);
         });
-        self.report_timeline(&catalogue);
+        self.report_health(&catalogue).await;
         // This comes last, because it waits for every store.
         if let Some(newest) = self.cluster_id.as_deref().and_then(|id| catalogue.newest_of(id)) {
             self.empty_store_guard.note(&self.store, newest).await;

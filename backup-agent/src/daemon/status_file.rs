@@ -8,9 +8,10 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 
+use crate::health::Cause;
 use crate::system::durable::write_atomic;
 
-const STARTING: &str = "the agent is starting";
+pub(super) const STARTING: &str = "the agent is starting";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -59,6 +60,7 @@ pub(super) struct Report {
     pub(super) timeline: Option<String>,
     pub(super) timeline_changed_at: Option<Timestamp>,
     pub(super) key_loss: Option<String>,
+    pub(super) next_run_at: Option<Timestamp>,
 }
 
 /// The newest valid backup.
@@ -125,12 +127,18 @@ pub struct Status {
     pub recorded_at: Option<Timestamp>,
     /// The error, while no store accepts deltas.
     pub recording_error: Option<String>,
+    /// Set once that has lasted for `--overdue-after`. The recorder catches up after a shorter interruption.
+    #[serde(skip)]
+    pub is_recording_overdue: bool,
     /// The stores that cannot restore all recorded changes, and why.
     pub recording_lacks: Option<String>,
     /// Set once that has left fewer than `--stores-needed` stores for some time.
     #[serde(skip)]
     pub store_shortfall: Option<String>,
-    /// Set until the agent knows whether a backup exists.
+    /// What the health verdict has found wrong with the store.
+    #[serde(skip)]
+    pub store_problem: Option<(Cause, String)>,
+    /// Set until the agent has a verdict on the store.
     #[serde(skip)]
     pub is_reading_store: bool,
     /// When the next run is due.
@@ -149,8 +157,10 @@ impl Status {
             _ if self.is_failing() => Some(self.last_error.as_deref().unwrap_or_default()),
             _ => None,
         };
-        let others = [&self.overdue, &self.recording_error, &self.key_loss, &self.store_shortfall];
+        let recording = if self.is_recording_overdue { &self.recording_error } else { &None };
+        let others = [&self.overdue, recording, &self.key_loss, &self.store_shortfall];
         let problem = by_state.or_else(|| others.into_iter().find_map(Option::as_deref));
+        let problem = problem.or(self.store_problem.as_ref().map(|(_, text)| text.as_str()));
         let problem = problem.or(self.is_reading_store.then_some(STARTING));
         self.problem = problem.map(str::to_owned);
         self.healthy = self.problem.is_none();
@@ -171,6 +181,7 @@ impl Status {
             timeline: self.timeline.clone(),
             timeline_changed_at: self.timeline_changed_at,
             key_loss: self.key_loss.clone(),
+            next_run_at: self.next_run_at,
         }
     }
 }

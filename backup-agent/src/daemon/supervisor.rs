@@ -66,7 +66,8 @@ impl Daemon {
             notifications.clone(),
             decisions.subscribe(),
         );
-        helpers.spawn(watchdog::run(daemon.expectation.subscribe(), status.clone(), notifications));
+        let (deadlines, limit) = (daemon.expectation.subscribe(), daemon.options.overdue_after);
+        helpers.spawn(watchdog::run(deadlines, status.clone(), notifications, limit));
         let result = tokio::select! {
             result = Box::pin(daemon.alternate(stop)) => result,
             never = Box::pin(reloader.watch(hangups)) => match never {},
@@ -114,7 +115,8 @@ impl Daemon {
                     // trigger alerts.
                     (status.recorded_at, status.recorded_revision) = (None, None);
                     status.last_proved_at = None;
-                    status.is_reading_store = status.last_success_at.is_none();
+                    // Only a healthy standby has a current verdict. Its times may come from a dead agent's lease.
+                    status.is_reading_store = !status.healthy;
                 });
             }
             if decision.role == Role::Standby {
@@ -154,12 +156,16 @@ fn mirror(status: &mut Status, decision: &Decision) {
     let holder = decision.holder.as_deref();
     let report = holder.map_or_else(|| status.report(), |lease| lease.report.clone());
     let problem = match (&decision.error, holder) {
+        // If the outage lasts, this agent starts to work without the lease, and judges the store itself.
+        (Some(_), _) if status.healthy => None,
         (Some(error), _) => Some(format!("cannot read or write the lease: {error}")),
         (None, Some(lease)) if decision.is_renewed => match &report.problem {
             Some(problem) => Some(format!("the active agent {} reports: {problem}", lease.holder)),
             None if decision.reach == Reachability::Quorum => None,
             None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
         },
+        // After an outage, the agents compete for the lease again. That is no failure.
+        (None, _) if status.healthy => None,
         (None, _) => Some("waiting for the active agent to renew its lease".to_owned()),
     };
     *status = Status {

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::notifications::Notifications;
 use super::status_file::{Status, StatusFile};
@@ -25,9 +26,17 @@ pub(super) async fn run(
     expectations: watch::Receiver<Option<WatchdogDeadline>>,
     status: StatusFile,
     notifications: Notifications,
+    overdue_after: Duration,
 ) {
     let mut recording = RecordingAlert::default();
+    let mut interrupted_at: Option<Instant> = None;
     for n_checks in 0_u64.. {
+        status.update_if_changed(|it| {
+            let since = interrupted_at.unwrap_or_else(Instant::now);
+            interrupted_at = it.recording_error.as_ref().map(|_| since);
+            it.is_recording_overdue =
+                interrupted_at.is_some_and(|at| at.elapsed() >= overdue_after);
+        });
         let missed = expectations.borrow().clone().filter(|it| Timestamp::now() > it.by);
         let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
         if let (Some(message), None) = (&overdue, &current.overdue) {
@@ -54,6 +63,9 @@ impl RecordingAlert {
     fn follow(&mut self, status: &Status) -> Option<Event> {
         if let Some(error) = &status.recording_error {
             self.recorded_at = status.recorded_at;
+            if !status.is_recording_overdue {
+                return None;
+            }
             let was_raised = std::mem::replace(&mut self.is_raised, true);
             return (!was_raised).then(|| Event::new(Kind::RecordingFailed, error));
         }

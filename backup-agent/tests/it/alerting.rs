@@ -41,8 +41,10 @@ async fn a_backup_without_quorum_is_a_failure() {
     let mut cluster = Cluster::start("3.7.4", 2).await;
     let (store, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
     let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
-    let running =
-        Observed::start(&inbox.attach(agent), &["--schedule", "@every 2s", "--delta-every", "1s"]);
+    let running = Observed::start(
+        &inbox.attach(agent),
+        &["--schedule", "@every 2s", "--delta-every", "1s", "--overdue-after", "15s"],
+    );
     running.until_healthy("active").await;
     cluster.kill(1);
     let failing = running.until(|it| it["problem"].to_string().contains("has no quorum")).await;

@@ -111,6 +111,7 @@ async fn one_agent_works_after_the_cluster_id_has_changed() {
     let mut cluster = Cluster::start_with("3.7.4", 1, &["--initial-cluster-token=old"]).await;
     let store = tempfile::tempdir().expect("a temporary directory");
     let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let agent = agent.with("--overdue-after", "5s");
     let first = recorder(&agent, "6s");
     let old = first.until(|it| it["timeline"].is_string()).await["timeline"].clone();
     let second = recorder(&agent, "6s");

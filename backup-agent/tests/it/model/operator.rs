@@ -261,7 +261,7 @@ impl<'a> Operator<'a> {
             Corruption::Delete => std::fs::remove_file(&file),
         };
         self.oracle.damaged(name);
-        // A running agent treats a store without manifests as an unmounted disk, and asks to be restarted.
+        // A running agent would replace the lost backups at a time that the script does not control.
         if self.catalogue().await.backups.is_empty() {
             self.stop();
         }

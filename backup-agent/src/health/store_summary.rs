@@ -6,7 +6,6 @@ use std::sync::Arc;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
-use super::print;
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
 use crate::format::timeline_name::is_of;
@@ -44,7 +43,7 @@ impl fmt::Display for StoreSummary {
                     "{}: {} backups, newest {}",
                     self.store,
                     self.n_backups,
-                    print::time(at)
+                    at.strftime("%Y-%m-%d %H:%M:%SZ")
                 )?;
                 self.restorable_revision
                     .map_or(Ok(()), |revision| write!(f, "; restores up to revision {revision}"))

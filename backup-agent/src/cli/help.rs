@@ -1,0 +1,73 @@
+//! The layout of the help: commands in groups, and a `-h` that leaves the details to `--help`.
+
+use std::ffi::OsString;
+use std::fmt::Write;
+
+use clap::{Arg, Args, Command};
+
+use super::flags::{BackupFlags, ClusterFlags, RetentionFlags, StoreFlags};
+use super::notify::NotifyFlags;
+
+/// clap has no headings for subcommands.
+const GROUPS: [(&str, &[&str]); 5] = [
+    ("Set up and back up", &["setup", "backup", "run", "completion"]),
+    ("Monitor and test", &["status", "check", "verify", "drill"]),
+    ("Manage backups", &["list", "fetch", "copy", "import", "pin", "unpin", "prune"]),
+    ("Read and restore keys", &["keys", "get", "history", "diff", "restore-keys", "export"]),
+    ("Restore a cluster", &["restore", "recover", "rejoin"]),
+];
+
+/// Flags that many commands accept and few invocations need.
+const LONG_HELP_ONLY: [&str; 11] = [
+    "log-format",
+    "log-level",
+    "store-timeout",
+    "stores-needed",
+    "s3-path-style",
+    "s3-sse",
+    "s3-sse-kms-key-id",
+    "s3-checksum",
+    "s3-cacert",
+    "object-lock-days",
+    "object-lock-mode",
+];
+
+pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
+    let style = *command.get_styles().get_header();
+    let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
+    for (heading, names) in GROUPS {
+        let _ = writeln!(template, "\n{style}{heading}:{style:#}");
+        for below in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let about = below.get_about().cloned().unwrap_or_default();
+            let _ = writeln!(template, "  {:14}{about}", below.get_name());
+        }
+    }
+    let _ = write!(template, "\n{style}Options:{style:#}\n{{options}}{{after-help}}");
+    let shared = [
+        StoreFlags::augment_args,
+        ClusterFlags::augment_args,
+        BackupFlags::augment_args,
+        RetentionFlags::augment_args,
+        NotifyFlags::augment_args,
+    ]
+    .map(|add| add(Command::new("shared")));
+    let shared: Vec<_> = shared.iter().flat_map(Command::get_arguments).collect();
+    let is_long = arguments.iter().any(|word| word == "--help" || word == "help");
+    arrange(command.help_template(template), &shared, is_long)
+}
+
+fn arrange(command: Command, shared: &[&Arg], is_long: bool) -> Command {
+    let command = command.mut_args(|mut arg| {
+        // clap also applies the heading of a flattened group to the command's own flags that follow it.
+        if shared.iter().any(|it| it.get_help_heading() == arg.get_help_heading())
+            && shared.iter().all(|it| it.get_id() != arg.get_id())
+        {
+            arg = arg.help_heading(None::<&str>);
+        }
+        if arg.get_long().is_some_and(|name| LONG_HELP_ONLY.contains(&name)) {
+            arg = arg.hide_short_help(true);
+        }
+        if is_long { arg } else { arg.hide_env(true) }
+    });
+    command.mut_subcommands(|below| arrange(below, shared, is_long))
+}

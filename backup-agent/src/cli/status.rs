@@ -1,0 +1,147 @@
+//! `status`: the verdict of `check` for a person, with what can be restored and when the next backup is due.
+
+use clap::Args;
+use jiff::Timestamp;
+use quorate_cluster::text::{ago, short_duration};
+use serde::Serialize;
+
+use super::check::HealthFlags;
+use super::flags::Output;
+use super::print;
+use crate::catalogue::notes::PassedDrill;
+use crate::daemon::ActiveAgent;
+use crate::error::Result;
+use crate::format::timeline_name::{cluster_of, selector};
+use crate::health::StoreSummary;
+use crate::resolve::{Window, windows};
+
+#[derive(Args, Debug)]
+pub struct StatusCommand {
+    #[command(flatten)]
+    flags: HealthFlags,
+}
+
+#[derive(Default, Serialize)]
+struct Report {
+    healthy: bool,
+    problems: Vec<String>,
+    /// Why the next backup is in doubt.
+    warning: Option<String>,
+    store: String,
+    timeline: Option<String>,
+    last_backup: Option<LastBackup>,
+    /// The newest range without a gap.
+    restorable: Option<Window>,
+    recorded_at: Option<Timestamp>,
+    last_drill: Option<PassedDrill>,
+    agent: Option<ActiveAgent>,
+    stores: Vec<StoreSummary>,
+}
+
+#[derive(Serialize)]
+struct LastBackup {
+    id: String,
+    at: Option<Timestamp>,
+    revision: i64,
+    size_bytes: u64,
+}
+
+impl StatusCommand {
+    pub async fn run(self, output: Output) -> Result<()> {
+        let mut report = Report { store: self.flags.store.describe(), ..Report::default() };
+        let verdict = self.fill(&mut report).await;
+        report.healthy = verdict.is_ok();
+        if report.problems.is_empty() {
+            report.problems.extend(verdict.as_ref().err().map(ToString::to_string));
+        }
+        match output {
+            Output::Json => print::json(&report),
+            Output::Table => report.print(Timestamp::now()),
+        }
+        verdict
+    }
+
+    async fn fill(&self, report: &mut Report) -> Result<()> {
+        let (store, catalogue, health) = self.flags.assess().await?;
+        let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
+        report.problems = health.problems.iter().map(|(_, it)| it.to_string()).collect();
+        report.timeline = Some(selector(timeline));
+        report.last_backup = Some(LastBackup {
+            id: newest.id.to_string(),
+            at: health.taken_at,
+            revision: newest.snapshot.revision,
+            size_bytes: newest.snapshot.size_bytes,
+        });
+        report.restorable = windows(&catalogue, timeline).pop();
+        report.recorded_at = health.recorded.map(|it| it.at);
+        (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
+        match ActiveAgent::find(&store, cluster_of(timeline)).await {
+            Ok(agent) => {
+                report.warning = agent.as_ref().and_then(|it| warning(it, health.taken_at));
+                report.agent = agent;
+            }
+            Err(error) => report.warning = Some(format!("Cannot read the agent's lease: {error}")),
+        }
+        health.into_result()
+    }
+}
+
+fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
+    let name = &agent.name;
+    if let Some(problem) = &agent.problem {
+        return Some(format!("The agent on {name} reports: {problem}"));
+    }
+    // A later backup shows that something else, such as cron, has replaced the agent. S3 dates objects to the second.
+    let is_replaced = taken_at.is_some_and(|at| at.as_second() > agent.seen_at.as_second());
+    (!agent.running && !is_replaced).then(|| {
+        let when = ago(agent.seen_at, Timestamp::now());
+        format!("The agent on {name} stopped {when}. Start it again.")
+    })
+}
+
+impl Report {
+    fn print(&self, now: Timestamp) {
+        let verdict = match (self.healthy, &self.warning) {
+            (false, _) => "FAILING",
+            (true, Some(_)) => "WARNING",
+            (true, None) => "OK",
+        };
+        println!("{verdict}  {}", self.store);
+        let Some(backup) = &self.last_backup else { return };
+        let row = |label: &str, text: &str| print!("{}", print::wrap(&format!("{label:16}"), text));
+        let when = backup.at.map_or_else(|| "age unknown".to_owned(), |at| ago(at, now));
+        let size = print::bytes(backup.size_bytes);
+        row("Last backup", &format!("{when}, {size}, revision {}", backup.revision));
+        row("Can restore to", &self.restorable_text(now));
+        let drill = self.last_drill.as_ref().map(|it| format!("passed {}", ago(it.at, now)));
+        row("Last drill", drill.as_deref().unwrap_or("none"));
+        row("Next backup", &self.next_backup_text(now));
+        self.stores.iter().for_each(|summary| row("Store", &summary.to_string()));
+        // The first problem is printed last, as the command's error.
+        self.problems.iter().skip(1).for_each(|problem| row("Also failing", problem));
+        let is_new = |warning: &&String| !self.problems.iter().any(|it| warning.contains(it));
+        if let Some(warning) = self.warning.as_ref().filter(is_new) {
+            print!("{}", print::wrap("", warning));
+        }
+    }
+
+    fn restorable_text(&self, now: Timestamp) -> String {
+        match self.restorable.as_ref().filter(|it| it.has_deltas || self.recorded_at.is_some()) {
+            Some(it) => {
+                format!("any time from {} to {}", print::time(it.since), ago(it.until, now))
+            }
+            None => "the time of a backup; later changes are not recorded".to_owned(),
+        }
+    }
+
+    fn next_backup_text(&self, now: Timestamp) -> String {
+        let Some(agent) = self.agent.as_ref().filter(|it| it.running) else {
+            return "unknown: no running agent was found".to_owned();
+        };
+        match agent.next_backup_at.map(|at| at.duration_since(now).try_into()) {
+            Some(Ok(wait)) => format!("in {}, by {}", short_duration(wait), agent.name),
+            Some(Err(_)) => format!("due now, by {}", agent.name),
+            None => format!("by {}", agent.name),
+        }
+    }
+}

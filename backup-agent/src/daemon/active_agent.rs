@@ -1,0 +1,61 @@
+//! What the lease reveals about a cluster's active agent, for `status` on any host.
+
+use std::sync::Arc;
+
+use jiff::Timestamp;
+use serde::Serialize;
+
+use super::lease::{Lease, lease_object};
+use super::status_file::STARTING;
+use crate::error::Result;
+use crate::store::{SnapshotStore, replicas};
+
+/// Added to the lease duration, for a takeover, a short outage and the difference between clocks.
+const SLACK_SECONDS: u64 = 120;
+
+/// The last holder of the lease.
+#[derive(Debug, Serialize)]
+pub struct ActiveAgent {
+    pub name: String,
+    pub running: bool,
+    pub seen_at: Timestamp,
+    pub next_backup_at: Option<Timestamp>,
+    /// The reason that its `/health` gives.
+    pub problem: Option<String>,
+}
+
+impl ActiveAgent {
+    /// Reads every store, because the lease moves to another one during an outage.
+    ///
+    /// # Errors
+    /// No lease was found, and a store that may have it cannot be read.
+    pub async fn find(all: &Arc<dyn SnapshotStore>, cluster_id: &str) -> Result<Option<Self>> {
+        let (mut found, mut failure) = (Vec::new(), None);
+        for (number, replica) in replicas(all).iter().enumerate() {
+            if !all.is_unavailable(number) {
+                match Self::read(replica.store.as_ref(), &lease_object(cluster_id)).await {
+                    Ok(agent) => found.extend(agent),
+                    Err(error) => failure = Some(error),
+                }
+            }
+        }
+        let newest = found.into_iter().max_by_key(|it| it.seen_at);
+        failure.filter(|_| newest.is_none()).map_or(Ok(newest), Err)
+    }
+
+    async fn read(store: &dyn SnapshotStore, object: &str) -> Result<Option<Self>> {
+        let Some(stored) = store.stat(object).await? else { return Ok(None) };
+        let age = Timestamp::now().duration_since(stored.modified).as_secs().max(0).unsigned_abs();
+        Ok(store.observe(object).await?.as_ref().and_then(Lease::decode).map(|lease| {
+            let running =
+                !lease.is_released && age <= lease.duration_seconds.saturating_add(SLACK_SECONDS);
+            Self {
+                name: lease.holder,
+                running,
+                seen_at: stored.modified,
+                next_backup_at: lease.report.next_run_at.filter(|_| running),
+                problem: lease.report.problem.filter(|it| running && it != STARTING),
+            }
+        }))
+    }
+}

@@ -1,0 +1,211 @@
+//! Keeps the health verdict in the active agent's status current, and replaces backups that have disappeared.
+//!
+//! Reading the whole store is costly. Between reads, the agent only asks each store whether it has the newest backup.
+
+use std::convert::Infallible;
+use std::time::Duration;
+
+use jiff::{SignedDuration, Timestamp};
+use tokio::time::Instant;
+
+use super::scheduler::Daemon;
+use crate::catalogue::Catalogue;
+use crate::error::{AgentError, Result};
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::cluster_of;
+use crate::health::{Cause, Health, Limits};
+use crate::notify::{Event, Kind};
+use crate::store::{replicas, while_responsive};
+
+const TICK: Duration = Duration::from_secs(1);
+/// How often the pins of a key loss are checked, so that the alert clears soon after `unpin`.
+const CHECK_PINS_EVERY_TICKS: u64 = 5;
+/// How often a healthy store is read in full. This also notices what a separate `backup now` has recorded.
+const READ_EVERY: Duration = Duration::from_secs(5 * 60);
+
+/// What the last read of the store found.
+#[derive(Default)]
+pub(super) struct StoreWatch {
+    read_at: Option<Instant>,
+    newest: Option<Manifest>,
+    taken_at: Option<Timestamp>,
+    /// How many of several stores had no backup.
+    n_empty: usize,
+    /// How many stores did not confirm that they have `newest`.
+    n_lacking: usize,
+    failing_since: Option<Instant>,
+    /// See [`Daemon::activity`].
+    activity: [bool; 4],
+}
+
+impl Daemon {
+    /// How long the store may be unreachable or behind before the agent is unhealthy.
+    pub(super) fn outage_max(&self) -> Duration {
+        2 * self.options.overdue_after
+    }
+
+    /// Runs between backups.
+    pub(super) async fn watch_store(&mut self) -> Infallible {
+        let (mut probed_at, mut n_ticks) = (Instant::now(), 0_u64);
+        loop {
+            tokio::time::sleep(TICK).await;
+            n_ticks += 1;
+            let mut is_stale = self.is_read_due();
+            if probed_at.elapsed() >= self.options.overdue_after {
+                probed_at = Instant::now();
+                is_stale |= self.has_newest_changed().await;
+            }
+            if n_ticks.is_multiple_of(CHECK_PINS_EVERY_TICKS) {
+                for pin in &self.key_loss_pins {
+                    is_stale = is_stale || matches!(self.store.stat(pin).await, Ok(None));
+                }
+            }
+            if is_stale {
+                self.refresh_health().await;
+            }
+        }
+    }
+
+    /// The states of recording and pruning. When one changes, the verdict has probably changed too.
+    fn activity(&self) -> [bool; 4] {
+        let it = self.status.status();
+        [
+            it.recorded_at.is_some(),
+            it.recording_error.is_some(),
+            it.recording_lacks.is_some(),
+            it.last_prune_error.is_some(),
+        ]
+    }
+
+    fn is_read_due(&self) -> bool {
+        let watch = &self.store_watch;
+        // Back off, so that a short problem clears quickly and a lasting one costs no extra requests.
+        let pause = watch.failing_since.map_or(READ_EVERY, |at| READ_EVERY.min(at.elapsed() / 4));
+        watch.read_at.is_none_or(|at| at.elapsed() >= pause) || watch.activity != self.activity()
+    }
+
+    /// Whether the newest backup has left a store, or has returned to one.
+    async fn has_newest_changed(&mut self) -> bool {
+        let Some(newest) = &self.store_watch.newest else { return false };
+        let mut n_lacking = 0;
+        for replica in replicas(&self.store) {
+            let store = replica.store.as_ref();
+            let found = while_responsive(store, store.stat(&newest.snapshot.object)).await;
+            n_lacking += usize::from(!matches!(found, Ok(Some(_))));
+        }
+        std::mem::replace(&mut self.store_watch.n_lacking, n_lacking) != n_lacking
+    }
+
+    pub(super) async fn refresh_health(&mut self) {
+        self.store_watch.activity = self.activity();
+        match Catalogue::read(self.store.as_ref()).await {
+            Ok(catalogue) => self.report_health(&catalogue).await,
+            Err(error) => self.publish(vec![(Cause::Unreadable, error)]),
+        }
+    }
+
+    pub(super) async fn report_health(&mut self, catalogue: &Catalogue) {
+        self.report_timeline(catalogue);
+        let problems = match self.assess(catalogue).await {
+            Ok(health) => {
+                self.replace_lost_backups(catalogue, Some(&health));
+                health.problems
+            }
+            Err(error @ (AgentError::Store { .. } | AgentError::Io { .. })) => {
+                vec![(Cause::Unreadable, error)]
+            }
+            Err(error @ (AgentError::NotFound { .. } | AgentError::Integrity { .. })) => {
+                // A listing skips a store that fails, and that one may have the backups.
+                if !(0..self.store.replicas().len()).any(|it| self.store.is_unavailable(it)) {
+                    self.replace_lost_backups(catalogue, None);
+                }
+                vec![(Cause::NoRecentBackup, error)]
+            }
+            // Several clusters share the store, and this agent's cluster has not responded yet.
+            Err(_) => Vec::new(),
+        };
+        self.publish(problems);
+    }
+
+    async fn assess(&self, catalogue: &Catalogue) -> Result<Health> {
+        let limits = Limits {
+            // The watchdog compares the age with the schedule instead.
+            max_age: SignedDuration::MAX,
+            max_drill_age: None,
+            max_recording_age: None,
+            ignore_recording: self.options.delta_every.is_none(),
+        };
+        let scope = self.cluster_id.as_deref().map(cluster_of);
+        Box::pin(Health::assess(&self.store, catalogue, scope, limits)).await
+    }
+
+    /// Reacts only to a change since the last read, so that a store that never lists a backup cannot cause a loop.
+    fn replace_lost_backups(&mut self, catalogue: &Catalogue, health: Option<&Health>) {
+        let stores = health.map_or(&[][..], |it| it.stores.as_slice());
+        let (watch, taken_at) = (&mut self.store_watch, health.and_then(|it| it.taken_at));
+        let previous = std::mem::replace(&mut watch.newest, health.map(|it| it.newest.clone()));
+        // A store that has missed the first backup of a timeline has lost nothing.
+        if previous.as_ref().map(|it| &it.cluster_id) != health.map(|it| &it.newest.cluster_id) {
+            watch.n_empty = stores.len();
+        }
+        if stores.iter().any(|it| it.error.is_some()) {
+            return;
+        }
+        let empty: Vec<_> =
+            stores.iter().filter(|it| it.n_backups == 0).map(|it| it.store.as_str()).collect();
+        let is_emptied = empty.len() > watch.n_empty;
+        let is_gone = |old: &Manifest| catalogue.valid_backups(None).all(|it| it.id != old.id);
+        let lost = previous.filter(|old| taken_at < watch.taken_at && is_gone(old));
+        (watch.taken_at, watch.n_empty) = (taken_at, empty.len());
+        let message = match lost {
+            Some(Manifest { id, .. }) => {
+                self.status.update(|it| {
+                    (it.last_success_at, it.last_backup_id, it.last_backup) =
+                        (taken_at, None, None);
+                });
+                match health {
+                    Some(_) => format!("the newest backup, {id}, is missing or damaged"),
+                    None => format!("the backups in {} have disappeared", self.store.describe()),
+                }
+            }
+            None if is_emptied => format!("{} no longer has a current backup", empty.join(", ")),
+            None => return,
+        };
+        tracing::error!("{message}; taking a new backup");
+        watch.n_lacking = 0;
+        self.notifications.send(Event::new(Kind::BackupFailed, message));
+        self.requests.request_fresh();
+    }
+
+    fn publish(&mut self, mut problems: Vec<(Cause, AgentError)>) {
+        let (status, outage_max) = (self.status.status(), self.outage_max());
+        let rules = &self.options.retention;
+        problems.retain(|(cause, _)| match cause {
+            // `report_timeline` has published it, with the advice.
+            Cause::KeyLoss => false,
+            // A running recorder knows its position sooner than the store does.
+            Cause::RecordingStopped => status.recorded_at.is_none(),
+            // An agent that does not prune could never clear this.
+            Cause::PruningFails => {
+                replicas(&self.store).iter().any(|it| !it.retention(rules).is_empty())
+            }
+            _ => true,
+        });
+        let (watch, now) = (&mut self.store_watch, Instant::now());
+        watch.read_at = Some(now);
+        watch.failing_since = problems.first().map(|_| watch.failing_since.unwrap_or(now));
+        // A good verdict survives a short outage and the backfill after it. A starting agent has no verdict to keep.
+        let is_tolerated = status.store_problem.is_none()
+            && !status.is_reading_store
+            && watch.failing_since.is_some_and(|since| now - since < outage_max);
+        let problem = problems.into_iter().find(|(cause, _)| {
+            !is_tolerated || matches!(cause, Cause::NoRecentBackup | Cause::PruningFails)
+        });
+        let problem = problem.map(|(cause, error)| (cause, error.to_string()));
+        if let Some((_, problem)) = problem.as_ref().filter(|_| status.healthy) {
+            tracing::error!("{problem}");
+        }
+        self.status
+            .update_if_changed(|it| (it.store_problem, it.is_reading_store) = (problem, false));
+    }
+}

@@ -1,0 +1,213 @@
+//! Collects the facts about one cluster's backups, and lists what is wrong with them.
+
+use std::sync::Arc;
+
+use jiff::{SignedDuration, Timestamp};
+
+use super::store_summary::{StoreSummary, store_summaries};
+use crate::catalogue::notes::{Failure, Notes};
+use crate::catalogue::pins::KeyLoss;
+use crate::catalogue::{BackupSelector, Catalogue};
+use crate::error::{AgentError, Result};
+use crate::format::checkpoint::Confirmed;
+use crate::format::manifest::Manifest;
+use crate::format::timeline_name::{cluster_of, selector};
+use crate::resolve::{find_backup, restorable_revision, select_timeline};
+use crate::store::SnapshotStore;
+
+/// How far the recorder's checkpoint may lag, in addition to `--delta-every`. This allows for the 30 s between two
+/// checkpoints, and for a takeover by another agent.
+const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
+
+#[derive(Clone, Copy, Debug)]
+pub struct Limits {
+    pub max_age: SignedDuration,
+    /// `None` does not require a drill.
+    pub max_drill_age: Option<SignedDuration>,
+    /// `None` derives the limit from the recorder's interval.
+    pub max_recording_age: Option<SignedDuration>,
+    pub ignore_recording: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    Unreadable,
+    NoRecentBackup,
+    MissingChanges,
+    KeyLoss,
+    TooFewStores,
+    RecordingStopped,
+    NoRecentDrill,
+    PruningFails,
+}
+
+#[derive(Debug)]
+pub struct Health {
+    /// The backup that `latest` selects.
+    pub newest: Manifest,
+    /// The start of the last backup that is known to have been up to date.
+    pub taken_at: Option<Timestamp>,
+    /// The store should have every change up to this position.
+    pub recorded: Option<Confirmed>,
+    pub key_loss: Option<KeyLoss>,
+    pub notes: Notes,
+    /// Empty unless there are several stores.
+    pub stores: Vec<StoreSummary>,
+    /// The most serious comes first, and decides the exit code.
+    pub problems: Vec<(Cause, AgentError)>,
+}
+
+impl Health {
+    /// Assesses the cluster that `scope`, a `--cluster-id` value, selects. With one healthy store, this sends no request.
+    ///
+    /// # Errors
+    /// There is no usable backup, `scope` is ambiguous, or the store cannot be read.
+    pub async fn assess(
+        store: &Arc<dyn SnapshotStore>,
+        catalogue: &Catalogue,
+        scope: Option<&str>,
+        limits: Limits,
+    ) -> Result<Self> {
+        let timeline = select_timeline(catalogue, scope)?;
+        let newest = find_backup(catalogue, Some(&selector(timeline)), &BackupSelector::Latest)?;
+        let recording = recording(catalogue, timeline);
+        let recorded = recording.and_then(|_| catalogue.checkpoint(timeline)?.confirmed);
+        let required = recorded.filter(|_| !limits.ignore_recording).map(|it| it.revision);
+        let missing = missing_changes(store.as_ref(), catalogue, timeline, required).await?;
+        let taken_at = catalogue.last_success(Some(&newest.cluster_id));
+        let (key_loss, notes) = (catalogue.key_loss(timeline), catalogue.notes(timeline).clone());
+        let stores = store_summaries(store, catalogue, Some(&selector(&newest.cluster_id))).await;
+        let lost = |it: &KeyLoss| AgentError::Integrity { what: it.to_string(), hint: it.hint() };
+        let problems = [
+            (Cause::MissingChanges, missing),
+            (Cause::KeyLoss, key_loss.as_ref().map(lost)),
+            (Cause::NoRecentBackup, old_backup(&newest, taken_at, limits.max_age)),
+            (Cause::TooFewStores, too_few(&stores, store.n_needed(), limits.max_age, required)),
+            (Cause::RecordingStopped, old_recording(catalogue, recording, limits)),
+            (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| old_drill(&notes, max))),
+            (Cause::PruningFails, failed_pruning(store.as_ref(), &notes)),
+        ];
+        let problems = problems.into_iter().filter_map(|(cause, it)| Some((cause, it?))).collect();
+        Ok(Self { newest, taken_at, recorded, key_loss, notes, stores, problems })
+    }
+
+    /// The message of the most serious problem.
+    pub fn problem(&self) -> Option<String> {
+        self.problems.first().map(|(_, error)| error.to_string())
+    }
+
+    pub fn into_result(self) -> Result<()> {
+        self.problems.into_iter().next().map_or(Ok(()), |(_, error)| Err(error))
+    }
+}
+
+/// The time up to which deltas are confirmed complete, and the recorder's interval.
+type Recording = (Option<Timestamp>, SignedDuration);
+
+/// Uses the cluster's newest checkpoint, even if it belongs to an earlier timeline. Otherwise a rollback, which starts
+/// a new timeline, would hide that the recorder had already died.
+fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
+    let own = catalogue.timelines_of(cluster_of(timeline)).into_iter();
+    let checkpoint = own.rev().find_map(|other| catalogue.checkpoint(other))?;
+    Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
+}
+
+async fn missing_changes(
+    store: &dyn SnapshotStore,
+    catalogue: &Catalogue,
+    timeline: &str,
+    recorded: Option<i64>,
+) -> Result<Option<AgentError>> {
+    let Some(recorded) = recorded.filter(|it| *it > restorable_revision(catalogue, timeline))
+    else {
+        return Ok(None);
+    };
+    // The checkpoint was read after the listing, so it may cover deltas that the listing lacks. List the store again.
+    let restorable = restorable_revision(&Catalogue::read(store).await?, timeline);
+    Ok((restorable < recorded).then(|| AgentError::Integrity {
+        what: format!("changes were recorded up to revision {recorded}, but the store can restore only revision {restorable}"),
+        hint: "Deltas are missing or damaged. A running agent replaces them within two minutes. Otherwise take a full backup, or run `copy` with a store that has them.".into(),
+    }))
+}
+
+fn old_backup(
+    newest: &Manifest,
+    taken_at: Option<Timestamp>,
+    max_age: SignedDuration,
+) -> Option<AgentError> {
+    let id = &newest.id;
+    let what = match taken_at.map(|at| Timestamp::now().duration_since(at)) {
+        Some(age) if age <= max_age => return None,
+        Some(age) => {
+            let age = SignedDuration::from_secs(age.as_secs());
+            format!("the newest backup is {age:#} old, but --max-age is {max_age:#}")
+        }
+        None => format!(
+            "the age of {id} is not known: it is dated in the future, or was taken from a member without quorum"
+        ),
+    };
+    Some(AgentError::TooOld { what })
+}
+
+fn old_recording(
+    catalogue: &Catalogue,
+    recording: Option<Recording>,
+    limits: Limits,
+) -> Option<AgentError> {
+    let default = recording.map(|(_, interval)| interval + RECORDING_SLACK);
+    let max_age = limits.max_recording_age.or(default).filter(|_| !limits.ignore_recording)?;
+    let what = match recording.and_then(|(at, _)| at).filter(|at| !catalogue.is_in_future(*at)) {
+        Some(at) if catalogue.read_at().duration_since(at) <= max_age => return None,
+        Some(at) => {
+            format!("no changes have been recorded since {at:.0}; the limit is {max_age:#}")
+        }
+        None => "no agent has confirmed that changes are being recorded".to_owned(),
+    };
+    Some(AgentError::TooOld { what })
+}
+
+fn old_drill(notes: &Notes, max_age: SignedDuration) -> Option<AgentError> {
+    let last = match &notes.proved {
+        Some(drill) if Timestamp::now().duration_since(drill.at) <= max_age => return None,
+        Some(drill) => format!("{:.0}", drill.at),
+        None => "never".to_owned(),
+    };
+    let what = format!("last successful restore drill: {last} (limit {max_age:#})");
+    Some(AgentError::TooOld { what })
+}
+
+fn failed_pruning(store: &dyn SnapshotStore, notes: &Notes) -> Option<AgentError> {
+    let Failure { since, error } = notes.pruning_fails.as_ref()?;
+    let what = format!("pruning has been failing since {since:.0}: {error}");
+    Some(AgentError::Store { store: store.describe(), what, retryable: false })
+}
+
+/// Requires a recent backup and the recorded changes in `--stores-needed` stores. The combined catalogue hides a gap
+/// in one of them.
+fn too_few(
+    stores: &[StoreSummary],
+    n_needed: usize,
+    max_age: SignedDuration,
+    recorded: Option<i64>,
+) -> Option<AgentError> {
+    require(stores, n_needed, "have a recent backup", |it| it.is_recent(max_age)).or_else(|| {
+        let property = format!("can restore the recorded revision {}", recorded?);
+        require(stores, n_needed, &property, |it| it.restorable_revision >= recorded)
+    })
+}
+
+fn require(
+    stores: &[StoreSummary],
+    n_needed: usize,
+    property: &str,
+    has_it: impl Fn(&StoreSummary) -> bool,
+) -> Option<AgentError> {
+    let lacking: Vec<_> = stores.iter().filter(|it| !has_it(it)).map(ToString::to_string).collect();
+    let (n_good, n_stores) = (stores.len() - lacking.len(), stores.len());
+    (n_stores > 0 && n_good < n_needed).then(|| AgentError::TooOld {
+        what: format!(
+            "{n_good} of {n_stores} stores {property}, but --stores-needed is {n_needed}: {}",
+            lacking.join("; ")
+        ),
+    })
+}

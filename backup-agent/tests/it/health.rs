@@ -1,0 +1,173 @@
+//! `status`, `check` and the running agent agree about the store.
+
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use rustix::process::Signal;
+use serde_json::Value;
+
+use crate::support::{
+    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, S3Server, YEARLY, client,
+    put_many, text,
+};
+
+/// Probes the store every second. A loaded host may also make such an agent report an overdue backup.
+const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "1s"];
+
+async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
+    let deadline = Instant::now() + Duration::from_secs(60);
+    while !is_reached().await {
+        assert!(Instant::now() < deadline, "timed out waiting for {what}");
+        tokio::time::sleep(Duration::from_millis(200)).await;
+    }
+}
+
+async fn status(store: &Agent) -> Value {
+    store.run(&["status", "--output", "json"]).await.json()
+}
+
+/// Starts an agent on a store that has a backup, so that a healthy status proves that the agent has seen it.
+async fn start(agent: &Agent, flags: &[&str]) -> Observed {
+    agent.run(&["backup", "now"]).await.ok();
+    let running = Observed::start(agent, flags);
+    running.until_healthy("active").await;
+    running.until(|it| it["next_run_at"].is_string()).await;
+    running
+}
+
+/// Moves each timeline away in one step, because the agent keeps writing its lease.
+fn empty(store: &Path) {
+    let trash = tempfile::tempdir().expect("a directory");
+    let entries: Vec<_> = std::fs::read_dir(store).expect("a store").flatten().collect();
+    for entry in entries {
+        std::fs::rename(entry.path(), trash.path().join(entry.file_name())).expect("moved");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn status_follows_the_store_and_the_agent() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let dir = tempfile::tempdir().expect("a directory");
+    let store = Agent::with_directory(dir.path());
+    assert!(store.run(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
+    assert_eq!(status(&store).await["problems"][0], "the store has no backups");
+
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
+    eventually("the schedule", async || {
+        status(&store).await["agent"]["next_backup_at"].is_string()
+    })
+    .await;
+    let shown = store.run(&["status"]).await.ok().stdout;
+    assert!(shown.starts_with("OK  ") && shown.contains("Next backup     in "), "{shown}");
+    assert_eq!(shown.lines().count(), 5, "{shown}");
+
+    let strict = store.clone().with("--max-drill-age", "1h").with("--output", "json");
+    let (shown, checked) = (strict.run(&["status"]).await, strict.run(&["check"]).await);
+    let problem = checked.fails(9).json()["problem"].clone();
+    assert!(problem.is_string() && shown.fails(9).json()["problems"][0] == problem);
+
+    running.signal(Signal::TERM);
+    running.until(|it| it["state"] == "stopped").await;
+    let shown = store.run(&["status"]).await.ok().stdout;
+    assert!(shown.starts_with("WARNING  ") && shown.contains("stopped"), "{shown}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
+    let mut cluster = Cluster::start(QUORATE, 1).await;
+    let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
+    let store = Agent::with_s3(&s3, "p");
+    let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
+    let running = start(&agent, &EAGER).await;
+    empty(&s3.object_path("p"));
+    running.until(|it| it["n_stored"] == 1 && it["healthy"] == true).await;
+    inbox.wait_for("backup_failed").await;
+    inbox.wait_for("backup_recovered").await;
+    store.run(&["check"]).await.ok();
+    drop(running);
+
+    // Without a cluster, no new backup can hide the verdict.
+    let running = start(&agent, &EAGER).await;
+    cluster.kill(0);
+    empty(&s3.object_path("p"));
+    running.until(|it| it["healthy"] == false && it["last_success_at"].is_null()).await;
+    assert!(running.get("/health").await.contains(" 503 "));
+    running.assert_metrics(&["healthy 0"]).await;
+    store.run(&["status"]).await.fails(4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
+    let stores = format!("file://{},file://{}", text(first.path()), text(second.path()));
+    let both = Agent::default().with("--store", &stores);
+    let agent = both.clone().with("--endpoints", &cluster.endpoints());
+    agent.run(&["backup", "now"]).await.ok();
+    empty(second.path());
+    let running = Observed::start(&agent, &YEARLY);
+    let started = running.until(|it| it["next_run_at"].is_string()).await;
+    assert_eq!(started["healthy"], false);
+    assert_eq!(started["problem"], status(&both).await["problems"][0]);
+    both.run(&["copy"]).await.ok();
+    running.until_healthy("active").await;
+    drop(running);
+
+    let running = start(&agent, &EAGER).await;
+    empty(second.path());
+    running.until(|it| it["n_stored"] == 1 && it["healthy"] == true).await;
+    both.run(&["check"]).await.ok();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn only_a_long_store_outage_is_reported() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    let agent =
+        |prefix| Agent::with_s3_at(&proxy.url, prefix).with("--endpoints", &cluster.endpoints());
+    let eager = start(&agent("eager"), &EAGER).await;
+    let flags = [YEARLY[0], YEARLY[1], "--lease-duration", "6s", "--overdue-after", "1h"];
+    let patient = inbox.attach(agent("patient"));
+    let pair = [start(&patient, &flags).await, Observed::start(&patient, &flags)];
+    let are_healthy = || pair.iter().all(|it| it.status()["healthy"] == true);
+    eventually("a healthy standby", async || are_healthy()).await;
+
+    // The S3 client would spend most of the test's timeout on retrying a 503.
+    proxy.set(ProxyFault::Refuse("", 400, "InvalidRequest"));
+    eager.until(|it| it["healthy"] == false).await;
+    for running in &pair {
+        running.until(|it| it["role"] == "uncoordinated").await;
+    }
+    assert!(are_healthy(), "{} {}", pair[0].status(), pair[1].status());
+    proxy.set(ProxyFault::None);
+    assert_eq!(eager.until_healthy("active").await["n_stored"], 0);
+    eventually("the lease", async || pair.iter().all(|it| it.status()["lease_error"].is_null()))
+        .await;
+    assert_eq!(inbox.events(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let (s3, inbox) = (S3Server::start().await, Inbox::start().await);
+    let proxy = FaultyS3Proxy::start(&s3.url).await;
+    let agent = |prefix| {
+        let agent = Agent::with_s3_at(&proxy.url, prefix).with("--endpoints", &cluster.endpoints());
+        inbox.attach(agent)
+    };
+    let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
+    let recorder = start(&agent("deltas"), &flags).await;
+    recorder.until(|it| it["recorded_at"].is_string() && it["healthy"] == true).await;
+    let frequent = start(&agent("full"), &["--schedule", "@every 2s"]).await;
+
+    proxy.set(ProxyFault::Refuse("PUT", 503, "ServiceUnavailable"));
+    let last = put_many(&client(&cluster.endpoints()).await, "k", 1, 1).await;
+    assert_eq!(frequent.until(|it| it["n_failed"] == 1).await["healthy"], true);
+    drop(frequent);
+    assert_eq!(recorder.until(|it| it["recording_error"].is_string()).await["healthy"], true);
+    proxy.set(ProxyFault::None);
+    recorder.until(|it| it["recorded_revision"] == last).await;
+    assert_eq!(inbox.events(), [""; 0]);
+}
