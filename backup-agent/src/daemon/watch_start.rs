@@ -54,8 +54,8 @@ pub(super) async fn open_watch(
 /// that starts at a compacted revision.
 async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
     let key = bytes::Bytes::from_static(&[0]);
-    let request =
-        RangeRequest { key: key.clone(), revision, serializable: true, ..Default::default() };
+    // Reads here are linearizable, because a gRPC proxy answers serializable ones from its cache.
+    let request = RangeRequest { key: key.clone(), revision, ..Default::default() };
     match member.kv().range(request).await {
         Ok(_) => return Ok(None),
         Err(error) if error.etcd() == Some(EtcdError::Compacted) => {}
@@ -103,7 +103,6 @@ async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
             range_end: vec![0].into(),
             revision,
             limit: PAGE_KEYS,
-            serializable: true,
             ..Default::default()
         };
         let page = member.with_timeout(Some(HASH_TIMEOUT)).kv().range(request).await;
