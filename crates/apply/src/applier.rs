@@ -307,7 +307,7 @@ impl Machine for Applier {
         let view = self.state.backend.view().map_err(Fatal::new)?;
         let mark = self.mark.clone().unwrap_or_default();
         let state = AppliedState { mark, membership: self.membership.clone() };
-        Ok(SnapshotSource { state, write: Box::new(move |out| Image::new(view)?.write(out)) })
+        Ok(SnapshotSource::new(state, Box::new(move |out| Image::new(view)?.write(out))))
     }
 
     fn install(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {

@@ -72,7 +72,7 @@ impl Link {
         let (to, index) = (self.target, last.index);
         tracing::info!(to = format_args!("{to:x}"), index, "sending a snapshot");
         let (sender, chunks) = mpsc::channel(SNAPSHOT_CHUNKS);
-        quorate_threads::spawn("snapshot-send", move || produce(header, source.write, &sender))
+        quorate_threads::spawn("snapshot-send", move || produce(header, source, &sender))
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let follower = self.follower.clone();
         let count = move |chunk: &pb::SnapshotChunk| {
@@ -150,13 +150,13 @@ fn header(
 /// Writes the snapshot as chunks. Runs on a dedicated thread, because both reading and sending can block.
 fn produce(
     header: pb::SnapshotHeader,
-    write: crate::state_machine::interface::WriteImage,
+    source: SnapshotSource,
     sender: &mpsc::Sender<pb::SnapshotChunk>,
 ) {
     let (header, buffer) = (Some(header), Vec::with_capacity(SNAPSHOT_CHUNK));
     let mut chunks = ChunkWriter { sender, header, buffer, crc: 0 };
     // The missing final chunk tells the receiver that the snapshot is incomplete.
-    if let Err(error) = write(&mut chunks).and_then(|()| chunks.flush()) {
+    if let Err(error) = source.write_to(&mut chunks).and_then(|()| chunks.flush()) {
         tracing::warn!(%error, "snapshot transfer was interrupted");
         return;
     }

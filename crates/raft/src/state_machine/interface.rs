@@ -144,8 +144,30 @@ pub type WriteImage = Box<dyn FnOnce(&mut dyn io::Write) -> io::Result<()> + Sen
 pub struct SnapshotSource {
     /// The state that the image holds.
     pub state: AppliedState,
-    /// Writes the image (a bbolt file without trailer). It is consistent at `state.mark` even while writes continue.
-    pub write: WriteImage,
+    /// `None` once the image is being written.
+    write: Option<WriteImage>,
+}
+
+impl SnapshotSource {
+    /// `write` produces a bbolt file without trailer. It is consistent at `state.mark` even while writes continue.
+    pub fn new(state: AppliedState, write: WriteImage) -> SnapshotSource {
+        SnapshotSource { state, write: Some(write) }
+    }
+
+    pub(crate) fn write_to(mut self, out: &mut dyn io::Write) -> io::Result<()> {
+        self.write.take().map_or(Ok(()), |write| write(out))
+    }
+}
+
+impl Drop for SnapshotSource {
+    /// An unsent snapshot can be the last user of a database that a defragmentation has replaced. Closing that database
+    /// writes to the disk, which raft's tasks must never wait for.
+    fn drop(&mut self) {
+        if let Some(unsent) = self.write.take() {
+            // If no thread can be started, it is dropped here.
+            let _ = quorate_threads::spawn("snapshot-drop", move || drop(unsent));
+        }
+    }
 }
 
 /// The state machine that raft drives. The `&mut self` methods are called only by the apply thread, and may block.
@@ -182,4 +204,32 @@ pub trait Machine: Send + 'static {
     /// # Errors
     /// Any error stops the member.
     fn install(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal>;
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::mpsc;
+    use std::thread::{self, ThreadId};
+
+    use super::*;
+
+    struct View(mpsc::SyncSender<ThreadId>);
+
+    impl Drop for View {
+        fn drop(&mut self) {
+            self.0.send(thread::current().id()).unwrap();
+        }
+    }
+
+    #[test]
+    fn an_unsent_snapshot_releases_its_view_on_another_thread() {
+        let (sender, released_on) = mpsc::sync_channel(1);
+        let view = View(sender);
+        let write: WriteImage = Box::new(move |_| {
+            drop(view);
+            Ok(())
+        });
+        drop(SnapshotSource::new(AppliedState::default(), write));
+        assert_ne!(released_on.recv().unwrap(), thread::current().id());
+    }
 }

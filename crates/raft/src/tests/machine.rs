@@ -130,7 +130,7 @@ impl Machine for TestMachine {
             }
             Ok(())
         });
-        Ok(SnapshotSource { state: applied, write })
+        Ok(SnapshotSource::new(applied, write))
     }
 
     fn install(&mut self, state: &AppliedState, file: &Path) -> Result<(), Fatal> {
