@@ -276,7 +276,7 @@ fn the_survivor_of_a_second_founding_is_not_removed() {
     let report =
         doctor_until(&[&first], |report| has_finding(report, "consistency", "two clusters"));
     assert!(!report.to_string().contains("member remove"), "{report}");
-    let refused = ctl(&[&first, "member", "remove", &id, "--guarded", "--yes"]);
+    let refused = ctl(&[&first, "member", "remove", &id, "--guarded"]);
     assert!(
         !refused.status.success() && format!("{refused:?}").contains("only copy"),
         "{refused:?}"
