@@ -30,13 +30,13 @@ pub async fn execute(
             }
             continue;
         }
-        if is_verbose {
-            print_line(&heading);
-        }
         let mut note = |progress, detail: &str| {
             journal.iter_mut().try_for_each(|journal| journal.note(id, progress, detail))
         };
         note(Progress::Begun, "")?;
+        if is_verbose {
+            print_line(&heading);
+        }
         let found = match step.run.await {
             Ok(found) => found,
             Err(error) => return note(Progress::Failed, &error.to_string()).and(Err(error)),
