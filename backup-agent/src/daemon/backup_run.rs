@@ -59,6 +59,7 @@ impl Daemon {
         let manifest = match self.to_complete() {
             Some(manifest) => self.complete(manifest).await?,
             None => {
+                Box::pin(self.report_lost_backups()).await;
                 let (client, options) = (&self.connections.client, &self.connections.take);
                 take_witnessed(client, &*self.store, options, &self.requests.witness).await?
             }

@@ -22,6 +22,8 @@ const TICK: Duration = Duration::from_secs(1);
 const CHECK_PINS_EVERY_TICKS: u64 = 5;
 /// How often a healthy store is read in full. This also notices what a separate `backup now` has recorded.
 const READ_EVERY: Duration = Duration::from_secs(5 * 60);
+/// How long a slow store may delay a backup with the probe that precedes it.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// What the last read of the store found.
 #[derive(Default)]
@@ -96,6 +98,24 @@ impl Daemon {
         std::mem::replace(&mut self.store_watch.n_lacking, n_lacking) != n_lacking
     }
 
+    /// Runs before each backup. Afterwards, the loss of the previous backup would look like pruning.
+    pub(super) async fn report_lost_backups(&mut self) {
+        let Some(newest) = &self.store_watch.newest else { return };
+        let mut is_missing = false;
+        for (index, replica) in replicas(&self.store).iter().enumerate() {
+            if !self.store.is_unavailable(index) {
+                let stat = replica.store.stat(&newest.snapshot.object);
+                let found = tokio::time::timeout(PROBE_TIMEOUT, stat).await;
+                is_missing |= matches!(found, Ok(Ok(None)));
+            }
+        }
+        if is_missing {
+            self.refresh_health().await;
+            // The backup that follows is the replacement.
+            self.requests.backup_started();
+        }
+    }
+
     pub(super) async fn refresh_health(&mut self) {
         self.store_watch.activity = self.activity();
         match Catalogue::read(self.store.as_ref()).await {
@@ -155,7 +175,9 @@ impl Daemon {
             stores.iter().filter(|it| it.n_backups == 0).map(|it| it.store.as_str()).collect();
         let is_emptied = empty.len() > watch.n_empty;
         let is_gone = |old: &Manifest| catalogue.valid_backups(None).all(|it| it.id != old.id);
-        let lost = previous.filter(|old| taken_at < watch.taken_at && is_gone(old));
+        let is_refilled = previous.as_ref().is_some_and(|old| has_started_over(catalogue, old));
+        let lost =
+            previous.filter(|old| (is_refilled || taken_at < watch.taken_at) && is_gone(old));
         (watch.taken_at, watch.n_empty) = (taken_at, empty.len());
         let message = match lost {
             Some(Manifest { id, .. }) => {
@@ -164,8 +186,10 @@ impl Daemon {
                         (taken_at, None, None);
                 });
                 match health {
-                    Some(_) => format!("the newest backup, {id}, is missing or damaged"),
-                    None => format!("the backups in {} have disappeared", self.store.describe()),
+                    Some(_) if !is_refilled => {
+                        format!("the newest backup, {id}, is missing or damaged")
+                    }
+                    _ => format!("the backups in {} have disappeared", self.store.describe()),
                 }
             }
             None if is_emptied => format!("{} no longer has a current backup", empty.join(", ")),
@@ -208,4 +232,12 @@ impl Daemon {
         self.status
             .update_if_changed(|it| (it.store_problem, it.is_reading_store) = (problem, false));
     }
+}
+
+/// Whether a backup later than `old` found the store empty. Pruning never changes a timeline's origin.
+fn has_started_over(catalogue: &Catalogue, old: &Manifest) -> bool {
+    let first = catalogue.origin(cluster_of(&old.cluster_id));
+    first.is_some_and(|it| it.parent.is_none() && it.began_at > old.finished_at)
+        && catalogue.origin(&old.cluster_id)
+            != old.lineage.as_ref().and_then(|it| it.origin.as_ref())
 }

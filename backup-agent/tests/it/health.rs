@@ -98,6 +98,27 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let (dir, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
+    let agent = inbox.attach(agent);
+    let flags = ["--schedule", "@every 2s", "--keep-last", "1", "--overdue-after", "1h"];
+    let running = Observed::start(&agent, &flags);
+    running.until(|it| it["n_stored"].as_u64() >= Some(3)).await;
+    assert_eq!(inbox.events(), [""; 0]);
+    // A loss in the middle of a backup can pass for pruning, so one attempt is not enough.
+    eventually("the notification", async || {
+        empty(dir.path());
+        let n_stored = running.status()["n_stored"].as_u64();
+        running.until(|it| it["n_stored"].as_u64() > n_stored || it["n_failed"] != 0).await;
+        !inbox.events().is_empty()
+    })
+    .await;
+    inbox.wait_for("backup_failed").await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
     let cluster = Cluster::start(QUORATE, 1).await;
     let [first, second] = [(); 2].map(|()| tempfile::tempdir().expect("a directory"));
