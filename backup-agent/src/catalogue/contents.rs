@@ -162,8 +162,16 @@ impl Catalogue {
         self.pins.extend(pins);
     }
 
-    /// The unacknowledged key loss in a timeline or one of its predecessors.
+    /// The last revision that the deltas after a backup reach without a gap.
+    pub fn recorded_until(&self, backup: &Manifest) -> i64 {
+        self.deltas_of(&backup.cluster_id).fold(backup.snapshot.revision, |at, delta| {
+            if delta.after <= at { at.max(delta.last) } else { at }
+        })
+    }
+
+    /// The unacknowledged key loss in a timeline's cluster or its predecessor.
     pub fn key_loss(&self, timeline: &str) -> Option<KeyLoss> {
+        let timeline = self.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
         let ids = self.pins.iter().filter(|(_, pin)| *pin == Pin::KeyLoss).map(|(id, _)| id);
         let pinned = ids.filter_map(|id| self.backups.iter().find(|backup| backup.id == *id));
         let mut pinned: Vec<_> = pinned.collect();
@@ -177,7 +185,12 @@ impl Catalogue {
         };
         pinned.sort_by_key(|backup| (ended_timeline(backup), backup.started_at));
         let before = pinned.last()?;
+        let mut origins = related.iter().filter_map(|it| self.origin(it));
+        let is_replaced = ended_timeline(before)
+            && origins.any(|it| it.is_break() && it.parent.as_ref() == Some(&before.cluster_id));
         Some(KeyLoss {
+            last_good_revision: is_replaced.then(|| self.recorded_until(before)),
+            last_good_backup_at: before.captured_at(),
             timeline: before.cluster_id.clone(),
             keys_before: before.snapshot.total_keys,
             pinned: pinned.iter().map(|backup| backup.id.clone()).collect(),

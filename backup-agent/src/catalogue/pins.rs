@@ -35,6 +35,11 @@ pub struct KeyLoss {
     pub ended_timeline: bool,
     pub current_timeline: String,
     pub keys_now: u64,
+    /// The end of the recording, after a wipe or a rollback. In other cases the deltas may contain the deletion.
+    #[serde(skip)]
+    pub last_good_revision: Option<i64>,
+    #[serde(skip)]
+    pub last_good_backup_at: Timestamp,
 }
 
 impl KeyLoss {
@@ -45,16 +50,39 @@ impl KeyLoss {
     pub fn hint(&self) -> String {
         let ids = self.pinned.iter().map(BackupId::as_str);
         let unpin = advice::command(["unpin"].into_iter().chain(ids));
-        let choice = match self.ended_timeline {
-            false => format!(
-                "For the data from before the loss, name backup {} instead of `latest`.",
-                self.last_good()
+        let timeline = selector(&self.timeline);
+        let restore = |flag: &str, value: &str| {
+            advice::cluster_command([
+                "restore-keys",
+                "--all-keys",
+                flag,
+                value,
+                "--cluster-id",
+                timeline.as_str(),
+            ])
+        };
+        let choice = match self.last_good_revision {
+            Some(revision) => format!(
+                "To restore the last recorded state before the loss, run `{}`.",
+                restore("--revision", &revision.to_string())
             ),
-            true => format!(
-                "Add --cluster-id {} for the data from before the loss, or --cluster-id {} for the current data.",
-                selector(&self.timeline),
-                selector(&self.current_timeline)
-            ),
+            None => {
+                let since = self.last_good_backup_at.to_string();
+                let history = [
+                    "history",
+                    "",
+                    "--deletions",
+                    "--since",
+                    since.as_str(),
+                    "--cluster-id",
+                    timeline.as_str(),
+                ];
+                format!(
+                    "To find the deletion and the command that undoes it, run `{}`. If it is not listed, run `{}`.",
+                    advice::cluster_command(history),
+                    restore("--from-backup", self.last_good())
+                )
+            }
         };
         format!("{choice} If the loss was intended or has been repaired, run `{unpin}`.")
     }
@@ -65,8 +93,12 @@ impl fmt::Display for KeyLoss {
         let id = self.last_good();
         write!(
             f,
-            "the cluster lost most of its keys after backup {id}, which has {} keys; the newest backup has {}",
-            self.keys_before, self.keys_now
-        )
+            "the cluster lost most of its keys after backup {id}, which has {} keys",
+            self.keys_before
+        )?;
+        if self.keys_now != self.keys_before {
+            write!(f, "; the newest backup has {}", self.keys_now)?;
+        }
+        Ok(())
     }
 }

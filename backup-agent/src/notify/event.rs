@@ -2,9 +2,10 @@
 
 use serde::Serialize;
 
+use crate::advice;
 use crate::error::AgentError;
 use crate::format::manifest::Manifest;
-use crate::format::timeline_name::selector;
+use crate::format::timeline_name::{cluster_of, selector};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -90,14 +91,24 @@ impl Event {
     /// What a stored backup has revealed about the cluster.
     pub fn findings(backup: &Manifest) -> Vec<Self> {
         let timeline = backup.history_break().map(|origin| {
-            Self::new(Kind::NewTimeline, format!("{}: {origin}", selector(&backup.cluster_id)))
+            let what =
+                if origin.fork_revision.is_some() { "rolled back or restored" } else { "replaced" };
+            let message =
+                format!("the cluster was {what} ({}: {origin})", selector(&backup.cluster_id));
+            let hint = origin.parent.as_deref().map(selector).map(|parent| {
+                let diff = advice::cluster_command(["diff", "--cluster-id", parent.as_str()]);
+                format!("To compare the discarded state with the live cluster, run `{diff}`.")
+            });
+            Self { hint, ..Self::new(Kind::NewTimeline, message) }
         });
         let loss = backup.lineage.as_ref().and_then(|it| it.keys_before_loss).map(|before| {
             let keys = backup.snapshot.total_keys;
             let message = format!(
                 "the key count went from {before} to {keys}; the last backups before the loss are pinned"
             );
-            Self::new(Kind::KeyLoss, message)
+            let status = advice::command(["status", "--cluster-id", cluster_of(&backup.cluster_id)]);
+            let hint = Some(format!("For the command that restores the keys, run `{status}`."));
+            Self { hint, ..Self::new(Kind::KeyLoss, message) }
         });
         timeline.into_iter().chain(loss).map(|event| event.about(backup)).collect()
     }

@@ -61,7 +61,7 @@ impl From<Refusal> for AgentError {
                 );
             }
             Refusal::KeyLoss(loss) => {
-                return Self::refused(format!("cannot choose a timeline: {loss}"), loss.hint());
+                return Self::refused(format!("cannot choose a timeline: {loss}"), choices(&loss));
             }
             Refusal::ClockJump(time) => {
                 return Self::refused(
@@ -113,6 +113,15 @@ impl From<Refusal> for AgentError {
             .map(|it| format!("; another timeline has it: add --cluster-id {}", selector(&it)));
         Self::NotFound { what: what + &other.unwrap_or_default() }
     }
+}
+
+fn choices(loss: &KeyLoss) -> String {
+    format!(
+        "Add --cluster-id {} for the data from before the loss, or --cluster-id {} for the current data. {}",
+        selector(&loss.timeline),
+        selector(&loss.current_timeline),
+        loss.hint()
+    )
 }
 
 fn describe(nearest: &[Window]) -> String {

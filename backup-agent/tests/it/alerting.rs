@@ -2,6 +2,8 @@
 
 use std::os::unix::fs::PermissionsExt;
 
+use serde_json::Value;
+
 use crate::support::{Agent, Cluster, Inbox, Observed, YEARLY, client, put_many, text};
 
 #[tokio::test(flavor = "multi_thread")]
@@ -69,14 +71,30 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
         &[YEARLY[0], YEARLY[1], "--delta-every", "1s"],
     );
     let good = running.until_healthy("active").await;
+    running.until(|it| it["n_stored"] == 1).await;
+    let store_only = Agent::with_directory(store.path());
+    let last = put_many(&client(&cluster.endpoints()).await, "late", 3, 10).await;
+    store_only.wait_recorded(last).await;
     cluster.kill(0);
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
     cluster.restart(0).await;
     let timeline = inbox.wait_for("new_timeline").await["timeline"].clone();
     let loss = inbox.wait_for("key_loss").await;
     assert_eq!((&loss["keys_before_loss"], &loss["keys"]), (&20.into(), &0.into()));
-    running.until(|it| it["key_loss"].is_string()).await;
+    let alert = running.until(|it| it["key_loss"].is_string()).await;
     drop(running);
+
+    let command = |hint: &Value| {
+        hint.as_str().and_then(|it| it.split('`').nth(1)).expect("a command").to_owned()
+    };
+    let diff = command(&inbox.wait_for("new_timeline").await["hint"]);
+    assert!(Agent::shell(&diff).await.ok().stdout.contains("late"));
+    let revision = format!("--revision {last}");
+    assert!(Agent::shell(&command(&loss["hint"])).await.fails(3).stderr.contains(&revision));
+    let restore = format!("{} --dry-run", command(&alert["key_loss"]));
+    assert!(Agent::shell(&restore).await.ok().stdout.contains("Create 23 keys"));
+    let partial = Agent::shell(&restore.replace(&revision, "--from-backup latest")).await.ok();
+    assert!(partial.stderr.contains(&revision), "{}", partial.stderr);
 
     let restarted = Observed::start(&agent, &YEARLY);
     let status = restarted.until(|it| it["key_loss"].is_string()).await;
@@ -85,6 +103,8 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
         .assert_metrics(&["key_loss 1", "timeline 2", "timeline_changed_timestamp_seconds 1"])
         .await;
     let cluster_id = timeline.as_str().and_then(|name| name.strip_suffix(".2")).expect("a name");
+    let old = store_only.run(&["check", "--cluster-id", &format!("{cluster_id}.1")]).await.fails(3);
+    assert!(old.stderr.contains("the newest backup has 0"), "{}", old.stderr);
     let id = good["last_backup_id"].as_str().expect("an id");
     std::fs::remove_file(store.path().join(format!("{cluster_id}/{id}.key-loss.pin")))
         .expect("a pin");

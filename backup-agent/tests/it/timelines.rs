@@ -393,7 +393,10 @@ async fn after_a_repair_the_alert_names_the_last_good_backup() {
     fixture.delete("k").await;
     fixture.backup().await;
     let emptied = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.ok();
-    assert!(emptied.stderr.contains(&format!("name backup {good}")), "{}", emptied.stderr);
+    assert!(emptied.stderr.contains(&format!("--from-backup {good}")), "{}", emptied.stderr);
+    let history =
+        emptied.stderr.split('`').find(|it| it.starts_with("quorate-backup-agent history"));
+    assert!(run_as_printed(history.expect("a command")).contains("--deleted-until"));
 
     let snapshot = fixture.path("good.db");
     fixture.store.run(&["fetch", &good, &snapshot]).await.ok();
@@ -401,7 +404,7 @@ async fn after_a_repair_the_alert_names_the_last_good_backup() {
     fixture.backup().await;
     assert_eq!(restored(&fixture.store, "3.7.4", &["latest"]).await.len(), 20);
     let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
-    assert!(alert.contains(&format!("name backup {good}")), "{alert}");
+    assert!(alert.contains(&format!("--from-backup {good}")), "{alert}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

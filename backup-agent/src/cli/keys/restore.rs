@@ -183,6 +183,14 @@ impl RestoreKeysCommand {
         self.check_arguments(&selection, point)?;
         let reach = Reach { since: None, until: self.deleted_until };
         let source = self.source.open(point, &selection, reach).await?;
+        if point.from_backup.is_some()
+            && point.revision.is_none()
+            && let Some(last) = source.recorded_until.filter(|it| *it > source.view.revision())
+        {
+            tracing::warn!(
+                "this leaves out the changes recorded after the backup. To include them, add --revision {last}, or an earlier revision if they contain the mistake"
+            );
+        }
         let progress = display::progress("reading keys");
         if self.deleted_until.is_some() {
             selection =

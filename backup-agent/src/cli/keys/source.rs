@@ -85,6 +85,8 @@ pub struct Source {
     pub cluster_id: Option<u64>,
     /// The revision and the time of the backup that the state is built on.
     pub base: Option<(i64, Timestamp)>,
+    /// The last revision that the deltas after that backup reach.
+    pub recorded_until: Option<i64>,
     pub times: BTreeMap<i64, i64>,
     pub late_revisions: BTreeSet<i64>,
     /// The `--cluster-id` that selects other revisions of the same history.
@@ -206,8 +208,10 @@ impl SourceFlags {
         let mut viewed = open_view(&request, &catalogue, selection, reach.since).await?;
         viewed.warnings.extend(viewed.base.import_warning());
         let timeline = viewed.base.cluster_id.as_str();
-        // The usual advice names the last full backup, which lacks the keys that only the deltas have.
-        if let Some(loss) = catalogue.key_loss(timeline) {
+        // After a deletion, the full advice would repeat the `history` command that is probably running.
+        if let Some(loss) =
+            catalogue.key_loss(timeline).filter(|it| it.last_good_revision.is_none())
+        {
             let loss = loss.to_string();
             for warning in viewed.warnings.iter_mut().filter(|it| it.starts_with(&loss)) {
                 *warning =
@@ -235,6 +239,7 @@ impl SourceFlags {
             facts,
             cluster_id: u64::from_str_radix(cluster_of(&viewed.base.cluster_id), 16).ok(),
             base: Some((viewed.base.snapshot.revision, viewed.base.captured_at())),
+            recorded_until: Some(catalogue.recorded_until(&viewed.base)),
             times: viewed.times,
             late_revisions: viewed.late_revisions,
             scope: Some(if spans_timelines {
@@ -277,6 +282,7 @@ impl Source {
             view,
             cluster_id: None,
             base: None,
+            recorded_until: None,
             times: BTreeMap::new(),
             late_revisions: BTreeSet::new(),
             scope: None,
