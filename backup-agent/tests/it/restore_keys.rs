@@ -431,7 +431,8 @@ async fn a_rejected_restore_has_nothing_to_undo_and_warns_before_a_late_resume()
         .fails(10);
     etcdctl("--user root:secret auth disable");
     stage.run(&format!("{restore} {undo}2")).await.ok();
-    stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}3")).await.ok();
+    let undone = stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}3")).await;
+    assert!(undone.ok().stdout.contains("\nReverted "));
     assert_eq!(stage.keys().await, keys);
 
     let resume = format!("restore-keys --resume {undo} --dry-run");

@@ -294,7 +294,7 @@ impl RestoreKeysCommand {
                 document["result"] = outcome_json(&outcome, &path, &undo);
                 print::json(&document);
             }
-            Output::Table => print_outcome(&outcome, &undo),
+            Output::Table => print_outcome(&outcome, &journal, &undo, self.undo.is_some()),
         }
         if let Some(setback) = outcome.setback() {
             return Err(AgentError::Incomplete { what: setback.what, hint: setback.hint });

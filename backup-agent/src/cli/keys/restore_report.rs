@@ -4,8 +4,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use bytes::Bytes;
+use quorate_cluster::plan::shell_word;
 use quorate_cluster::text::printable;
-use quorate_keyspace::restore::{Action, Outcome, Plan, SkipReason};
+use quorate_keyspace::restore::{Action, Journal, Outcome, Plan, SkipReason};
 use serde_json::{Value, json};
 
 use super::display::{count_keys, with_key};
@@ -63,7 +64,7 @@ pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output)
     }
 }
 
-pub fn print_outcome(outcome: &Outcome, undo: &str) {
+pub fn print_outcome(outcome: &Outcome, journal: &Journal, undo: &str, is_undo: bool) {
     print_skipped("Skipped", &outcome.skipped, usize::MAX);
     let recreated: Vec<_> = outcome.recreated.iter().collect();
     print_keys(
@@ -77,7 +78,12 @@ pub fn print_outcome(outcome: &Outcome, undo: &str) {
         );
     }
     print_keys("Deleted again after the restore", &Vec::from_iter(&outcome.vanished), usize::MAX);
-    println!("\nWrote {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
+    let undo = match journal.created_namespace() {
+        Some(name) => format!("kubectl delete namespace {}", shell_word(name.as_bytes())),
+        None => undo.to_owned(),
+    };
+    let verb = if is_undo { "Reverted" } else { "Wrote" };
+    println!("\n{verb} {}. To undo this, run:\n  {undo}", count_keys(outcome.written));
     println!("The undo file holds the values unencrypted. Delete it when you no longer need it.");
 }
 

@@ -74,7 +74,8 @@ async fn a_deleted_namespace_comes_back_both_ways() {
     let restored =
         Agent::shell(&format!("{restore} --yes --undo-file {}", plane.path("undo"))).await.ok();
     assert!(
-        restored.stdout.contains("/registry/example.com/widgets/shop/blue"),
+        restored.stdout.contains("/registry/example.com/widgets/shop/blue")
+            && restored.stdout.contains("run:\n  kubectl delete namespace shop\n"),
         "{}",
         restored.stdout
     );

@@ -11,13 +11,29 @@ use super::frame::{Record, Status};
 use super::plan::{Leases, Values};
 use super::quota::check_room;
 use super::{Journal, Plan, SkipReason, Step};
-use crate::{Entry, Error, LiveView, Progress, Result, Selection};
+use crate::{Entry, Error, LiveView, Namespace, Progress, Result, Selection};
 
 /// Both protobuf objects and encrypted ones start with `k8s`.
 fn creates_namespace(record: &Record) -> bool {
     let directory = record.key.rsplit(|byte| *byte == b'/').nth(1);
     directory == Some(b"namespaces".as_slice())
         && record.after.as_ref().is_some_and(|after| after.value.starts_with(b"k8s"))
+}
+
+impl Journal {
+    /// The Kubernetes namespace that this restore created, if it wrote nothing outside it. Deleting that namespace
+    /// reverts the restore, and also removes what controllers have written since.
+    pub fn created_namespace(&self) -> Option<String> {
+        // A namespace is written after its objects.
+        let last = self.len().checked_sub(1)?;
+        let record = self.record(last).ok().filter(creates_namespace)?;
+        let (prefix, name) = std::str::from_utf8(&record.key).ok()?.rsplit_once("/namespaces/")?;
+        let namespace = Namespace::new(prefix, name);
+        let is_inside =
+            |index: usize| self.record(index).is_ok_and(|it| namespace.split(&it.key).is_some());
+        let is_created = record.before.is_none() && matches!(self.status(last), Status::Written);
+        (is_created && (0..last).all(is_inside)).then(|| name.to_owned())
+    }
 }
 
 impl Plan {
