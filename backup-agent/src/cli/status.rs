@@ -75,6 +75,11 @@ impl StatusCommand {
         report.restorable = windows(&catalogue, timeline).pop();
         report.recorded_at = health.recorded.map(|it| it.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
+        if let Some(recorded) = health.recorded.filter(|_| health.problems.is_empty())
+            && let Some(window) = catching_up(&windows(&catalogue, timeline), recorded.revision)
+        {
+            report.restorable = Some(window);
+        }
         match ActiveAgent::find(&store, cluster_of(timeline)).await {
             Ok(agent) => {
                 report.warning = agent.as_ref().and_then(|it| warning(it, health.taken_at));
@@ -84,6 +89,11 @@ impl StatusCommand {
         }
         health.into_result()
     }
+}
+
+/// The window that is being recorded, if newer backups are ahead of it. The next delta will join them to it.
+fn catching_up(all: &[Window], recorded: i64) -> Option<Window> {
+    all.iter().rfind(|it| it.has_deltas || it.from <= recorded).cloned()
 }
 
 fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
@@ -143,5 +153,25 @@ impl Report {
             Some(Err(_)) => format!("due now, by {}", agent.name),
             None => format!("by {}", agent.name),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_backup_ahead_of_the_recorder_does_not_hide_the_history() {
+        let (since, until) = (Timestamp::UNIX_EPOCH, Timestamp::UNIX_EPOCH);
+        let all = [(1, 10), (15, 15)].map(|(from, to)| Window {
+            cluster_id: String::new(),
+            from,
+            to,
+            since,
+            until,
+            has_deltas: from < to,
+        });
+        let start = |recorded| catching_up(&all, recorded).map(|it| it.from);
+        assert_eq!([10, 15].map(start), [Some(1), Some(15)]);
     }
 }
