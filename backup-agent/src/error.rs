@@ -146,6 +146,15 @@ impl AgentError {
             | Self::Host { hint, .. }
             | Self::Incomplete { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
+            Self::NotFound { what } if what.ends_with("has no backups") => {
+                static HINT: LazyLock<String> = LazyLock::new(|| {
+                    format!(
+                        "Check the store's location, and that its disk is mounted. If the store is new, run `{}`.",
+                        advice::cluster_command(["backup", "now"])
+                    )
+                });
+                Some(&HINT)
+            }
             Self::NotFound { .. } => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
                     format!("To see what the store has, run `{}`.", advice::command(["list"]))

@@ -51,6 +51,7 @@ async fn status_follows_the_store_and_the_agent() {
     let store = Agent::with_directory(dir.path());
     assert!(store.run(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
     assert_eq!(status(&store).await["problems"][0], "the store has no backups");
+    assert!(store.run(&["check"]).await.fails(4).stderr.contains("backup now"));
 
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
