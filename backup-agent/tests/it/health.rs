@@ -108,15 +108,25 @@ async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() 
     let running = Observed::start(&agent, &flags);
     running.until(|it| it["n_stored"].as_u64() >= Some(3)).await;
     assert_eq!(inbox.events(), [""; 0]);
-    // A loss in the middle of a backup can pass for pruning, so one attempt is not enough.
-    eventually("the notification", async || {
-        empty(dir.path());
-        let n_stored = running.status()["n_stored"].as_u64();
-        running.until(|it| it["n_stored"].as_u64() > n_stored || it["n_failed"] != 0).await;
-        !inbox.events().is_empty()
-    })
-    .await;
-    inbox.wait_for("backup_failed").await;
+    drop(running);
+
+    let (dir, member) =
+        (tempfile::tempdir().expect("a directory"), client(&cluster.endpoints()).await);
+    put_many(&member, "k", 30, 1).await;
+    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
+    let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
+    let running = start(&inbox.attach(agent), &flags).await;
+    running.until(|it| it["recorded_at"].is_string()).await;
+    empty(dir.path());
+    // A mass deletion makes the recorder request a backup at once.
+    let request = quorate_client::proto::etcdserverpb::DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    member.kv().delete(request).await.expect("deleted");
+    let event = inbox.wait_for("backup_failed").await;
+    assert!(event["message"].to_string().contains("have disappeared"), "{event}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

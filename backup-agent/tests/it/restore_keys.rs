@@ -302,7 +302,9 @@ async fn a_lost_response_and_a_killed_process_lose_nothing() {
         );
         assert_eq!(stage.keys().await, keys);
         assert_eq!(stage.client.kv().get(TRIGGER_KEY).await.expect("a read").kvs[0].version, 1);
-        stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await.ok();
+        let undone =
+            stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await;
+        assert!(undone.ok().stdout.contains("\nReverted "));
         assert_eq!(stage.keys().await, [""; 0]);
         let resumed = stage.run(&format!("restore-keys --resume {undo} --yes")).await.fails(7);
         assert!(resumed.stderr.contains("has been undone"), "{}", resumed.stderr);
@@ -431,8 +433,7 @@ async fn a_rejected_restore_has_nothing_to_undo_and_warns_before_a_late_resume()
         .fails(10);
     etcdctl("--user root:secret auth disable");
     stage.run(&format!("{restore} {undo}2")).await.ok();
-    let undone = stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}3")).await;
-    assert!(undone.ok().stdout.contains("\nReverted "));
+    stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}3")).await.ok();
     assert_eq!(stage.keys().await, keys);
 
     let resume = format!("restore-keys --resume {undo} --dry-run");
