@@ -51,6 +51,7 @@ async fn status_follows_the_store_and_the_agent() {
     let store = Agent::with_directory(dir.path());
     assert!(store.run(&["status"]).await.fails(4).stdout.starts_with("FAILING  file://"));
     assert_eq!(status(&store).await["problems"][0], "the store has no backups");
+    assert!(store.run(&["check"]).await.fails(4).stderr.contains("backup now"));
 
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
@@ -95,6 +96,37 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     assert!(running.get("/health").await.contains(" 503 "));
     running.assert_metrics(&["healthy 0"]).await;
     store.run(&["status"]).await.fails(4);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let (dir, inbox) = (tempfile::tempdir().expect("a directory"), Inbox::start().await);
+    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
+    let agent = inbox.attach(agent);
+    let flags = ["--schedule", "@every 2s", "--keep-last", "1", "--overdue-after", "1h"];
+    let running = Observed::start(&agent, &flags);
+    running.until(|it| it["n_stored"].as_u64() >= Some(3)).await;
+    assert_eq!(inbox.events(), [""; 0]);
+    drop(running);
+
+    let (dir, member) =
+        (tempfile::tempdir().expect("a directory"), client(&cluster.endpoints()).await);
+    put_many(&member, "k", 30, 1).await;
+    let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
+    let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
+    let running = start(&inbox.attach(agent), &flags).await;
+    running.until(|it| it["recorded_at"].is_string()).await;
+    empty(dir.path());
+    // A mass deletion makes the recorder request a backup at once.
+    let request = quorate_client::proto::etcdserverpb::DeleteRangeRequest {
+        key: "k".into(),
+        range_end: "l".into(),
+        prev_kv: false,
+    };
+    member.kv().delete(request).await.expect("deleted");
+    let event = inbox.wait_for("backup_failed").await;
+    assert!(event["message"].to_string().contains("have disappeared"), "{event}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

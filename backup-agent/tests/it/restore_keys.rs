@@ -302,7 +302,9 @@ async fn a_lost_response_and_a_killed_process_lose_nothing() {
         );
         assert_eq!(stage.keys().await, keys);
         assert_eq!(stage.client.kv().get(TRIGGER_KEY).await.expect("a read").kvs[0].version, 1);
-        stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await.ok();
+        let undone =
+            stage.run(&format!("restore-keys --undo {undo} --yes --undo-file {undo}2")).await;
+        assert!(undone.ok().stdout.contains("\nReverted "));
         assert_eq!(stage.keys().await, [""; 0]);
         let resumed = stage.run(&format!("restore-keys --resume {undo} --yes")).await.fails(7);
         assert!(resumed.stderr.contains("has been undone"), "{}", resumed.stderr);
