@@ -14,6 +14,8 @@ pub struct Usage {
     pub peak_rss_bytes: u64,
     /// Resident memory now, in bytes.
     pub rss_bytes: u64,
+    /// Resident memory without mapped files, such as the program's code.
+    pub anonymous_bytes: u64,
 }
 
 impl Usage {
@@ -30,6 +32,7 @@ impl Usage {
             cpu: cpu.context("/proc/PID/stat has no CPU times")?,
             peak_rss_bytes: memory("VmHWM:").context("/proc/PID/status has no VmHWM")?,
             rss_bytes: memory("VmRSS:").context("/proc/PID/status has no VmRSS")?,
+            anonymous_bytes: memory("RssAnon:").context("/proc/PID/status has no RssAnon")?,
         })
     }
 }
@@ -42,6 +45,7 @@ impl Add for Usage {
             cpu: self.cpu + other.cpu,
             peak_rss_bytes: self.peak_rss_bytes + other.peak_rss_bytes,
             rss_bytes: self.rss_bytes + other.rss_bytes,
+            anonymous_bytes: self.anonymous_bytes + other.anonymous_bytes,
         }
     }
 }

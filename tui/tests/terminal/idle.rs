@@ -14,7 +14,7 @@ const WINDOW: Duration = Duration::from_secs(20);
 /// catch a busy loop or a memory leak.
 const IS_OPTIMISED: bool = !cfg!(debug_assertions);
 
-const MEMORY_MAX: u64 = if IS_OPTIMISED { 30 << 20 } else { 40 << 20 };
+const MEMORY_MAX: u64 = if IS_OPTIMISED { 30 << 20 } else { 14 << 20 };
 
 /// As a fraction of one core.
 const CPU_MAX: f64 = if IS_OPTIMISED { 0.015 } else { 0.3 };
@@ -31,8 +31,9 @@ fn idle_cpu_and_memory_are_low() {
     std::thread::sleep(WINDOW);
     let after = Usage::of(pid).expect("the dashboard runs");
     let share = (after - before).as_secs_f64() / start.elapsed().as_secs_f64();
-    let memory = after.peak_rss_bytes;
-    println!("idle: {:.2} % of a core, {} KiB at most", share * 100.0, memory >> 10);
+    // Most of a debug build's memory is code, and how much of that is resident depends on the page cache.
+    let memory = if IS_OPTIMISED { after.peak_rss_bytes } else { after.anonymous_bytes };
+    println!("idle: {:.2} % of a core, {} KiB", share * 100.0, memory >> 10);
     assert!(share < CPU_MAX, "{:.2} % of a core", share * 100.0);
     assert!(memory < MEMORY_MAX, "{} KiB", memory >> 10);
     terminal.press("q");
