@@ -38,6 +38,8 @@ pub enum AgentError {
         what: String,
         hint: String,
     },
+    #[error("the store has no backups")]
+    EmptyStore,
     /// No backup matches.
     #[error("{what}")]
     NotFound {
@@ -127,7 +129,7 @@ impl AgentError {
             Self::Io { .. } => 1,
             Self::Configuration { .. } => 2,
             Self::Integrity { .. } => 3,
-            Self::NotFound { .. } => 4,
+            Self::EmptyStore | Self::NotFound { .. } => 4,
             Self::Cluster { .. } => 5,
             Self::Store { .. } => 6,
             Self::Refused { .. } => 7,
@@ -146,7 +148,7 @@ impl AgentError {
             | Self::Host { hint, .. }
             | Self::Incomplete { hint, .. }
             | Self::Refused { hint, .. } => Some(hint),
-            Self::NotFound { what } if what.ends_with("has no backups") => {
+            Self::EmptyStore => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
                     format!(
                         "Check the store's location, and that its disk is mounted. If the store is new, run `{}`.",
@@ -207,6 +209,7 @@ impl AgentError {
         matches!(
             self,
             Self::Integrity { .. }
+                | Self::EmptyStore
                 | Self::NotFound { .. }
                 | Self::Store { retryable: false, .. }
                 | Self::Io { .. }
@@ -236,6 +239,7 @@ impl AgentError {
             Self::Store { retryable, .. } => *retryable,
             Self::Configuration { .. }
             | Self::Integrity { .. }
+            | Self::EmptyStore
             | Self::NotFound { .. }
             | Self::TooOld { .. }
             | Self::Refused { .. }

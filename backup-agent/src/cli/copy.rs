@@ -134,7 +134,7 @@ impl CopyCommand {
         match find_backup(catalogue, cluster_id, requested).map_err(AgentError::from) {
             Ok(backup) => Ok(vec![backup]),
             // The backup is not in this store, so it is copied from another one.
-            Err(AgentError::NotFound { .. }) => Ok(Vec::new()),
+            Err(AgentError::EmptyStore | AgentError::NotFound { .. }) => Ok(Vec::new()),
             Err(error) => Err(error),
         }
     }

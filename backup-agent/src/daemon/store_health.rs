@@ -134,7 +134,11 @@ impl Daemon {
             Err(error @ (AgentError::Store { .. } | AgentError::Io { .. })) => {
                 vec![(Cause::Unreadable, error)]
             }
-            Err(error @ (AgentError::NotFound { .. } | AgentError::Integrity { .. })) => {
+            Err(
+                error @ (AgentError::EmptyStore
+                | AgentError::NotFound { .. }
+                | AgentError::Integrity { .. }),
+            ) => {
                 // A listing skips a store that fails, and that one may have the backups.
                 if !(0..self.store.replicas().len()).any(|it| self.store.is_unavailable(it)) {
                     self.replace_lost_backups(catalogue, None);

@@ -77,7 +77,7 @@ impl From<Refusal> for AgentError {
                     format!("Select a backup by its ID. To see the IDs, run `{list}`."),
                 );
             }
-            Refusal::EmptyStore => ("the store has no backups".to_owned(), None),
+            Refusal::EmptyStore => return Self::EmptyStore,
             Refusal::NoSuchCluster(id) => {
                 (format!("the store has no backups of cluster {id}"), None)
             }
