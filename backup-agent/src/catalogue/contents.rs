@@ -5,7 +5,7 @@ use std::sync::LazyLock;
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::catalogue::notes::Notes;
+use crate::catalogue::notes::{Failure, Notes, PassedDrill};
 use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::Quarantine;
 use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
@@ -285,6 +285,19 @@ impl Catalogue {
     pub fn notes(&self, timeline: &str) -> &Notes {
         static NONE: LazyLock<Notes> = LazyLock::new(Notes::default);
         self.timelines.get(timeline).map_or(&NONE, |timeline| &timeline.notes)
+    }
+
+    /// The newest drill since the last known break.
+    pub fn last_drill(&self, timeline: &str) -> Option<&PassedDrill> {
+        let timelines = self.unbroken_timelines(timeline).into_iter();
+        timelines.filter_map(|it| self.notes(it).proved.as_ref()).max_by_key(|drill| drill.at)
+    }
+
+    /// Looks back to the last known break. Skips timelines without backups, because no prune clears their notes.
+    pub fn pruning_failure(&self, timeline: &str) -> Option<&Failure> {
+        let mut timelines = self.unbroken_timelines(timeline);
+        timelines.retain(|it| self.of_timeline(Some(it)).next().is_some());
+        timelines.into_iter().find_map(|it| self.notes(it).pruning_fails.as_ref())
     }
 
     /// Whether `recover --undo` has abandoned this cluster.

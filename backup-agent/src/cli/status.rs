@@ -32,6 +32,8 @@ struct Report {
     last_backup: Option<LastBackup>,
     /// The newest range without a gap.
     restorable: Option<Window>,
+    /// The oldest backup since the last known break.
+    oldest_backup_at: Option<Timestamp>,
     recorded_at: Option<Timestamp>,
     last_drill: Option<PassedDrill>,
     agent: Option<ActiveAgent>,
@@ -73,6 +75,9 @@ impl StatusCommand {
             size_bytes: newest.snapshot.size_bytes,
         });
         report.restorable = windows(&catalogue, timeline).pop();
+        let unbroken = catalogue.unbroken_timelines(timeline).into_iter();
+        report.oldest_backup_at =
+            unbroken.flat_map(|it| windows(&catalogue, it)).map(|it| it.since).min();
         report.recorded_at = health.recorded.map(|it| it.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
         match ActiveAgent::find(&store, cluster_of(timeline)).await {
@@ -128,7 +133,10 @@ impl Report {
     fn restorable_text(&self, now: Timestamp) -> String {
         match self.restorable.as_ref().filter(|it| it.has_deltas || self.recorded_at.is_some()) {
             Some(it) => {
-                format!("any time from {} to {}", print::time(it.since), ago(it.until, now))
+                let older = self.oldest_backup_at.filter(|at| *at < it.since);
+                let older = older.map(|at| format!("; with gaps, back to {}", print::time(at)));
+                let (since, until) = (print::time(it.since), ago(it.until, now));
+                format!("any time from {since} to {until}{}", older.unwrap_or_default())
             }
             None => "the time of a backup; later changes are not recorded".to_owned(),
         }

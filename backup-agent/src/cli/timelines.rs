@@ -44,7 +44,7 @@ pub fn summaries(
         began_at: catalogue.began_at(timeline),
         n_backups: catalogue.valid_backups(Some(timeline)).count(),
         total_keys: catalogue.newest_of(timeline).map(|newest| newest.snapshot.total_keys),
-        last_drill: catalogue.notes(timeline).proved.clone(),
+        last_drill: catalogue.last_drill(timeline).cloned(),
         windows: windows(catalogue, timeline),
     };
     timelines.into_iter().map(summary).collect()

@@ -23,8 +23,6 @@ const COMPARE_EVERY: Duration = Duration::from_secs(60);
 /// The pause between attempts while a store is behind. It doubles up to the maximum.
 const RETRY_PAUSE: Duration = Duration::from_secs(1);
 const RETRY_PAUSE_MAX: Duration = Duration::from_secs(16);
-/// How long fewer than `--stores-needed` stores may be complete before the agent is unhealthy.
-const SHORTFALL_MAX: Duration = Duration::from_secs(30);
 
 /// What the recorder has stored in at least one store.
 #[derive(Clone, Debug, Default)]
@@ -41,6 +39,7 @@ pub(super) async fn keep_stores_complete(
     all: Arc<dyn SnapshotStore>,
     mut progress: watch::Receiver<Progress>,
     status: StatusFile,
+    outage_max: Duration,
 ) {
     if all.replicas().len() < 2 {
         return std::future::pending().await;
@@ -54,7 +53,7 @@ pub(super) async fn keep_stores_complete(
         let n_complete = n_stores - behind.len();
         short_since = (n_complete < n_needed).then(|| short_since.unwrap_or(started));
         let lacks = (!behind.is_empty()).then(|| behind.join("; "));
-        let shortfall = short_since.filter(|since| since.elapsed() >= SHORTFALL_MAX).map(|_| {
+        let shortfall = short_since.filter(|since| since.elapsed() >= outage_max).map(|_| {
             format!(
                 "{n_complete} of {n_stores} stores have all recorded changes, but --stores-needed is {n_needed}: {}",
                 behind.join("; ")

@@ -35,6 +35,8 @@ pub struct Recorder {
     pub keys: Keys,
     /// How often a delta is written while there are changes.
     pub every: Duration,
+    /// How long fewer than `--stores-needed` stores may be complete before the agent is unhealthy.
+    pub outage_max: Duration,
     pub requests: BackupRequests,
 }
 
@@ -43,7 +45,8 @@ impl Recorder {
     pub async fn run(mut self, stop: CancellationToken) {
         let watchdog = watchdog(self.status.clone(), self.every + SILENCE_MAX);
         let (store, status) = (Arc::clone(&self.store), self.status.clone());
-        let backfill = keep_stores_complete(store, self.progress.subscribe(), status);
+        let backfill =
+            keep_stores_complete(store, self.progress.subscribe(), status, self.outage_max);
         tokio::select! {
             () = Box::pin(self.record(&stop)) => {}
             () = Box::pin(backfill) => {}

@@ -28,8 +28,7 @@ pub async fn drill_if_due(
 ) -> Result<Option<PassedDrill>> {
     let (store, take) = (connections.store.as_ref(), &connections.take);
     let catalogue = Catalogue::read(store).await?;
-    let notes = catalogue.notes(&manifest.cluster_id);
-    let last = notes.proved.as_ref().map(|proved| proved.at);
+    let last = catalogue.last_drill(&manifest.cluster_id).map(|proved| proved.at);
     let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
     if matches!(due, Due::At(_)) {
         return Ok(None);

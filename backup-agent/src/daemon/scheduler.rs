@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_host::ServiceManager;
+use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -280,6 +281,7 @@ impl Daemon {
             status: self.status.clone(),
             keys: self.connections.take.packing.keys.clone(),
             every,
+            outage_max: self.outage_max(),
             requests: self.requests.clone(),
         };
         let (stop, mut task) = (term.child_token(), JoinSet::new());
@@ -322,7 +324,7 @@ impl Daemon {
 
     /// Gives a backup that ran into a store outage a second attempt before anyone is alerted. Returns whether it did.
     pub(super) fn retry_quietly(&mut self, error: &AgentError) -> bool {
-        let is_tolerated = matches!(error, AgentError::Store { retryable: true, .. })
+        let is_tolerated = is_store_outage(error)
             && self.retry == Retry::OnSchedule
             && self.options.runs_max.is_none()
             && self.status.status().healthy;
@@ -374,7 +376,7 @@ impl Daemon {
         self.last_run_at = catalogue.last_success(self.cluster_id.as_deref());
         let last_success_at = self.last_run_at;
         let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
-        let proved = timeline.and_then(|timeline| catalogue.notes(timeline).proved.as_ref());
+        let proved = timeline.and_then(|timeline| catalogue.last_drill(timeline));
         self.status.update(|status| {
             status.last_success_at = last_success_at;
             status.last_proved_at = proved.map(|proved| proved.at);
@@ -385,6 +387,18 @@ impl Daemon {
             self.empty_store_guard.note(&self.store, newest).await;
         }
         Ok(())
+    }
+}
+
+fn is_store_outage(error: &AgentError) -> bool {
+    match error {
+        AgentError::Store { retryable, .. } => *retryable,
+        // What NFS, SMB and FUSE mounts return while their server is away.
+        AgentError::Io { source, .. } => matches!(
+            Errno::from_io_error(source),
+            Some(Errno::IO | Errno::STALE | Errno::TIMEDOUT | Errno::HOSTDOWN | Errno::NOTCONN)
+        ),
+        _ => false,
     }
 }
 
@@ -416,6 +430,13 @@ mod tests {
     fn retry_backoff_doubles_up_to_a_limit() {
         let pauses: Vec<_> = [1, 2, 3, 5, 50].map(|n| retry_pause(n).as_secs()).to_vec();
         assert_eq!(pauses, [60, 120, 240, 900, 900]);
+    }
+
+    #[test]
+    fn only_errors_that_pass_by_themselves_are_outages() {
+        let error = |it: Errno| AgentError::io("write", std::path::Path::new("a"))(it.into());
+        let errors = [Errno::STALE, Errno::NOSPC, Errno::ACCESS].map(error);
+        assert_eq!(errors.each_ref().map(is_store_outage), [true, false, false]);
     }
 
     /// A run that exceeds the grace period is cancelled.

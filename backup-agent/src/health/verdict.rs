@@ -75,7 +75,12 @@ impl Health {
         let required = recorded.filter(|_| !limits.ignore_recording).map(|it| it.revision);
         let missing = missing_changes(store.as_ref(), catalogue, timeline, required).await?;
         let taken_at = catalogue.last_success(Some(&newest.cluster_id));
-        let (key_loss, notes) = (catalogue.key_loss(timeline), catalogue.notes(timeline).clone());
+        let key_loss = catalogue.key_loss(timeline);
+        let notes = Notes {
+            proved: catalogue.last_drill(timeline).cloned(),
+            pruning_fails: catalogue.pruning_failure(timeline).cloned(),
+            ..catalogue.notes(timeline).clone()
+        };
         let stores = store_summaries(store, catalogue, Some(&selector(&newest.cluster_id))).await;
         let lost = |it: &KeyLoss| AgentError::Integrity { what: it.to_string(), hint: it.hint() };
         let problems = [

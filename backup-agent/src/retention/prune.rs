@@ -185,10 +185,14 @@ pub async fn prune(
     for cluster_id in clusters {
         catalogue.refresh_index(store, cluster_id).await;
         let mut notes = catalogue.fresh_notes(store, cluster_id).await;
-        let known = notes.pruning_fails.take();
-        let since = known.as_ref().map_or_else(Timestamp::now, |failure| failure.since);
+        let known = notes.clone();
+        // The timeline in which the last drill ran may just have lost its last backup.
+        let drills = notes.proved.iter().chain(catalogue.last_drill(cluster_id));
+        notes.proved = drills.max_by_key(|drill| drill.at).cloned();
+        let failure = known.pruning_fails.as_ref().or(catalogue.pruning_failure(cluster_id));
+        let since = failure.map_or_else(Timestamp::now, |failure| failure.since);
         notes.pruning_fails = error.clone().map(|error| Failure { since, error });
-        if notes.pruning_fails != known
+        if notes != known
             && let Err(error) = notes.write(store, cluster_id).await
         {
             tracing::warn!(%error, "cannot record the pruning status in the store");

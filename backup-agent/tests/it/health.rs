@@ -3,18 +3,19 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use quorate_client::proto::etcdserverpb::CompactionRequest;
 use rustix::process::Signal;
 use serde_json::Value;
 
 use crate::support::{
-    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, S3Server, YEARLY, client,
-    put_many, text,
+    Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Running, S3Server, YEARLY,
+    client, put_many, server_binary, text,
 };
 
 /// Probes the store every second. A loaded host may also make such an agent report an overdue backup.
 const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "1s"];
 
-async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
+pub async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
     let deadline = Instant::now() + Duration::from_secs(60);
     while !is_reached().await {
         assert!(Instant::now() < deadline, "timed out waiting for {what}");
@@ -67,6 +68,9 @@ async fn status_follows_the_store_and_the_agent() {
     let problem = checked.fails(9).json()["problem"].clone();
     assert!(problem.is_string() && shown.fails(9).json()["problems"][0] == problem);
 
+    // A renewal that is in flight can defeat the release, so stop an agent that rarely renews.
+    drop(running);
+    let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "10m"]).await;
     running.signal(Signal::TERM);
     running.until(|it| it["state"] == "stopped").await;
     let shown = store.run(&["status"]).await.ok().stdout;
@@ -160,9 +164,11 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
     let recorder = start(&agent("deltas"), &flags).await;
     recorder.until(|it| it["recorded_at"].is_string() && it["healthy"] == true).await;
-    let frequent = start(&agent("full"), &["--schedule", "@every 2s"]).await;
+    let frequent =
+        start(&agent("full"), &["--schedule", "@every 2s", "--overdue-after", "1h"]).await;
 
-    proxy.set(ProxyFault::Refuse("PUT", 503, "ServiceUnavailable"));
+    // A server error that, unlike 503, the S3 client does not retry for half a minute.
+    proxy.set(ProxyFault::Refuse("PUT", 521, "ServerDown"));
     let last = put_many(&client(&cluster.endpoints()).await, "k", 1, 1).await;
     assert_eq!(frequent.until(|it| it["n_failed"] == 1).await["healthy"], true);
     drop(frequent);
@@ -170,4 +176,36 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
     proxy.set(ProxyFault::None);
     recorder.until(|it| it["recorded_revision"] == last).await;
     assert_eq!(inbox.events(), [""; 0]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_verdict_looks_past_an_unknown_boundary() {
+    let cluster = Cluster::start(QUORATE, 1).await;
+    let (dir, member) =
+        (tempfile::tempdir().expect("a directory"), client(&cluster.endpoints()).await);
+    let store = Agent::with_directory(dir.path());
+    let agent = store.clone().with("--endpoints", &cluster.endpoints());
+    put_many(&member, "k", 1, 1).await;
+    let first = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    store.run(&["drill", "--server-binary", text(&server_binary(QUORATE))]).await.ok();
+    let recorder = Running::recorder(&agent, "1h");
+    store.wait_recording().await;
+    drop(recorder);
+    let revision = put_many(&member, "k", 2, 1).await;
+    member.kv().compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
+    let second = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    assert_eq!(second["lineage"]["origin"]["cause"], "unproved");
+    store.run(&["check", "--max-drill-age", "1h"]).await.ok();
+    assert_eq!(status(&store).await["oldest_backup_at"], first["lineage"]["captured_at"]);
+
+    let path = dir.path().join(first["cluster_id"].as_str().expect("an ID")).join("notes.json");
+    let mut notes: Value =
+        serde_json::from_slice(&std::fs::read(&path).expect("notes")).expect("JSON");
+    notes["pruning_fails"] = serde_json::json!({"since": first["started_at"], "error": "denied"});
+    std::fs::write(path, notes.to_string()).expect("written");
+    assert!(status(&store).await["problems"][0].to_string().contains("pruning has been failing"));
+
+    store.run(&["prune", "--keep-last", "1", "--yes"]).await.ok();
+    assert_eq!(status(&store).await["oldest_backup_at"], second["lineage"]["captured_at"]);
+    store.run(&["check", "--max-drill-age", "1h"]).await.ok();
 }

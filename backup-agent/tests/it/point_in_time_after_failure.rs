@@ -214,7 +214,7 @@ async fn a_gap_in_one_store_is_reported_and_closed_after_a_restart() {
     let missed = put_many(&member, "meanwhile", 3, 10).await;
     local.wait_recorded(missed).await;
     first.terminate();
-    let second = Observed::start(&agent, &flags);
+    let second = Observed::start(&agent.with("--overdue-after", "2s"), &flags);
     local.wait_recording().await;
     let checked = both.run(&["check"]).await.fails(9);
     let expected = format!("1 of 2 stores can restore the recorded revision {missed}");
