@@ -15,6 +15,7 @@ mod lease;
 mod notifications;
 mod partial_upload;
 mod probe;
+mod proxied_watch;
 mod pruning;
 mod read_ahead;
 mod recorder;

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::delta_writer::put_to_each;
+use super::proxied_watch::ProxiedWatch;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
 use super::watch_start::open_watch;
@@ -85,6 +86,7 @@ pub struct Session<'a> {
     member: Client,
     recording: Recording,
     watch: ReadAhead,
+    proxied: Option<ProxiedWatch>,
     opened_at: Instant,
     checkpointed_at: Option<Instant>,
 }
@@ -98,7 +100,7 @@ impl<'a> Session<'a> {
     ) -> Interruption {
         let connected =
             stop.run_until_cancelled(Box::pin(connect(recorder, state, endpoint))).await;
-        let (member, recording, watch) = match connected {
+        let (member, recording, watch, proxied) = match connected {
             Some(Ok(connected)) => connected,
             Some(Err(interruption)) => return interruption,
             None => return Interruption::Stopped,
@@ -110,6 +112,7 @@ impl<'a> Session<'a> {
             member,
             recording,
             watch,
+            proxied,
             opened_at: Instant::now(),
             checkpointed_at: None,
         };
@@ -199,12 +202,19 @@ impl<'a> Session<'a> {
         if let Some(received) = self.watch.next().now_or_never() {
             self.receive(received).await?;
         }
+        self.verify_proxied().await?;
         self.recording.confirm(Confirmed { revision: header.revision, at });
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
         let watched = Watched { timeline, since: self.opened_at, until, tail };
-        self.recorder.requests.witness.report(Some(watched));
+        self.recorder.requests.witness.report(self.proxied.is_none().then_some(watched));
         Ok(())
+    }
+
+    /// Must precede every delta and every checkpoint, because the next session trusts their fingerprints.
+    async fn verify_proxied(&mut self) -> Result<(), Interruption> {
+        let Some(proxied) = &mut self.proxied else { return Ok(()) };
+        Box::pin(proxied.verify(&self.member, &mut self.recording)).await
     }
 
     async fn receive(&mut self, received: Option<ReceivedMessage>) -> Result<(), Interruption> {
@@ -244,6 +254,7 @@ impl<'a> Session<'a> {
 
     /// Stores the pending changes. Retries until a store accepts them or the agent shuts down.
     async fn flush(&mut self) -> Result<(), Interruption> {
+        self.verify_proxied().await?;
         let Some(delta) = self.recording.pending() else { return Ok(()) };
         // Look up the leases through any member, because this session's member may just have failed.
         let cluster = self.recorder.client.with_timeout(Some(REQUEST_TIMEOUT));
@@ -338,7 +349,7 @@ async fn connect(
     recorder: &Recorder,
     state: &mut SessionState,
     endpoint: &str,
-) -> Result<(Client, Recording, ReadAhead), Interruption> {
+) -> Result<(Client, Recording, ReadAhead, Option<ProxiedWatch>), Interruption> {
     let member = recorder.client.at(endpoint).map_err(broken)?.with_require_leader();
     let member = member.with_timeout(Some(REQUEST_TIMEOUT));
     let status = member.maintenance().status().await.map_err(broken)?;
@@ -348,7 +359,8 @@ async fn connect(
     // or ended the timeline.
     let mut recording = resume(recorder, &cluster_id).await?;
     let watch = open_watch(&member, &mut recording).await?;
-    Ok((member, recording, watch))
+    let proxied = ProxiedWatch::detect(&member).await?;
+    Ok((member, recording, watch, proxied))
 }
 
 async fn resume(recorder: &Recorder, cluster_id: &str) -> Result<Recording, Interruption> {

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use quorate_client::proto::etcdserverpb::RangeRequest;
+use quorate_client::proto::etcdserverpb::{RangeRequest, StatusResponse};
 use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
 
 use super::read_ahead::ReadAhead;
@@ -13,6 +13,8 @@ use crate::timeline::{ClusterPosition, KvHash, Recording};
 
 /// HashKV reads the member's whole database.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
+/// Enough for a gRPC proxy's rotation to reach every member.
+const STATUS_ATTEMPTS: usize = 7;
 const PAGE_KEYS: i64 = 200;
 /// etcd walks all remaining keys for each page. With more keys than this, a full backup is cheaper.
 const STATE_KEYS_MAX: i64 = 50_000;
@@ -23,23 +25,13 @@ pub(super) async fn open_watch(
 ) -> Result<ReadAhead, Interruption> {
     // Read the cluster's revision after the catalogue. In that order, a store that is ahead of the cluster means that
     // the cluster has been rolled back.
-    let revision = linearizable_read(member).await.map_err(broken)?.revision;
-    let raft_index = member.maintenance().status().await.map_err(broken)?.raft_index;
-    let mut position =
-        ClusterPosition { revision, raft_index: Some(raft_index), compact_revision: 0 };
+    let mut position = position(member).await?;
     let mut start = recording.connect(position)?;
     if let Some(compact_revision) = compacted_at(member, start.revision).await? {
         position.compact_revision = compact_revision;
         start = recording.connect(position)?;
     }
-    // No fragments: etcd takes quadratic time to split a large response.
-    let options = WatchOptions {
-        key: vec![0].into(),
-        range_end: vec![0].into(),
-        start_revision: start.revision,
-        ..WatchOptions::default()
-    };
-    let mut watch = ReadAhead::of(member.watch().start(options));
+    let mut watch = ReadAhead::of(member.watch().start(all_keys(start.revision)));
     let created = tokio::time::timeout(REQUEST_TIMEOUT, watch.next()).await.ok().flatten();
     created.ok_or_else(|| broken("the watch was not created"))?.message.map_err(broken)?;
     if let Some(expected) = start.hash
@@ -50,9 +42,35 @@ pub(super) async fn open_watch(
     Ok(watch)
 }
 
+/// No fragments: etcd takes quadratic time to split a large response.
+pub(super) fn all_keys(start_revision: i64) -> WatchOptions {
+    let (key, range_end) = (vec![0].into(), vec![0].into());
+    WatchOptions { key, range_end, start_revision, ..WatchOptions::default() }
+}
+
+pub(super) async fn position(member: &Client) -> Result<ClusterPosition, Interruption> {
+    let revision = linearizable_read(member).await.map_err(broken)?.revision;
+    let mut raft_index = None;
+    for _ in 0..STATUS_ATTEMPTS {
+        raft_index = index_after(&member.maintenance().status().await.map_err(broken)?, revision);
+        if raft_index.is_some() {
+            break;
+        }
+    }
+    Ok(ClusterPosition { revision, raft_index, compact_revision: 0 })
+}
+
+/// A proxy may ask a lagging member, whose short log would look like a restarted one.
+fn index_after(status: &StatusResponse, revision: i64) -> Option<u64> {
+    (status.header?.revision >= revision).then_some(status.raft_index)
+}
+
 /// The member's compact revision, if it is above `revision`. The only cheap way to get it is from the error of a watch
 /// that starts at a compacted revision.
-async fn compacted_at(member: &Client, revision: i64) -> Result<Option<i64>, Interruption> {
+pub(super) async fn compacted_at(
+    member: &Client,
+    revision: i64,
+) -> Result<Option<i64>, Interruption> {
     let key = bytes::Bytes::from_static(&[0]);
     // Reads here are linearizable, because a gRPC proxy answers serializable ones from its cache.
     let request = RangeRequest { key: key.clone(), revision, ..Default::default() };
@@ -110,5 +128,19 @@ async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
         state = page.kvs.iter().map(StateDigest::of).fold(state, StateDigest::merge);
         let Some(last) = page.kvs.last().filter(|_| page.more) else { return Some(state) };
         key = [&last.key[..], &[0]].concat();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use quorate_client::proto::etcdserverpb::ResponseHeader;
+
+    use super::*;
+
+    #[test]
+    fn the_raft_index_of_a_lagging_member_is_ignored() {
+        let header = Some(ResponseHeader { revision: 5, ..Default::default() });
+        let status = StatusResponse { header, raft_index: 9, ..Default::default() };
+        assert_eq!([5, 6].map(|revision| index_after(&status, revision)), [Some(9), None]);
     }
 }

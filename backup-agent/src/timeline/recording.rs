@@ -150,6 +150,10 @@ impl Recording {
         Checkpoint { tail: tail.clone(), confirmed: self.confirmed.or(self.inherited), interval }
     }
 
+    pub fn is_log_restarted(&self, cluster: ClusterPosition) -> bool {
+        self.evidence.is_log_restarted(cluster.revision, cluster.raft_index)
+    }
+
     /// Starts a new connection, and discards the changes that the previous connection had not stored.
     pub fn connect(&mut self, cluster: ClusterPosition) -> Result<WatchStart, NeedsBackup> {
         let (stored, recorded) = (self.stored_revision(), self.known_revision);
@@ -160,7 +164,7 @@ impl Recording {
         if cluster.revision < recorded {
             return Err(NeedsBackup::WentBack { now: cluster.revision, recorded });
         }
-        if self.evidence.is_log_restarted(cluster.revision, cluster.raft_index) {
+        if self.is_log_restarted(cluster) {
             return Err(NeedsBackup::LogRestarted);
         }
         if cluster.compact_revision > stored {

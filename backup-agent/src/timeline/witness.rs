@@ -1,7 +1,7 @@
 //! Lets a backup ask the recorder whether its watch stayed open while the snapshot was taken.
 //!
 //! A restore or a wipe restarts the members, which ends every watch. An unbroken watch therefore proves continuity even
-//! if compaction has removed all other evidence.
+//! if compaction has removed all other evidence. A watch through a gRPC proxy outlives a restore, and is never reported.
 
 use std::sync::Arc;
 use std::time::Duration;

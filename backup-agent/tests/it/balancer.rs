@@ -1,10 +1,14 @@
 //! Backups through a load balancer: etcd's gateway balances connections, and its gRPC proxy balances requests.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
+use quorate_client::proto::etcdserverpb::CompactionRequest;
 use quorate_client::{Config, http_get};
+use rustix::process::Signal;
 use testbed::Process;
 
+use crate::health::eventually;
+use crate::rollbacks::{put, restore_from_snapshot, restored, save};
 use crate::support::{Agent, Cluster, Running, client, free_ports, put_many, text, tool};
 
 /// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members.
@@ -135,9 +139,11 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
             advertising_balancer("grpc-proxy", &cluster, port, directory.path(), advertised).await;
         // The proxy connects to the members one by one.
         let (proxy, mut seen) = (client(&url).await, std::collections::BTreeSet::new());
+        let deadline = Instant::now() + Duration::from_secs(60);
         while seen.len() < 3 {
-            let status = proxy.maintenance().status().await.expect("a status");
-            seen.insert(status.header.expect("a header").member_id);
+            let status = proxy.maintenance().status().await;
+            assert!(Instant::now() < deadline, "{status:?}");
+            seen.extend(status.ok().and_then(|it| it.header).map(|it| it.member_id));
         }
         let store = Agent::with_directory(&directory.path().join("store"));
         let agent = store.clone().with("--endpoints", &url);
@@ -156,4 +162,42 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
             assert_eq!(manifest["members"][index]["peer_urls"][0], member.peer_url);
         }
     }
+}
+
+/// The agent is paused until the restored cluster has passed the recorded revision, so its watch never seems to break.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
+    let mut cluster = Cluster::start("3.7.4", 1).await;
+    let (directory, [port]) = (tempfile::tempdir().expect("a directory"), free_ports());
+    let _proxy = balancer("grpc-proxy", &cluster, port, directory.path()).await;
+    let (url, snapshot) = (format!("http://127.0.0.1:{port}"), directory.path().join("empty.db"));
+    let store = Agent::with_directory(&directory.path().join("store"));
+    save(&cluster, &snapshot);
+    let proxy = client(&url).await;
+    eventually("the proxy", async || proxy.maintenance().status().await.is_ok()).await;
+    let recorder = Running::recorder(&store.clone().with("--endpoints", &url), "1s");
+    store.wait_for_backups(1).await;
+    let direct = client(&cluster.endpoints()).await;
+    let revision = put_many(&direct, "old", 3, 1).await;
+    store.wait_recorded(revision).await;
+    direct.kv().compact(CompactionRequest { revision, physical: true }).await.expect("compacted");
+    let undone = put(&direct, "old", "1").await;
+    store.wait_recorded(undone).await;
+
+    recorder.signal(Signal::STOP);
+    restore_from_snapshot(&mut cluster, &snapshot).await;
+    let direct = client(&cluster.endpoints()).await;
+    // Leases lengthen the Raft log, so that only the changes themselves reveal the restore.
+    for id in 1..=10 {
+        direct.lease().grant(3600, id).await.expect("a lease");
+        put(&direct, "new", "1").await;
+    }
+    eventually("the proxy", async || proxy.maintenance().status().await.is_ok()).await;
+    recorder.signal(Signal::CONT);
+    store.wait_for_backups(2).await;
+    let last = put(&direct, "new", "2").await;
+    store.wait_recorded_of(".2", last).await;
+    let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+    assert_eq!(listed["timelines"][0]["windows"][0]["to"], undone, "{listed}");
+    assert_eq!(restored(&store, "3.7.4", &["--revision", &last.to_string()]).await, ["new=2"]);
 }

@@ -23,7 +23,7 @@ pub async fn put(client: &Client, key: &'static str, value: &'static str) -> i64
 }
 
 /// Saves a snapshot with etcdctl.
-fn save(cluster: &Cluster, file: &Path) {
+pub fn save(cluster: &Cluster, file: &Path) {
     let mut save = Command::new(tool("3.7.4", "etcdctl"));
     save.env("ETCDCTL_ENDPOINTS", cluster.endpoints());
     run(save.args(["snapshot", "save"]).arg(file));
