@@ -439,7 +439,7 @@ fn age_of_the_last_backup() {
     assert_eq!(with(Some(27), Some(false)), ["warning backup"]);
     assert_eq!(with(None, None), ["warning backup"]);
     assert_eq!(with(Some(100), Some(true)), ["info backup"], "a weekly schedule");
-    assert_eq!(with(Some(1), Some(false)), ["info backup"]);
+    assert_eq!(with(Some(1), Some(false)), ["warning backup"]);
 }
 
 #[test]

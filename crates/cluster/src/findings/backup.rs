@@ -34,7 +34,7 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     let (severity, title) = match (age.map(|age| age <= thresholds.backup_age), is_agent_healthy) {
         (Some(true), Some(true) | None) => return Verdict::Passed(fact),
         (Some(true), Some(false)) => {
-            (Severity::Info, format!("the backup agent is unhealthy; {fact}"))
+            (Severity::Warning, format!("the backup agent is unhealthy; {fact}"))
         }
         // The agent is on schedule, so the long interval is intended.
         (Some(false), Some(true)) => (Severity::Info, fact),
