@@ -81,7 +81,7 @@ impl Health {
         let problems = [
             (Cause::MissingChanges, missing),
             (Cause::KeyLoss, key_loss.as_ref().map(lost)),
-            (Cause::NoRecentBackup, old_backup(&newest, taken_at, limits.max_age)),
+            (Cause::NoRecentBackup, old_backup(catalogue, &newest, taken_at, limits.max_age)),
             (Cause::TooFewStores, too_few(&stores, store.n_needed(), limits.max_age, required)),
             (Cause::RecordingStopped, old_recording(catalogue, recording, limits)),
             (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| old_drill(&notes, max))),
@@ -131,12 +131,13 @@ async fn missing_changes(
 }
 
 fn old_backup(
+    catalogue: &Catalogue,
     newest: &Manifest,
     taken_at: Option<Timestamp>,
     max_age: SignedDuration,
 ) -> Option<AgentError> {
     let id = &newest.id;
-    let what = match taken_at.map(|at| Timestamp::now().duration_since(at)) {
+    let what = match taken_at.map(|at| catalogue.read_at().duration_since(at)) {
         Some(age) if age <= max_age => return None,
         Some(age) => {
             let age = SignedDuration::from_secs(age.as_secs());
