@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::Command;
 
-use crate::support::Agent;
+use crate::support::{Agent, text};
 
 fn unpack_store(release: &Path) -> tempfile::TempDir {
     let archive = release.join("backup-store.tar.gz");
@@ -70,4 +70,41 @@ async fn released_deltas_with_a_checkpoint_restore_to_a_revision() {
         assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(last_put));
         assert_eq!(keys[format!("/app/{}", last_put - 31).as_bytes()].mod_revision, last_put);
     }
+}
+
+/// The README beside the store describes its history.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_store_with_many_unproved_timelines_opens_whole() {
+    // The results must not depend on the age of the store.
+    const FOREVER: &str = "36500d";
+    let dir = unpack_store(&testbed::repository().join("testing/released/51b29e9/later-build"));
+    let store = Agent::with_directory(&dir.path().join("store"));
+    let backups = async || {
+        store.run(&["check", "--max-age", FOREVER, "--max-recording-age", FOREVER]).await.ok();
+        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+        listed["backups"].as_array().expect("backups").clone()
+    };
+    let all = backups().await;
+    let unproved = all.iter().filter(|it| it["lineage"]["origin"]["cause"] == "unproved");
+    assert_eq!((all.len(), unproved.count()), (13, 12));
+
+    store.run(&["prune", "--keep-last", "2", "--keep-deltas", FOREVER]).await.ok();
+    let history = store.run(&["history", "/app/"]).await.ok().stdout;
+    for round in 1..=12 {
+        assert!(history.contains(&format!("/app/{round:02}")), "{history}");
+    }
+    for (revision, n_keys) in [(3, 2), (15, 8), (25, 13), (26, 13)] {
+        let data_dir = dir.path().join(revision.to_string());
+        let restore = store.clone().with("--data-dir", text(&data_dir));
+        restore.run(&["restore", "--revision", &revision.to_string()]).await.ok();
+        let keys = crate::point_in_time::keys_in(&data_dir);
+        assert_eq!(keys.len(), n_keys);
+        assert_eq!(keys.values().map(|key| key.mod_revision).max(), Some(revision));
+    }
+
+    store.run(&["prune", "--keep-last", "2", "--keep-deltas", "1s"]).await.ok();
+    let kept = backups().await;
+    assert_eq!(kept.len(), 2);
+    assert!(kept.iter().all(|it| it["snapshot"]["revision"].as_i64() >= Some(24)));
+    store.run(&["verify", "latest"]).await.ok();
 }
