@@ -37,6 +37,8 @@ pub struct Catalogue {
     pub(super) quarantine: Quarantine,
     pub(super) pins: BTreeSet<(BackupId, Pin)>,
     pub(super) timelines: BTreeMap<String, Timeline>,
+    /// A cluster's newest checkpoint, if pruning has emptied its timeline.
+    pub(super) orphaned_checkpoints: BTreeMap<String, Checkpoint>,
     /// The stored object of each manifest. Its size and modification time are needed to write the index.
     pub(super) objects: BTreeMap<BackupId, StoredObject>,
     pub(super) read_at: Timestamp,
@@ -279,7 +281,15 @@ impl Catalogue {
     }
 
     pub fn checkpoint(&self, timeline: &str) -> Option<&Checkpoint> {
-        self.timelines.get(timeline)?.checkpoint.as_ref()
+        let orphaned = self.orphaned_checkpoints.get(timeline);
+        orphaned.or_else(|| self.timelines.get(timeline)?.checkpoint.as_ref())
+    }
+
+    /// The cluster's newest timeline that has a checkpoint. It may have nothing else left.
+    pub fn last_recorded_timeline(&self, cluster_id: &str) -> Option<&str> {
+        let all = self.timelines().chain(self.orphaned_checkpoints.keys().map(String::as_str));
+        all.filter(|it| cluster_of(it) == cluster_id && self.checkpoint(it).is_some())
+            .max_by_key(|it| number(it))
     }
 
     pub fn notes(&self, timeline: &str) -> &Notes {

@@ -18,6 +18,7 @@ use crate::format::checkpoint::{Checkpoint, checkpoint_object};
 use crate::format::delta::DeltaName;
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
 use crate::format::pin::Pin;
+use crate::format::timeline_name::{cluster_of, number};
 use crate::store::{SnapshotStore, StoredObject, unreadable_directory};
 
 const CONCURRENT_READS: usize = 8;
@@ -74,7 +75,22 @@ impl Catalogue {
                     .push((backup.id.manifest_object(&backup.cluster_id), what.clone()));
             }
         }
+        for timeline in catalogue.with_orphaned_checkpoint(&sizes) {
+            let checkpoint = newest_checkpoint(store, &checkpoint_object(&timeline)).await;
+            catalogue.orphaned_checkpoints.extend(checkpoint.map(|it| (timeline, it)));
+        }
         Ok(catalogue)
+    }
+
+    /// The timelines that have no backups or deltas left, but hold their cluster's newest checkpoint.
+    fn with_orphaned_checkpoint(&self, sizes: &Sizes<'_>) -> Vec<String> {
+        let suffix = checkpoint_object("");
+        let newest = self.current_timelines().into_iter().filter_map(|current| {
+            let all = sizes.keys().filter_map(|name| name.strip_suffix(&suffix));
+            all.filter(|it| cluster_of(it) == cluster_of(current) && number(it) <= number(current))
+                .max_by_key(|it| number(it))
+        });
+        newest.filter(|it| !self.timelines.contains_key(*it)).map(str::to_owned).collect()
     }
 
     /// Returns the ids of all backups that have a manifest, readable or not.

@@ -1,5 +1,7 @@
 //! Applies retention after each scheduled backup, to the agent's own cluster, in every store.
 
+use std::collections::BTreeSet;
+
 use jiff::Timestamp;
 
 use super::scheduler::Daemon;
@@ -86,7 +88,9 @@ impl Daemon {
 
 /// Keeps `check` from reporting a failure if recording was turned off on purpose.
 async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue, own: &str) {
-    for timeline in catalogue.related_timelines(own) {
+    let mut timelines = BTreeSet::from_iter(catalogue.related_timelines(own));
+    timelines.extend(catalogue.last_recorded_timeline(cluster_of(own)));
+    for timeline in timelines {
         let Some(last) = catalogue.checkpoint(timeline).filter(|it| it.interval.is_some()) else {
             continue;
         };

@@ -107,8 +107,8 @@ type Recording = (Option<Timestamp>, SignedDuration);
 /// Uses the cluster's newest checkpoint, even if it belongs to an earlier timeline. Otherwise a rollback, which starts
 /// a new timeline, would hide that the recorder had already died.
 fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
-    let own = catalogue.timelines_of(cluster_of(timeline)).into_iter();
-    let checkpoint = own.rev().find_map(|other| catalogue.checkpoint(other))?;
+    let checkpoint =
+        catalogue.checkpoint(catalogue.last_recorded_timeline(cluster_of(timeline))?)?;
     Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
 }
 
