@@ -7,7 +7,7 @@ use quorate_client::{Client, KvClient, MaintenanceClient};
 
 use super::connect::connect_source;
 use super::cross_check::cross_check_hash;
-use super::position::read_header;
+use super::position::{read_across_election, read_header};
 use super::proxy::await_members;
 use super::seal::{Provenance, seal};
 use super::select::rank;
@@ -127,7 +127,7 @@ impl Context<'_> {
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
             AgentError::Cluster { what: format!("snapshot of {}: {error}", state.endpoint) }
         })?;
-        let confirmed = confirmed_revision(&kv, state).await;
+        let confirmed = confirmed_revision(&kv, survey, state).await;
         let at_least = confirmed.unwrap_or_default().max(state.revision);
         let (streamed, content) = stream_and_verify(&source, state, at_least, file).await?;
         let provenance = Provenance::of_stream(survey, state, file, &content)?;
@@ -165,8 +165,10 @@ impl Context<'_> {
 
 /// The member's revision, or `None` if no quorum confirms it. The member can still be backed up, since it may be the
 /// only survivor.
-async fn confirmed_revision(kv: &KvClient, state: &MemberState) -> Option<i64> {
+async fn confirmed_revision(kv: &KvClient, survey: &Survey, state: &MemberState) -> Option<i64> {
+    let can_elect = 2 * survey.states.len() > survey.members.len();
     let read = match state.has_leader {
+        _ if can_elect => read_across_election(kv).await.map_err(|error| error.to_string()),
         true => read_header(kv).await.map_err(|error| error.to_string()),
         false => Err("the member has no leader".to_owned()),
     };

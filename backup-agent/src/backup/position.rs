@@ -6,6 +6,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, ClientError, KvClient};
 
 pub(super) const READ_TIMEOUT: Duration = Duration::from_secs(5);
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
 /// Once this returns, the member has applied every change that was committed before the call.
 pub async fn linearizable_read(member: &Client) -> Result<pb::ResponseHeader, ClientError> {
@@ -15,4 +16,19 @@ pub async fn linearizable_read(member: &Client) -> Result<pb::ResponseHeader, Cl
 pub(super) async fn read_header(kv: &KvClient) -> Result<pb::ResponseHeader, ClientError> {
     let request = pb::RangeRequest { key: vec![0].into(), count_only: true, ..Default::default() };
     Ok(kv.range(request).await?.header.unwrap_or_default())
+}
+
+/// A member rejects reads while the leader changes, which is no loss of quorum.
+pub(super) async fn read_across_election(kv: &KvClient) -> Result<pb::ResponseHeader, ClientError> {
+    let started = tokio::time::Instant::now();
+    loop {
+        match read_header(kv).await {
+            Err(error)
+                if error.is_retryable()
+                    && !error.is_unsent()
+                    && started.elapsed() < READ_TIMEOUT => {}
+            result => return result,
+        }
+        tokio::time::sleep(RETRY_PAUSE).await;
+    }
 }
