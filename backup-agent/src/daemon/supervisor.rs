@@ -15,7 +15,7 @@ use super::notifications::Notifications;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
 use super::scheduler::{Daemon, DaemonOptions};
-use super::status_file::{DaemonState, Role, Status, StatusFile};
+use super::status_file::{DaemonState, Role, STARTING, Status, StatusFile};
 use super::watchdog;
 use crate::error::Result;
 
@@ -105,6 +105,7 @@ impl Daemon {
     /// Mirrors the active agent's report until this agent has to work.
     async fn stand_by(&mut self) {
         self.expectation.send_replace(None);
+        let mut starting_since = None;
         loop {
             let decision = self.decisions.borrow_and_update().clone();
             if decision.role.is_working() {
@@ -127,7 +128,17 @@ impl Daemon {
                 {
                     self.notifications.taken_over_by(&lease.holder);
                 }
-                self.status.update_if_changed(|status| mirror(status, &decision));
+                // A restarted agent has no verdict yet. Keep the last one, but not through a crash loop.
+                let problem = decision.holder.as_ref().and_then(|it| it.report.problem.as_deref());
+                starting_since =
+                    (problem == Some(STARTING)).then_some(starting_since.unwrap_or(decision.at));
+                let is_restart =
+                    starting_since.is_some_and(|at| at.elapsed() < self.options.lease_duration);
+                self.status.update_if_changed(|status| {
+                    if !(is_restart && status.healthy && status.role == Role::Standby) {
+                        mirror(status, &decision);
+                    }
+                });
             }
             // `run` holds the sender, so the channel cannot close.
             let _ = self.decisions.changed().await;

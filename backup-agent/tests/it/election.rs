@@ -156,3 +156,29 @@ async fn a_stale_write_is_rejected_with_and_without_conditional_writes() {
     }
     assert_eq!(proxy.n_refused(), 1, "the condition is sent once, and then left out");
 }
+
+/// The test renews the lease in place of an agent that never gets past its start.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_tolerates_a_starting_agent_for_one_lease_duration() {
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let store = tempfile::tempdir().expect("a temporary directory");
+    let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
+    let taken = agent.run(&["backup", "now", "--output", "json"]).await.ok().json();
+    let lease = store.path().join(taken["cluster_id"].as_str().expect("an ID")).join("lease.json");
+    let renew = |sequence: u64, problem: Option<&str>| {
+        let content = serde_json::json!({
+            "sequence": sequence, "duration_seconds": 3600, "reach": "quorum", "report": {"problem": problem}
+        });
+        std::fs::write(lease.with_extension("new"), content.to_string()).expect("written");
+        std::fs::rename(lease.with_extension("new"), &lease).expect("renamed");
+    };
+    renew(1, None);
+    let standby = recorder(&agent, "3s");
+    standby.until(|it| it["role"] == "standby").await;
+    renew(2, None);
+    standby.until(|it| it["healthy"] == true).await;
+    let started = std::time::Instant::now();
+    renew(3, Some("the agent is starting"));
+    standby.until(|it| it["problem"].to_string().contains("reports: the agent is starting")).await;
+    assert!(started.elapsed().as_secs() >= 3);
+}
