@@ -1,16 +1,22 @@
 //! A month in the life of a healthy cluster must raise no alarm, and must not grow the store.
 
+use std::sync::Arc;
+
+use jiff::SignedDuration;
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 use super::cluster::FIRST_LEASED_KEY;
 use super::oracle::Verdict;
-use super::script::{N_AGENTS, Op, Script, Txn, seeds};
+use super::script::{Op, Script, Txn, seeds};
 use super::world::World;
 use crate::catalogue::Catalogue;
+use crate::health::{Health, Limits};
 use crate::resolve::{Target, Window, resolve, restorable_revision, windows};
 use crate::snapshot::History;
+use crate::store::SnapshotStore;
 
+const N_AGENTS: usize = 3;
 const DAY: i64 = 24 * 3600;
 const STEPS_PER_DAY: i64 = 3;
 
@@ -34,19 +40,32 @@ fn month(seed: u64) -> (Script, bool) {
     let (has_deltas, reconnects) = (!seed.is_multiple_of(3), seed % 3 > 1);
     let (mut ops, mut agent) =
         (vec![Op::Write((0..12).map(|key| vec![(key, Some(0))]).collect())], 0);
+    ops.push(Op::Backup { agent });
     for step in 1..=30 * STEPS_PER_DAY {
         ops.extend(has_deltas.then_some(Op::Record { agent }));
         ops.push(Op::Wait { seconds: DAY / STEPS_PER_DAY });
+        // A recorder keeps confirming its position while the cluster is idle.
+        ops.extend(has_deltas.then_some(Op::Record { agent }));
         match rng.random_range(0..16) {
             // To the recorder, a member's restart, upgrade or defragmentation is a lost connection.
             0 if reconnects => ops.push(Op::Stop { agent }),
             1 if reconnects => {
+                ops.push(Op::Write(writes(&mut rng, workload)));
                 ops.push(Op::Kill { agent, after_checkpoint: rng.random() });
                 agent = (agent + 1) % N_AGENTS;
             }
             // Elections and lease grants.
             2 => ops.push(Op::RaftEntries(rng.random_range(1..50))),
             3 => ops.extend([Op::Outage { after: rng.random_range(0..2) }, Op::Backup { agent }]),
+            // After an outage that outlasts the lease, all agents work until one of them is elected.
+            4 if reconnects || !has_deltas => {
+                for agent in 0..N_AGENTS {
+                    ops.extend(has_deltas.then_some(Op::Record { agent }));
+                    ops.extend([Op::Write(writes(&mut rng, workload)), Op::Backup { agent }]);
+                }
+                agent = rng.random_range(0..N_AGENTS);
+                ops.extend((0..N_AGENTS).filter(|it| *it != agent).map(|agent| Op::Stop { agent }));
+            }
             _ => {}
         }
         let txns = writes(&mut rng, workload);
@@ -100,16 +119,76 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
     faults.iter().find(|fault| fault.0).map_or(Ok(()), |fault| Err(fault.1.to_owned()))
 }
 
+/// `check` with its default limits.
+async fn check(world: &mut World) -> Verdict {
+    let limits = Limits {
+        max_age: SignedDuration::from_hours(26),
+        max_drill_age: None,
+        max_recording_age: None,
+        ignore_recording: false,
+    };
+    let store: Arc<dyn SnapshotStore> = Arc::new(world.store.clone());
+    let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
+    let health = Box::pin(Health::assess(&store, &catalogue, None, limits)).await;
+    health.and_then(Health::into_result).map_err(|error| format!("check failed: {error}"))
+}
+
 #[tokio::test]
 async fn a_healthy_month_is_quiet() {
     for (script, reconnects) in seeds(48).map(month) {
-        let mut world = World::new(&script);
+        let mut world = World::new(&script, N_AGENTS);
         for (at, op) in script.ops.iter().enumerate() {
-            let verdict = match op {
+            let mut verdict = match op {
                 Op::Prune => prune_and_check(&mut world, &script, reconnects).await,
                 _ => Box::pin(world.run(op)).await,
             };
+            // Every step ends with `Heal`.
+            if matches!(op, Op::Heal | Op::Prune | Op::Stop { .. } | Op::Kill { .. }) {
+                verdict = verdict.and(check(&mut world).await);
+            }
             verdict.unwrap_or_else(|what| panic!("{}", script.failure(at, &what)));
         }
+        Box::pin(world.run(&Op::Wait { seconds: 2 * DAY })).await.expect("waited");
+        check(&mut world).await.expect_err("no agent has worked for two days");
     }
+}
+
+/// Backups are daily, so the ages are below, near and far above their interval.
+#[tokio::test]
+async fn deltas_cover_their_age_limit_and_then_expire() {
+    let ages = [DAY / 2, DAY, 2 * DAY, 7 * DAY];
+    for (keep_last, age) in (1..=3).flat_map(|n| ages.map(|age| (n, age))) {
+        let script = Script { seed: 0, keep_last, keep_deltas_seconds: age, ops: Vec::new() };
+        let mut world = World::new(&script, 1);
+        for day in 0..40 {
+            let (wait, write) = (Op::Wait { seconds: DAY }, Op::Trickle(vec![vec![(0, Some(0))]]));
+            for op in [wait, write, Op::Backup { agent: 0 }, Op::Prune] {
+                Box::pin(world.run(&op)).await.expect("no fault");
+            }
+            let case = format!("keep-last {keep_last}, keep-deltas {age}, day {day}");
+            let catalogue = world.catalogue(0).await.expect("a catalogue");
+            let ago = |seconds| catalogue.read_at() - SignedDuration::from_secs(seconds);
+            if day * DAY >= age {
+                let plan = resolve(&catalogue, None, &Target::Time(ago(age))).expect(&case);
+                assert_eq!(plan.last_revision(), world.data.revision(), "{case}");
+            }
+            assert!(catalogue.backups.len() <= keep_last.max(2) as usize + 2, "{case}");
+            assert!(catalogue.deltas().all(|it| it.until > ago(2 * age + DAY)), "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn pruning_does_not_hide_a_stopped_recorder() {
+    let script = Script { seed: 0, keep_last: 1, keep_deltas_seconds: DAY, ops: Vec::new() };
+    let (mut world, agent) = (World::new(&script, 1), 0);
+    let write = || Op::Write(vec![vec![(0, Some(0))]; 3]);
+    let stop = [write(), Op::Record { agent }, Op::Stop { agent }, Op::Wait { seconds: DAY }];
+    let new_timeline = [write(), Op::Compact { keep: 0 }, Op::Backup { agent }, Op::Prune];
+    for op in stop.iter().chain(&new_timeline) {
+        Box::pin(world.run(op)).await.expect("no fault");
+    }
+    assert!(world.catalogue(0).await.expect("a catalogue").timelines().eq(["c0.2"]));
+    let failure = check(&mut world).await.expect_err("the recorder has stopped");
+    assert!(failure.contains("no changes have been recorded"), "{failure}");
 }

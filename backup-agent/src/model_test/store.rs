@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::path::Path;
-use std::sync::{Mutex, MutexGuard};
+use std::sync::{Arc, Mutex, MutexGuard};
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -12,8 +12,9 @@ use super::script::Corruption;
 use crate::error::{AgentError, Result};
 use crate::store::{ObjectFacts, SnapshotStore, StoredObject};
 
-#[derive(Debug, Default)]
-pub struct MemoryStore(Mutex<Contents>);
+/// Clones share their contents.
+#[derive(Clone, Debug, Default)]
+pub struct MemoryStore(Arc<Mutex<Contents>>);
 
 #[derive(Debug, Default)]
 pub struct Contents {

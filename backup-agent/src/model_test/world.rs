@@ -33,7 +33,7 @@ pub struct World {
     pub store: MemoryStore,
     pub data: Data,
     pub cluster_id: String,
-    pub agents: [Agent; N_AGENTS],
+    pub agents: Vec<Agent>,
     /// The content of each backup. Its object in the store holds only the ID.
     pub snapshots: BTreeMap<BackupId, Data>,
     pub n_notifications: usize,
@@ -42,7 +42,7 @@ pub struct World {
     saved: Vec<Data>,
     policy: RetentionPolicy,
     now: Timestamp,
-    clock_errors: [SignedDuration; N_AGENTS],
+    clock_errors: Vec<SignedDuration>,
 }
 
 pub struct PlannedPrune {
@@ -51,7 +51,7 @@ pub struct PlannedPrune {
 }
 
 impl World {
-    pub fn new(script: &Script) -> Self {
+    pub fn new(script: &Script, n_agents: usize) -> Self {
         let now = "2026-06-01T00:00:00Z".parse().expect("a time");
         let (keep_last, age) = (script.keep_last, script.keep_deltas_seconds);
         let keep_deltas = Some(SignedDuration::from_secs(age));
@@ -60,14 +60,14 @@ impl World {
             store: MemoryStore::default(),
             data: Data::empty(),
             cluster_id: ORIGINAL_CLUSTER.to_owned(),
-            agents: Default::default(),
+            agents: (0..n_agents).map(|_| Agent::default()).collect(),
             snapshots: BTreeMap::new(),
             n_notifications: 0,
             cut_off: None,
             saved: Vec::new(),
             policy: RetentionPolicy { keep_last, keep_deltas, ..RetentionPolicy::default() },
             now,
-            clock_errors: Default::default(),
+            clock_errors: vec![SignedDuration::ZERO; n_agents],
         }
     }
 
@@ -144,7 +144,7 @@ impl World {
     }
 
     fn lowest_clock(&mut self) -> Timestamp {
-        (0..N_AGENTS).map(|agent| self.clock(agent)).min().expect("an agent")
+        (0..self.agents.len()).map(|agent| self.clock(agent)).min().expect("an agent")
     }
 
     pub fn is_healthy(&self) -> bool {
@@ -160,7 +160,7 @@ impl World {
         let now = self.lowest_clock();
         self.data.write(txn);
         self.oracle.wrote(self.data.state.clone(), now);
-        for agent in 0..N_AGENTS {
+        for agent in 0..self.agents.len() {
             self.deliver(agent);
         }
     }
@@ -173,7 +173,7 @@ impl World {
 
     /// Replaces the cluster with restored data, or with an empty one.
     async fn restart(&mut self, data: Option<Data>, cluster_id: &str) -> Verdict {
-        for agent in 0..N_AGENTS {
+        for agent in 0..self.agents.len() {
             if !self.agents[agent].is_paused {
                 self.flush(agent).await.ok();
             }
@@ -315,7 +315,7 @@ impl World {
 async fn every_restore_gives_a_state_that_the_cluster_had() {
     let (seeds, mut n_required, mut failures) = (seeds(200), 0, Vec::new());
     for script in seeds.clone().map(Script::generate) {
-        let mut world = World::new(&script);
+        let mut world = World::new(&script, N_AGENTS);
         for (at, op) in script.ops.iter().enumerate() {
             if let Err(what) = Box::pin(world.run(op)).await {
                 println!("seed {}, operation {at}: {what}", script.seed);
