@@ -1,12 +1,18 @@
 //! A healthy cluster raises no alarm, although compaction removes the evidence of its continuity.
 
+use std::collections::BTreeSet;
+use std::sync::Mutex;
 use std::time::{Duration, Instant};
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
+use rustix::process::Signal;
 
 use crate::rollbacks::put;
-use crate::support::{Agent, Cluster, Running, client, put_many, text};
+use crate::support::{
+    Agent, BUCKET, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, Running, StrictS3, client,
+    get_all, put_many, text,
+};
 
 async fn compact(member: &Client, revision: i64) {
     let request = pb::CompactionRequest { revision, physical: true };
@@ -29,7 +35,24 @@ async fn backed_up(store: &Agent, revision: i64) -> String {
     }
 }
 
-/// Each day has a few writes, a compaction and a backup. Most keys are leased, and vanish every other day.
+/// Most keys are leased, and vanish every other day.
+async fn churn_leases(member: &Client, day: i64) {
+    if day % 2 == 1 {
+        member.lease().grant(3600, day).await.expect("a lease");
+        for n in 0..20 {
+            let request = pb::PutRequest {
+                key: format!("event{n}").into(),
+                lease: day,
+                ..Default::default()
+            };
+            member.kv().put(request).await.expect("a put");
+        }
+    } else {
+        member.lease().revoke(day - 1).await.expect("revoked");
+    }
+}
+
+/// Each day has a few writes, a compaction and a backup.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_compressed_week_raises_no_alarm() {
     let cluster = Cluster::start("3.7.4", 1).await;
@@ -46,19 +69,7 @@ async fn a_compressed_week_raises_no_alarm() {
     store.wait_recording().await;
     let timeline = backed_up(&store, put(&member, "a", "0").await).await;
     for day in 1..=7_i64 {
-        if day % 2 == 1 {
-            member.lease().grant(3600, day).await.expect("a lease");
-            for n in 0..20 {
-                let request = pb::PutRequest {
-                    key: format!("event{n}").into(),
-                    lease: day,
-                    ..Default::default()
-                };
-                member.kv().put(request).await.expect("a put");
-            }
-        } else {
-            member.lease().revoke(day - 1).await.expect("revoked");
-        }
+        churn_leases(&member, day).await;
         let revision = put(&member, "a", "1").await;
         store.wait_recorded(revision).await;
         compact(&member, revision).await;
@@ -102,4 +113,152 @@ async fn the_past_is_readable_across_unknown_boundaries() {
         .await;
     assert!(diff.stdout.contains("/app/gone"), "{}", diff.stderr);
     store.run(&["fetch", "--revision", "4", text(&dir.path().join("s.db"))]).await.ok();
+}
+
+const KEEP_LAST: usize = 3;
+
+/// Three agents on one bucket, and what an operator's monitoring reports about them.
+struct Fleet {
+    /// Bypasses the proxy, so that `check` also judges the store during the agents' outage.
+    store: Agent,
+    proxy: FaultyS3Proxy,
+    agent: Agent,
+    /// An agent is not listed while it restarts.
+    running: Mutex<Vec<Observed>>,
+    alarms: Mutex<BTreeSet<String>>,
+}
+
+impl Fleet {
+    async fn start_agent(&self) {
+        let flags = ["--delta-every=500ms", "--keep-deltas=15s", "--lease-duration=10s"];
+        let agent = self.agent.clone().with("--keep-last", &KEEP_LAST.to_string());
+        let started = Observed::start(&agent.with("--schedule", "@every 3s"), &flags);
+        started.until(|it| it["healthy"] == true && it["recorded_at"].is_string()).await;
+        self.running.lock().expect("the lock").push(started);
+    }
+
+    async fn restart_oldest_agent(&self) {
+        let oldest = self.running.lock().expect("the lock").remove(0);
+        oldest.signal(Signal::TERM);
+        oldest.until(|it| it["state"] == "stopped").await;
+        self.start_agent().await;
+    }
+
+    fn statuses(&self) -> Vec<serde_json::Value> {
+        self.running.lock().expect("the lock").iter().map(Observed::status).collect()
+    }
+
+    async fn monitor(&self) {
+        loop {
+            let checked = self.store.run(&["check"]).await;
+            let failure = (checked.code != 0).then_some(checked.stderr);
+            self.alarms.lock().expect("the lock").extend(failure);
+            for _ in 0..10 {
+                let unhealthy = self.statuses().into_iter().filter(|it| it["healthy"] != true);
+                let problems = unhealthy.map(|it| format!("{}: {}", it["role"], it["problem"]));
+                self.alarms.lock().expect("the lock").extend(problems);
+                tokio::time::sleep(Duration::from_millis(100)).await;
+            }
+        }
+    }
+
+    /// Lasts until every agent has given up on the lease.
+    async fn store_outage(&self, cluster: &Cluster) {
+        self.proxy.set(ProxyFault::Refuse("", 503, "ServiceUnavailable"));
+        write_and_compact(cluster).await;
+        let deadline = Instant::now() + Duration::from_secs(60);
+        while self.statuses().iter().any(|it| it["role"] != "uncoordinated") {
+            assert!(Instant::now() < deadline, "{:#?}", self.statuses());
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+        self.proxy.set(ProxyFault::None);
+    }
+
+    async fn week(&self, cluster: &mut Cluster) {
+        for day in 1..=7 {
+            eprintln!("day {day}");
+            churn_leases(&client(&cluster.endpoints()).await, day).await;
+            for index in 0..3 {
+                match day {
+                    1 => cluster.restart_as(index, "3.6.18").await,
+                    // An election is short, so it takes many for one to coincide with a backup.
+                    2 => {
+                        for _ in 0..30 {
+                            move_leader(cluster).await;
+                            tokio::time::sleep(Duration::from_millis(100)).await;
+                        }
+                    }
+                    3 if index == 0 => self.store_outage(cluster).await,
+                    4 => self.restart_oldest_agent().await,
+                    5 => cluster.restart_as(index, "3.7.4").await,
+                    6 => {
+                        let member = client(&cluster.members[index].client_url).await;
+                        member.maintenance().defragment().await.expect("defragmented");
+                    }
+                    _ => {}
+                }
+                write_and_compact(cluster).await;
+            }
+            backed_up(&self.store, write_and_compact(cluster).await).await;
+        }
+        // Retention also keeps the base of the deltas, and its successor.
+        let deadline = Instant::now() + Duration::from_secs(60);
+        loop {
+            let listed = self.store.run(&["list", "--output", "json"]).await.ok().json();
+            if listed["backups"].as_array().expect("backups").len() <= KEEP_LAST + 2 {
+                return;
+            }
+            assert!(Instant::now() < deadline, "too many backups: {listed}");
+            tokio::time::sleep(Duration::from_millis(500)).await;
+        }
+    }
+}
+
+/// Does not wait for the recorder before it compacts.
+async fn write_and_compact(cluster: &Cluster) -> i64 {
+    let leader = client(&cluster.members[cluster.leader().await].client_url).await;
+    let revision = put_many(&leader, "busy", 2, 1).await;
+    compact(&leader, revision).await;
+    revision
+}
+
+async fn move_leader(cluster: &Cluster) {
+    let index = cluster.leader().await;
+    let next = client(&cluster.members[(index + 1) % 3].client_url).await;
+    let header = next.maintenance().status().await.expect("a status").header.expect("a header");
+    let leader = client(&cluster.members[index].client_url).await;
+    leader.maintenance().move_leader(header.member_id).await.expect("a new leader");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "takes up to three minutes; use --full"]
+async fn a_week_of_maintenance_raises_no_alarm() {
+    let mut cluster = Cluster::start("3.6.18", 3).await;
+    put_many(&client(&cluster.endpoints()).await, "permanent", 12, 1).await;
+    let (server, inbox) = (StrictS3::start().await, Inbox::start().await);
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    let agent = Agent::with_s3_at(&proxy.url, "b").with("--endpoints", &cluster.endpoints());
+    let (agent, store) = (inbox.attach(agent), Agent::with_s3_at(&server.url, "b"));
+    let fleet = Fleet { store, proxy, agent, running: Mutex::default(), alarms: Mutex::default() };
+    for _ in 0..3 {
+        fleet.start_agent().await;
+    }
+    tokio::select! {
+        () = Box::pin(fleet.week(&mut cluster)) => {}
+        () = fleet.monitor() => {}
+    }
+    drop(fleet.running);
+    let objects = server.client().list_objects_v2().bucket(BUCKET).send().await.expect("listed");
+    let names = objects.contents().iter().filter_map(|it| it.key());
+    let mut alarms = fleet.alarms.into_inner().expect("the lock");
+    alarms.extend(names.filter(|name| name.ends_with(".pin")).map(str::to_owned));
+    alarms.extend(inbox.events());
+    assert!(alarms.is_empty(), "{alarms:#?}");
+
+    let dir = tempfile::tempdir().expect("a temporary directory");
+    let data_dir = dir.path().join("data");
+    fleet.store.run(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
+    let restored = crate::point_in_time::keys_in(&data_dir);
+    let (live, _) = get_all(&client(&cluster.endpoints()).await).await;
+    assert!(restored.values().map(|it| it.mod_revision).eq(live.values().map(|it| it.1)));
 }

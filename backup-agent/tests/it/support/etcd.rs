@@ -103,6 +103,19 @@ impl Cluster {
         self.wait_ready().await;
     }
 
+    /// Stops a member with SIGTERM, and starts it with this version.
+    pub async fn restart_as(&mut self, index: usize, version: &str) {
+        let process = self.members[index].process.as_mut().expect("a process");
+        super::running::send_signal(process, rustix::process::Signal::TERM);
+        let deadline = Instant::now() + START_TIMEOUT;
+        while process.try_wait().expect("a status").is_none() {
+            assert!(Instant::now() < deadline, "the member does not stop");
+            tokio::time::sleep(Duration::from_millis(30)).await;
+        }
+        self.binary = server_binary(version);
+        self.restart(index).await;
+    }
+
     /// Turns authentication on, with the user root and this password.
     pub async fn enable_auth(&self, password: &str) {
         let auth = client(&self.endpoints()).await.auth();
