@@ -13,6 +13,9 @@ use super::reload::Connections;
 use crate::backup::linearizable_read;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// How long an election may take before the quorum counts as lost.
+const ELECTION_TIME: Duration = Duration::from_secs(3);
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
 
 /// Ordered from worst to best.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -40,7 +43,16 @@ pub(super) async fn keep_probing(
     let mut known = None;
     loop {
         let client = connections.borrow().client.clone();
-        let found = probe(&client, known).await;
+        let had_quorum = contact.borrow().is_some_and(|it| it.reach == Reachability::Quorum);
+        let started = tokio::time::Instant::now();
+        let mut found = probe(&client, known).await;
+        while had_quorum
+            && found.reach == Reachability::MemberWithoutQuorum
+            && started.elapsed() < ELECTION_TIME
+        {
+            tokio::time::sleep(RETRY_PAUSE).await;
+            found = probe(&client, known).await;
+        }
         known = found.cluster_id;
         contact.send_replace(Some(found));
         tokio::time::sleep(every).await;
