@@ -179,7 +179,14 @@ pub async fn prune(
     catalogue: &Catalogue,
     store: &dyn SnapshotStore,
 ) -> Result<Pruned> {
-    let done = execute(plan, catalogue, store).await;
+    let mut done = execute(plan, catalogue, store).await;
+    // A recorded failure stays until the next prune, so an outage that has just ended must not leave one.
+    if done.as_ref().is_err_and(AgentError::is_retryable) {
+        if store.list().await.is_err() {
+            return done;
+        }
+        done = execute(plan, catalogue, store).await;
+    }
     let error = done.as_ref().err().map(AgentError::to_string);
     let clusters: BTreeSet<_> = plan.decisions.iter().map(|it| it.cluster_id.as_str()).collect();
     for cluster_id in clusters {

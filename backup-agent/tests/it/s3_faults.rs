@@ -1,5 +1,6 @@
 //! Strict and faulty S3 servers: every request is valid, and every wait has a timeout.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::future::try_join_all;
@@ -180,4 +181,28 @@ async fn denied_deletions_are_reported() {
     run.run(&["run", "--runs", "1"]).await.ok();
     assert!(status()["last_error"].is_null(), "{}", status());
     agent.run(&["check"]).await.ok();
+}
+
+/// Deletions fail until the agent gives up on one, and sends another kind of request.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prune_resumes_after_an_outage() {
+    static HAS_BEGUN: AtomicBool = AtomicBool::new(false);
+    static HAS_ENDED: AtomicBool = AtomicBool::new(false);
+    let cluster = Cluster::start("3.7.4", 1).await;
+    let server = StrictS3::start().await;
+    let proxy = FaultyS3Proxy::start(&server.url).await;
+    let store = Agent::with_s3_at(&proxy.url, "b");
+    for _ in 0..2 {
+        store.run(&["backup", "now", "--endpoints", &cluster.endpoints()]).await.ok();
+    }
+    proxy.set(ProxyFault::Rewrite(|request, _| {
+        let is_delete = request.starts_with("DELETE");
+        let has_begun = HAS_BEGUN.fetch_or(is_delete, Ordering::SeqCst);
+        let has_ended = HAS_ENDED.fetch_or(has_begun && !is_delete, Ordering::SeqCst);
+        let response = "HTTP/1.1 503 X\r\nContent-Length: 0\r\nConnection: close\r\n\r\n";
+        (is_delete && !has_ended).then(|| response.to_owned())
+    }));
+    store.run(&["prune", "--keep-last", "1"]).await.ok();
+    assert!(proxy.n_refused() > 0);
+    store.run(&["check"]).await.ok();
 }
