@@ -62,11 +62,6 @@ pub fn run(options: &Options) -> Result<()> {
     let mut summary = Summary { start, lines: Vec::new(), failures: Vec::new(), results };
     if !options.unit {
         summary.step("system packages", prerequisites::install_missing);
-        summary.step("reference etcd", || reference::run(&reference::Options::default()));
-        let clients = || clients::run(&clients::Options::default());
-        summary.step("third-party clients", clients);
-        summary.step("S3 server", || stores::run(&stores::Options::default()));
-        summary.step("test hosts", || hosts::run(&hosts::Options::default()));
     }
     let mut binaries = Vec::new();
     summary.step("build", || {
@@ -89,6 +84,12 @@ pub fn run(options: &Options) -> Result<()> {
     }
     summary.test_step("unit tests", |results| suites::run_unit(&binaries, &selection, results));
     if !options.unit {
+        // These take half an hour on a new machine, so the checks and unit tests report first.
+        summary.step("reference etcd", || reference::run(&reference::Options::default()));
+        let clients = || clients::run(&clients::Options::default());
+        summary.step("third-party clients", clients);
+        summary.step("S3 server", || stores::run(&stores::Options::default()));
+        summary.step("test hosts", || hosts::run(&hosts::Options::default()));
         summary.test_step("integration tests", |results| {
             suites::run_integration(&binaries, &selection, results)
         });
