@@ -132,3 +132,12 @@ tests:
           - {labels: '{alertname="BackupAgentUnhealthy", cluster="cut-off"}', value: 1}
           - {labels: '{alertname="SeveralBackupAgentsActive", cluster="split"}', value: 1}
           - {labels: '{alertname="BackupNotificationsFail", cluster="mute"}', value: 1}
+
+  - name: a failed defragmentation alerts once, although the standby repeats it
+    interval: 1m
+    input_series:
+      - {series: 'quorate_backup_defrag_failing{cluster="prod", instance="a"}', values: 0 1}
+      - {series: 'quorate_backup_defrag_failing{cluster="prod", instance="b"}', values: 0 1}
+    promql_expr_test:
+      - {expr: 'count(ALERTS{alertname="DefragmentationFails"})', eval_time: 0m, exp_samples: []}
+      - {expr: 'count(ALERTS{alertname="DefragmentationFails"})', eval_time: 1m, exp_samples: [{labels: '{}', value: 1}]}

@@ -129,6 +129,13 @@ groups:
           summary: Read last_drill_error in the status file on {{ $labels.instance }}. The last restore drill failed, so the backup may not be restorable.
           runbook: docs/backup.md#verify-backups-and-run-drills
 
+      - alert: DefragmentationFails
+        expr: max by (cluster) (quorate_backup_defrag_failing) == 1
+        labels: {severity: warning}
+        annotations:
+          summary: Run quorate-backup-agent status for the reason. The last scheduled defragmentation of {{ $labels.cluster }} failed.
+          runbook: docs/operations.md#defragment-on-a-schedule
+
       - alert: ChangesNotRecorded
         expr: time() - quorate_backup_recorded_timestamp_seconds > 300
         for: 5m

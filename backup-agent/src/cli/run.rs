@@ -6,8 +6,9 @@ use std::rc::Rc;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use clap::Args;
+use clap::{ArgAction, Args};
 use jiff::SignedDuration;
+use quorate_cluster::plan::MinGain;
 use quorate_host::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
@@ -15,7 +16,8 @@ use tokio_util::sync::CancellationToken;
 use super::flags::{BackupFlags, ClusterFlags, RetentionFlags, StoreFlags};
 use super::notify::{NotifyFlags, host_name, state_file};
 use crate::daemon::{
-    Connect, Connections, Daemon, DaemonOptions, DrillOptions, Reloader, StatusFile, serve,
+    Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, Reloader, StatusFile,
+    serve,
 };
 use crate::error::{AgentError, Result};
 use crate::policy::{Jitter, Schedule, parse_duration};
@@ -72,6 +74,31 @@ pub struct RunCommand {
     /// Server binary for drills [default: quorate-server if it is on the PATH, or else etcd]
     #[arg(long, env = "QUORATE_BACKUP_SERVER_BINARY")]
     server_binary: Option<PathBuf>,
+    /// Cron schedule for defragmenting the members that have enough to gain, one at a time [default: never]
+    #[arg(long, env = "QUORATE_BACKUP_DEFRAG_SCHEDULE", value_name = "CRON")]
+    defrag_schedule: Option<String>,
+    /// Defragment a member only if this much of its database is free space, in percent
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_DEFRAG_MIN_PERCENT",
+        value_name = "PERCENT",
+        hide_short_help = true
+    )]
+    #[arg(default_value_t = MinGain::DEFAULT.percent, value_parser = MinGain::parse_percent)]
+    defrag_min_percent: u8,
+    /// Defragment a member only if this much of its database is free space, in MiB
+    #[arg(long, env = "QUORATE_BACKUP_DEFRAG_MIN_MIB", value_name = "MIB", hide_short_help = true)]
+    #[arg(default_value_t = MinGain::DEFAULT.mib)]
+    defrag_min_mib: u32,
+    /// Also defragment an etcd cluster with one or two voters, which stops serving meanwhile
+    #[arg(
+        long,
+        env = "QUORATE_BACKUP_DEFRAG_ALLOW_DOWNTIME",
+        value_name = "BOOL",
+        hide_short_help = true
+    )]
+    #[arg(action = ArgAction::Set, num_args = 0..=1, default_value_t = false, default_missing_value = "true")]
+    defrag_allow_downtime: bool,
     /// Serve /metrics and /health on this address, for example 127.0.0.1:9379
     #[arg(long, env = "QUORATE_BACKUP_METRICS_ADDRESS", value_name = "IP:PORT")]
     metrics_address: Option<SocketAddr>,
@@ -115,6 +142,14 @@ impl RunCommand {
             }),
             None => None,
         };
+        let defrag = match &self.defrag_schedule {
+            Some(cron) => Some(DefragOptions {
+                schedule: Schedule::parse(cron, &self.time_zone)?,
+                min_gain: MinGain { percent: self.defrag_min_percent, mib: self.defrag_min_mib },
+                allows_downtime: self.defrag_allow_downtime,
+            }),
+            None => None,
+        };
         let host = host_name();
         let jitter_seed = format!("{host} {}", self.store.describe());
         Ok(DaemonOptions {
@@ -126,6 +161,7 @@ impl RunCommand {
             grace: Duration::from_secs(self.grace),
             delta_every: self.delta_every.map(positive).transpose()?,
             drill,
+            defrag,
             runs_max: self.runs,
             lease_duration: self.lease_duration,
             host,

@@ -9,7 +9,7 @@ use super::check::HealthFlags;
 use super::flags::Output;
 use super::print;
 use crate::catalogue::notes::PassedDrill;
-use crate::daemon::ActiveAgent;
+use crate::daemon::{ActiveAgent, DefragOutcome, DefragStatus};
 use crate::error::Result;
 use crate::format::timeline_name::{cluster_of, selector};
 use crate::health::StoreSummary;
@@ -25,7 +25,7 @@ pub struct StatusCommand {
 struct Report {
     healthy: bool,
     problems: Vec<String>,
-    /// Why the next backup is in doubt.
+    /// Why the next backup is in doubt, or else why the last defragmentation failed.
     warning: Option<String>,
     store: String,
     timeline: Option<String>,
@@ -106,12 +106,34 @@ fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
     if let Some(problem) = &agent.problem {
         return Some(format!("The agent on {name} reports: {problem}"));
     }
+    if let Some(run) = agent.defrag.as_ref().and_then(|defrag| defrag.last_run.as_ref())
+        && let Some(hint) = &run.hint
+    {
+        return Some(format!("Defragmentation failed: {}. {hint}", run.message));
+    }
     // A later backup shows that something else, such as cron, has replaced the agent. S3 dates objects to the second.
     let is_replaced = taken_at.is_some_and(|at| at.as_second() > agent.seen_at.as_second());
     (!agent.running && !is_replaced).then(|| {
         let when = ago(agent.seen_at, Timestamp::now());
         format!("The agent on {name} stopped {when}. Start it again.")
     })
+}
+
+fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
+    let last = defrag.last_run.as_ref().map(|run| {
+        let summary = format!("{} {}", run.outcome.word(), ago(run.at, now));
+        match run.outcome {
+            // The warning has the reason.
+            DefragOutcome::Failed => summary,
+            _ => format!("{summary}: {}", run.message),
+        }
+    });
+    let next = match defrag.next_run_at.map(|at| at.duration_since(now).try_into()) {
+        _ if defrag.running => "running now".to_owned(),
+        Some(Ok(wait)) => format!("next in {}", short_duration(wait)),
+        _ => "due now".to_owned(),
+    };
+    last.into_iter().chain([next]).collect::<Vec<_>>().join("; ")
 }
 
 impl Report {
@@ -131,6 +153,9 @@ impl Report {
         let drill = self.last_drill.as_ref().map(|it| format!("passed {}", ago(it.at, now)));
         row("Last drill", drill.as_deref().unwrap_or("none"));
         row("Next backup", &self.next_backup_text(now));
+        if let Some(defrag) = self.agent.as_ref().and_then(|agent| agent.defrag.as_ref()) {
+            row("Defragmentation", &defrag_text(defrag, now));
+        }
         self.stores.iter().for_each(|summary| row("Store", &summary.to_string()));
         // The first problem is printed last, as the command's error.
         self.problems.iter().skip(1).for_each(|problem| row("Also failing", problem));

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::lease::{Lease, lease_object};
-use super::status_file::STARTING;
+use super::status_file::{DefragStatus, STARTING};
 use crate::error::Result;
 use crate::store::{SnapshotStore, replicas};
 
@@ -22,6 +22,7 @@ pub struct ActiveAgent {
     pub next_backup_at: Option<Timestamp>,
     /// The reason that its `/health` gives.
     pub problem: Option<String>,
+    pub defrag: Option<DefragStatus>,
 }
 
 impl ActiveAgent {
@@ -55,6 +56,7 @@ impl ActiveAgent {
                 seen_at: stored.modified,
                 next_backup_at: lease.report.next_run_at.filter(|_| running),
                 problem: lease.report.problem.filter(|it| running && it != STARTING),
+                defrag: lease.report.defrag.filter(|_| running),
             }
         }))
     }

@@ -103,7 +103,8 @@ impl Election {
                 (contacts.borrow().unwrap_or_default(), decisions.borrow().clone());
             let report = self.status.status().report();
             let has_news = (contact.reach, contact.cluster_id) != (self.own.reach, self.cluster_id)
-                || report.problem != self.own.report.problem;
+                || report.problem != self.own.report.problem
+                || report.is_defragmenting() != self.own.report.is_defragmenting();
             if last.role != Role::Active || has_news || last.at.elapsed() >= self.duration / 3 {
                 (self.own.reach, self.own.report) = (contact.reach, report);
                 self.own.sequence += 1;

@@ -12,7 +12,7 @@ use prometheus::{Encoder, Gauge, Registry, TextEncoder};
 use tokio::net::TcpListener;
 use tokio::sync::watch;
 
-use super::status_file::{DaemonState, Status};
+use super::status_file::{DaemonState, DefragOutcome, Status};
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::number;
 
@@ -181,6 +181,34 @@ fn health_metrics(status: &Status) -> [Metric; 7] {
     ]
 }
 
+fn defrag_metrics(status: &Status) -> [Metric; 4] {
+    let defrag = status.defrag.as_ref();
+    let last_was = |outcome| defrag.and_then(|defrag| flag(defrag.outcome() == Some(outcome)));
+    let last_run = defrag.and_then(|defrag| defrag.last_run.as_ref());
+    [
+        (
+            "defrag_running",
+            "1 while members are being defragmented.",
+            defrag.and_then(|defrag| flag(defrag.running)),
+        ),
+        (
+            "defrag_failing",
+            "1 while the last defragmentation has failed.",
+            last_was(DefragOutcome::Failed),
+        ),
+        (
+            "defrag_skipped",
+            "1 while the last defragmentation was skipped.",
+            last_was(DefragOutcome::Skipped),
+        ),
+        (
+            "defrag_last_run_timestamp_seconds",
+            "End of the last scheduled defragmentation, whatever its outcome.",
+            last_run.map(|run| run.at.as_duration().as_secs_f64()),
+        ),
+    ]
+}
+
 fn flag(is_so: bool) -> Option<f64> {
     Some(f64::from(u8::from(is_so)))
 }
@@ -188,7 +216,7 @@ fn flag(is_so: bool) -> Option<f64> {
 fn metrics_text(status: &Status) -> Vec<u8> {
     let registry = Registry::new();
     let all = status_metrics(status).into_iter().chain(backup_metrics(status));
-    for (name, help, value) in all.chain(health_metrics(status)) {
+    for (name, help, value) in all.chain(health_metrics(status)).chain(defrag_metrics(status)) {
         let Some(value) = value else { continue };
         let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
         gauge.set(value);

@@ -134,8 +134,8 @@ impl Candidate {
         let duration = Duration::from_secs(holder.duration_seconds).min(DURATION_MAX);
         // Take over only if this agent's connectivity stays better for a while. When the whole cluster restarts, agents
         // reconnect at slightly different times, and that is no reason for a takeover.
-        self.better_since =
-            (own.reach > holder.reach).then(|| self.better_since.unwrap_or_else(Instant::now));
+        let reaches_more = own.reach > holder.reach && !holder.report.is_defragmenting();
+        self.better_since = reaches_more.then(|| self.better_since.unwrap_or_else(Instant::now));
         let is_better = self.better_since.is_some_and(|since| since.elapsed() >= duration / 3);
         let is_inherited = holder.agent == own.agent && !self.has_held;
         let is_free = holder.is_released || age >= duration || is_better || is_inherited;

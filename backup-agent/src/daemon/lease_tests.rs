@@ -75,6 +75,16 @@ async fn better_contact_with_the_cluster_wins() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_holder_that_is_defragmenting_its_only_endpoint_keeps_the_lease() {
+    let (_store, mut a, mut b) = two_agents();
+    a.1.reach = Reachability::Nothing;
+    a.1.report.defrag.get_or_insert_default().running = true;
+    assert!(a.wins().await && !b.wins().await);
+    advance(Duration::from_secs(10)).await;
+    assert!(a.wins().await && !b.wins().await);
+}
+
+#[tokio::test(start_paused = true)]
 async fn an_identity_is_inherited_once() {
     let (store, mut a, _) = two_agents();
     let mut clone = Agent::new(&store, "a");

@@ -20,6 +20,7 @@ mod pruning;
 mod read_ahead;
 mod recorder;
 mod reload;
+mod scheduled_defrag;
 mod scheduled_drill;
 mod scheduler;
 mod session;
@@ -32,6 +33,9 @@ mod watchdog;
 pub use active_agent::ActiveAgent;
 pub use endpoints::serve;
 pub use reload::{Connect, Connections, Reloader};
+pub use scheduled_defrag::DefragOptions;
 pub use scheduled_drill::DrillOptions;
 pub use scheduler::{Daemon, DaemonOptions};
-pub use status_file::{DaemonState, LastBackup, Role, Status, StatusFile};
+pub use status_file::{
+    DaemonState, DefragOutcome, DefragRun, DefragStatus, LastBackup, Role, Status, StatusFile,
+};

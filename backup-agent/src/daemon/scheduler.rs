@@ -21,6 +21,7 @@ use super::notifications::Notifications;
 use super::probe::Reachability;
 use super::recorder::Recorder;
 use super::reload::{Connections, Reloader};
+use super::scheduled_defrag::DefragOptions;
 use super::scheduled_drill::DrillOptions;
 use super::status_file::{DaemonState, StatusFile};
 use super::store_health::StoreWatch;
@@ -56,6 +57,8 @@ pub struct DaemonOptions {
     pub delta_every: Option<Duration>,
     /// The drill schedule. `None` disables drills.
     pub drill: Option<DrillOptions>,
+    /// `None` disables defragmentation.
+    pub defrag: Option<DefragOptions>,
     /// Stop after this many runs, for tests and oneshot units.
     pub runs_max: Option<u32>,
     /// How late a backup may start before the agent reports a problem.
@@ -153,6 +156,7 @@ impl Daemon {
         (self.cluster_id, self.last_run_at, self.partial_upload) = (None, None, None);
         (self.retry, self.requests) = (Retry::OnSchedule, BackupRequests::default());
         self.store_watch = StoreWatch::default();
+        self.schedule_defrag();
         self.adopt_reload(term).await;
         term.run_until_cancelled(mark_unresponsive(self.store.as_ref())).await;
         self.start_recorder(term);
@@ -173,10 +177,7 @@ impl Daemon {
             };
             self.has_started = true;
             self.status.update(|it| (it.next_run_at, it.is_reading_store) = (Some(due_at), false));
-            self.set_watchdog_deadline(
-                due_at.max(Timestamp::now()),
-                format!("the backup due at {due_at:.0} has not started"),
-            );
+            self.expect_backup_at(due_at);
             match Box::pin(self.wait(due_at, term)).await {
                 WakeReason::Stopped => break Ok(()),
                 WakeReason::ClockJumpedBack => self.forget_times(),
@@ -188,6 +189,8 @@ impl Daemon {
             if self.has_done_all_runs() {
                 break self.last_failure.take().map_or(Ok(()), Err);
             }
+            // If backups follow each other without a pause, this is the only chance.
+            Box::pin(self.defragment_if_due(term)).await;
         };
         self.expectation.send_replace(None);
         self.stop_recorder().await;
@@ -201,7 +204,14 @@ impl Daemon {
         self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));
     }
 
-    /// Waits until a backup is due, is requested, or is worth retrying early.
+    fn expect_backup_at(&self, due_at: Timestamp) {
+        self.set_watchdog_deadline(
+            due_at.max(Timestamp::now()),
+            format!("the backup due at {due_at:.0} has not started"),
+        );
+    }
+
+    /// Waits until a backup is due, is requested, or is worth retrying early. Defragments on schedule meanwhile.
     async fn wait(&mut self, due_at: Timestamp, term: &CancellationToken) -> WakeReason {
         let (requests, mut decisions) = (self.requests.clone(), self.decisions.clone());
         let (retry, mut reloads) = (self.retry, self.reloader.subscribe());
@@ -216,8 +226,15 @@ impl Daemon {
                 tokio::time::sleep_until(quorum_retry_at).await;
                 let _ = decisions.wait_for(|decision| decision.reach == Reachability::Quorum).await;
             };
+            let wake_at = self.next_defrag_at().map_or(due_at, |at| at.min(due_at));
             tokio::select! {
-                woken = wait_until(due_at, term) => break woken,
+                woken = wait_until(wake_at, term) => {
+                    if woken != WakeReason::Due || Timestamp::now() >= due_at {
+                        break woken;
+                    }
+                    Box::pin(self.defragment_if_due(term)).await;
+                    self.expect_backup_at(due_at);
+                }
                 () = quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
                 () = requests.requested() => {
                     self.partial_upload = None;
@@ -270,6 +287,7 @@ impl Daemon {
         tracing::warn!("the clock was set back: rescheduling the next backup");
         self.last_run_at = None;
         self.status.update(|status| status.last_success_at = None);
+        self.schedule_defrag();
     }
 
     fn start_recorder(&mut self, term: &CancellationToken) {

@@ -61,6 +61,61 @@ pub(super) struct Report {
     pub(super) timeline_changed_at: Option<Timestamp>,
     pub(super) key_loss: Option<String>,
     pub(super) next_run_at: Option<Timestamp>,
+    pub(super) defrag: Option<DefragStatus>,
+}
+
+/// The state of `--defrag-schedule`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DefragStatus {
+    pub running: bool,
+    pub next_run_at: Option<Timestamp>,
+    pub last_run: Option<DefragRun>,
+}
+
+impl DefragStatus {
+    pub(super) fn outcome(&self) -> Option<DefragOutcome> {
+        self.last_run.as_ref().map(|run| run.outcome)
+    }
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct DefragRun {
+    /// When it ended.
+    pub at: Timestamp,
+    pub outcome: DefragOutcome,
+    pub message: String,
+    /// What to do about a failure.
+    pub hint: Option<String>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DefragOutcome {
+    Done,
+    NotNeeded,
+    /// Left to the next run, wholly or in part. Nobody has to act.
+    Skipped,
+    Failed,
+}
+
+impl DefragOutcome {
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Done => "done",
+            Self::NotNeeded => "not needed",
+            Self::Skipped => "skipped",
+            Self::Failed => "failed",
+        }
+    }
+}
+
+impl Report {
+    /// An etcd member does not respond while it is defragmented. An agent that has no other endpoint then seems to have
+    /// lost the cluster.
+    pub(super) fn is_defragmenting(&self) -> bool {
+        self.defrag.as_ref().is_some_and(|defrag| defrag.running)
+    }
 }
 
 /// The newest valid backup.
@@ -115,6 +170,8 @@ pub struct Status {
     pub last_proved_at: Option<Timestamp>,
     /// Why the last drill failed.
     pub last_drill_error: Option<String>,
+    /// `None` without `--defrag-schedule`.
+    pub defrag: Option<DefragStatus>,
     /// The error of the last heartbeat request.
     pub last_heartbeat_error: Option<String>,
     /// Backups stored since the agent was started.
@@ -182,6 +239,7 @@ impl Status {
             timeline_changed_at: self.timeline_changed_at,
             key_loss: self.key_loss.clone(),
             next_run_at: self.next_run_at,
+            defrag: self.defrag.clone(),
         }
     }
 }

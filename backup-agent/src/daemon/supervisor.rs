@@ -173,6 +173,7 @@ fn mirror(status: &mut Status, decision: &Decision) {
         (None, Some(lease)) if decision.is_renewed => match &report.problem {
             Some(problem) => Some(format!("the active agent {} reports: {problem}", lease.holder)),
             None if decision.reach == Reachability::Quorum => None,
+            None if status.healthy && report.is_defragmenting() => None,
             None => Some("this standby cannot reach a quorum of the cluster".to_owned()),
         },
         // After an outage, the agents compete for the lease again. That is no failure.
@@ -192,6 +193,7 @@ fn mirror(status: &mut Status, decision: &Decision) {
         timeline: report.timeline,
         timeline_changed_at: report.timeline_changed_at,
         key_loss: report.key_loss,
+        defrag: report.defrag,
         pid: status.pid,
         n_stored: status.n_stored,
         n_failed: status.n_failed,
@@ -199,4 +201,25 @@ fn mirror(status: &mut Status, decision: &Decision) {
         updated_at: status.updated_at,
         ..Status::default()
     };
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::DefragStatus;
+    use crate::daemon::lease::Lease;
+
+    #[test]
+    fn a_standby_whose_member_is_being_defragmented_stays_healthy() {
+        let has_problem = |running| {
+            let mut lease = Box::<Lease>::default();
+            lease.report.defrag = Some(DefragStatus { running, ..DefragStatus::default() });
+            let decision =
+                Decision { holder: Some(lease), is_renewed: true, ..Decision::new(Role::Standby) };
+            let mut status = Status { healthy: true, ..Status::default() };
+            mirror(&mut status, &decision);
+            status.standby_problem.is_some()
+        };
+        assert_eq!([true, false].map(has_problem), [false, true]);
+    }
 }

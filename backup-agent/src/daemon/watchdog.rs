@@ -31,12 +31,8 @@ pub(super) async fn run(
     let mut recording = RecordingAlert::default();
     let mut interrupted_at: Option<Instant> = None;
     for n_checks in 0_u64.. {
-        status.update_if_changed(|it| {
-            let since = interrupted_at.unwrap_or_else(Instant::now);
-            interrupted_at = it.recording_error.as_ref().map(|_| since);
-            it.is_recording_overdue =
-                interrupted_at.is_some_and(|at| at.elapsed() >= overdue_after);
-        });
+        status
+            .update_if_changed(|status| time_recording(status, &mut interrupted_at, overdue_after));
         let missed = expectations.borrow().clone().filter(|it| Timestamp::now() > it.by);
         let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
         if let (Some(message), None) = (&overdue, &current.overdue) {
@@ -51,6 +47,14 @@ pub(super) async fn run(
         }
         tokio::time::sleep(CHECK_EVERY).await;
     }
+}
+
+/// An interruption that a defragmentation can explain counts only from the end of that defragmentation.
+fn time_recording(status: &mut Status, interrupted_at: &mut Option<Instant>, limit: Duration) {
+    let is_expected = !status.is_recording_overdue && status.report().is_defragmenting();
+    let is_interrupted = status.recording_error.is_some() && !is_expected;
+    *interrupted_at = is_interrupted.then(|| interrupted_at.unwrap_or_else(Instant::now));
+    status.is_recording_overdue = interrupted_at.is_some_and(|at| at.elapsed() >= limit);
 }
 
 #[derive(Default)]
@@ -74,5 +78,23 @@ impl RecordingAlert {
         let at = status.recorded_at.filter(|at| self.is_raised && Some(*at) != self.recorded_at)?;
         self.is_raised = false;
         Some(Event::new(Kind::RecordingRecovered, format!("all changes up to {at:.0} are stored")))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::daemon::DefragStatus;
+
+    #[test]
+    fn a_defragmentation_neither_raises_nor_clears_a_recording_alert() {
+        let mut status = Status { recording_error: Some("timed out".into()), ..Status::default() };
+        let mut interrupted_at = None;
+        let is_overdue = |running| {
+            status.defrag = Some(DefragStatus { running, ..DefragStatus::default() });
+            time_recording(&mut status, &mut interrupted_at, Duration::ZERO);
+            status.is_recording_overdue
+        };
+        assert_eq!([true, false, true].map(is_overdue), [false, true, true]);
     }
 }

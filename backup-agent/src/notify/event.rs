@@ -17,6 +17,7 @@ pub enum Kind {
     RecordingFailed,
     RecordingRecovered,
     DrillFailed,
+    DefragFailed,
     NewTimeline,
     KeyLoss,
 }
@@ -34,6 +35,7 @@ impl Kind {
             Self::RecordingFailed => "Recording of changes failed",
             Self::RecordingRecovered => "Recording of changes works again",
             Self::DrillFailed => "Restore drill failed",
+            Self::DefragFailed => "Defragmentation failed",
             Self::NewTimeline => "New timeline",
             Self::KeyLoss => "The cluster lost most of its keys",
         }

@@ -5,6 +5,7 @@ mod backup;
 mod balancer;
 mod compatibility;
 mod damaged_survivor;
+mod defrag;
 mod disaster;
 mod election;
 mod health;

@@ -77,6 +77,7 @@ impl Fixture {
             format!("--metrics-address=127.0.0.1:{agent}"),
             format!("--server-binary={}", server_binary(QUORATE).display()),
             "--drill-schedule=@weekly".to_owned(),
+            "--defrag-schedule=@weekly".to_owned(),
             "--delta-every=1s".to_owned(),
         ];
         let root = pki.client("root").expect("a certificate").client_flags(&pki);

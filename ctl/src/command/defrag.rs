@@ -7,7 +7,7 @@ use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::go::format_duration;
 use crate::print::Output;
 use crate::terminal::{print_error, print_line};
-use quorate_cluster::plan;
+use quorate_cluster::plan::{self, MinGain};
 use std::time::Instant;
 
 /// Defragments the members at --endpoints to reclaim disk space, one at a time
@@ -22,6 +22,12 @@ pub struct Args {
     cluster: bool,
     #[command(flatten)]
     guard: Guard,
+    /// With --guarded, skip members with less free space, in percent of the database [default with --min-mib: 40]
+    #[arg(long, value_name = "PERCENT", value_parser = MinGain::parse_percent, conflicts_with = "data_dir")]
+    min_percent: Option<u8>,
+    /// With --guarded, skip members with less free space, in MiB [default with --min-percent: 50]
+    #[arg(long, value_name = "MIB", conflicts_with = "data_dir")]
+    min_mib: Option<u32>,
 }
 
 impl Args {
@@ -29,12 +35,22 @@ impl Args {
     pub fn into_offline(self) -> Result<DefragArgs, Box<Args>> {
         if self.offline.data_dir.is_some() { Ok(self.offline) } else { Err(Box::new(self)) }
     }
+
+    fn min_gain(&self) -> Option<MinGain> {
+        (self.min_percent.is_some() || self.min_mib.is_some()).then(|| MinGain {
+            percent: self.min_percent.unwrap_or(MinGain::DEFAULT.percent),
+            mib: self.min_mib.unwrap_or(MinGain::DEFAULT.mib),
+        })
+    }
 }
 
 /// Continues with the next member after a failure, which is reported in the exit code.
 pub async fn run(args: Args, session: &Session) -> Outcome {
     if args.guard.is_enabled() {
         return guarded(&args, session).await;
+    }
+    if args.min_gain().is_some() {
+        return Err(Failure::bad_args("--min-percent and --min-mib need --guarded or --dry-run"));
     }
     let mut outcome = Ok(());
     let mut done = Vec::new();
@@ -74,9 +90,16 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 async fn guarded(args: &Args, session: &Session) -> Outcome {
     let endpoints = session.endpoints();
     let chosen = (!args.cluster).then_some(endpoints.as_slice());
-    let confirmed =
-        args.guard.confirm(session, |cluster| plan::defragment(cluster, chosen)).await?;
-    let Some(confirmed) = confirmed else { return Ok(()) };
+    let mut why_empty = None;
+    let confirmed = args.guard.confirm(session, |cluster| {
+        let plan = plan::defragment(cluster, chosen, args.min_gain());
+        why_empty = plan.steps.is_empty().then(|| plan.title.clone());
+        plan
+    });
+    let Some(confirmed) = confirmed.await? else { return Ok(()) };
+    if let Some(reason) = why_empty.filter(|_| !session.printer.is_structured()) {
+        print_line(format!("Nothing to do: {reason}"));
+    }
     let mut done = Vec::new();
     let run = confirmed.run(&session.client, |step, _| {
         if !session.printer.is_structured() {

@@ -29,6 +29,12 @@ fn guarded_defragmentation() {
     assert!(!refused.status.success() && text.contains("none needs replacing"), "{text}");
     let done = ctl_ok(&with(&["defrag", "--cluster", "--guarded"]));
     assert_eq!(done.lines().filter(|line| line.starts_with("Done: defragment")).count(), 3);
+    let idle = ctl_ok(&with(&["defrag", "--cluster", "--guarded", "--min-percent", "30%"]));
+    assert_eq!(idle.trim(), "Nothing to do: no voter has 30% and 50 MiB to reclaim");
+    let all = json(&with(&["defrag", "--cluster", "--guarded", "--min-percent=0", "--min-mib=0"]));
+    assert_eq!(all["done"].as_array().unwrap().len(), 3, "{all}");
+    let unguarded = ctl(&with(&["defrag", "--min-mib=1"]));
+    assert!(!unguarded.status.success() && unguarded.stdout.is_empty());
 
     cluster.members[0].process.kill().unwrap();
     // If m1 was the leader, other checks block the plan until the election is over.

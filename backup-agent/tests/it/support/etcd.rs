@@ -52,6 +52,11 @@ impl Member {
         let pid = rustix::process::Pid::from_child(self.process.as_ref().expect("a process"));
         rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("paused");
     }
+
+    pub fn resume(&self) {
+        let process = self.process.as_ref().expect("a process");
+        super::running::send_signal(process, rustix::process::Signal::CONT);
+    }
 }
 
 /// A cluster of real etcd members.

@@ -5,39 +5,54 @@ use super::checks::{
 };
 use super::command::Etcdctl;
 use super::members::step_down;
-use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
+use super::{Action, Check, Confirmation, MinGain, Plan, Step, Target, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Role, is_same};
 
 /// Defragmenting is not worthwhile if less than this fraction of the file is free.
 const FREE_FRACTION_MIN: f64 = 0.1;
 
 /// The plan for the members whose endpoints are in `endpoints`, or for all members if it is `None`.
-pub fn defragment(cluster: &ClusterSnapshot, endpoints: Option<&[String]>) -> Plan {
+///
+/// Members below `min_gain` are left out. If none is left, the plan has no steps, and its title says why.
+pub fn defragment(
+    cluster: &ClusterSnapshot,
+    endpoints: Option<&[String]>,
+    min_gain: Option<MinGain>,
+) -> Plan {
     let is_chosen = |member: &&MemberSnapshot| {
         let is_at = |url: &String| member.addresses.iter().any(|own| is_same(&own.url, url));
         endpoints.is_none_or(|endpoints| endpoints.iter().any(is_at))
     };
-    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect())
+    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect(), min_gain)
 }
 
 /// The plan for these members, or for all if `ids` is empty.
 pub(super) fn of_members(cluster: &ClusterSnapshot, ids: &[MemberId]) -> Plan {
     let is_chosen = |member: &&MemberSnapshot| ids.is_empty() || ids.contains(&member.id);
-    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect())
+    of_chosen(cluster, cluster.members.iter().filter(is_chosen).collect(), None)
 }
 
-fn of_chosen(cluster: &ClusterSnapshot, chosen: Vec<&MemberSnapshot>) -> Plan {
+fn of_chosen(
+    cluster: &ClusterSnapshot,
+    mut chosen: Vec<&MemberSnapshot>,
+    min_gain: Option<MinGain>,
+) -> Plan {
+    let has_voter = chosen.iter().any(|member| !member.is_learner);
+    chosen.retain(|member| min_gain.is_none_or(|min_gain| min_gain.is_reached_by(member)));
     let n_learners = chosen.iter().filter(|member| member.is_learner).count();
     let members = rolling_order(chosen);
     let steps = steps(cluster, &members);
-    let title = match (members.len(), steps.last()) {
-        (1, Some(step)) => step.what.clone(),
-        (n_members, _) => format!("defragment {n_members} members, one at a time"),
+    let title = match (members.len(), steps.last(), min_gain) {
+        (0, _, Some(min_gain)) => format!("no voter has {min_gain} to reclaim"),
+        (1, Some(step), _) => step.what.clone(),
+        (n_members, ..) => format!("defragment {n_members} members, one at a time"),
     };
+    let mut checks = checks(cluster, has_voter, n_learners);
+    checks.extend(min_gain.is_none().then(|| has_free_space(&members)));
     Plan {
         title,
-        checks: checks(cluster, &members, n_learners),
-        effects: effects(cluster, &members),
+        checks,
+        effects: if steps.is_empty() { vec!["None.".into()] } else { effects(cluster, &members) },
         undo: "None needed: no keys are changed.".to_owned(),
         steps,
         confirmation: Confirmation::Simple,
@@ -86,7 +101,7 @@ fn free_share(member: &MemberSnapshot) -> Option<f64> {
     (size > 0).then(|| 1.0 - in_use as f64 / size as f64)
 }
 
-fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: usize) -> Vec<Check> {
+fn checks(cluster: &ClusterSnapshot, has_voter: bool, n_learners: usize) -> Vec<Check> {
     let mut checks = vec![
         serving(cluster),
         all_healthy(cluster),
@@ -94,8 +109,8 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
         none_defragmenting(cluster),
         Check::new(
             "at least one voting member is selected",
-            if members.is_empty() { "no voting member is selected" } else { "" },
-            !members.is_empty(),
+            if has_voter { "" } else { "no voting member is selected" },
+            has_voter,
             Verdict::Blocks,
         ),
     ];
@@ -103,11 +118,14 @@ fn checks(cluster: &ClusterSnapshot, members: &[&MemberSnapshot], n_learners: us
         let found = "learners are skipped, because they reject the request: stop a learner and use defrag --data-dir";
         checks.push(Check::new("no learner is selected", found, false, Verdict::Warns));
     }
+    checks
+}
+
+fn has_free_space(members: &[&MemberSnapshot]) -> Check {
     let is_worth_it =
         members.iter().any(|member| free_share(member).unwrap_or(1.0) >= FREE_FRACTION_MIN);
     let found = if is_worth_it { "" } else { "less than 10% of each database is free space" };
-    checks.push(Check::new("there is free space to reclaim", found, is_worth_it, Verdict::Warns));
-    checks
+    Check::new("there is free space to reclaim", found, is_worth_it, Verdict::Warns)
 }
 
 /// Describes the impact of a rolling defragmentation on quorum and clients.
@@ -154,7 +172,7 @@ mod tests {
     fn the_leader_comes_last() {
         let mut cluster = samples::healthy();
         let steps = |cluster: &ClusterSnapshot| -> Vec<String> {
-            let plan = defragment(cluster, None);
+            let plan = defragment(cluster, None, None);
             assert!(!plan.is_blocked());
             let short = |step: &Step| step.what.split(" (").next().unwrap().to_owned();
             plan.steps.iter().map(short).collect()
@@ -165,12 +183,22 @@ mod tests {
         assert_eq!(steps(&cluster), ["defragment n2", "defragment n3", "defragment n1"]);
     }
 
+    #[test]
+    fn members_with_little_to_gain_are_left_out() {
+        let mut cluster = samples::healthy();
+        let plan = defragment(&cluster, None, Some(MinGain::DEFAULT));
+        assert!(plan.steps.is_empty() && !plan.is_blocked());
+        cluster.members[2].db_in_use = Value::Known(1 << 20);
+        let plan = defragment(&cluster, None, Some(MinGain::DEFAULT));
+        assert!(plan.steps.len() == 1 && plan.title.starts_with("defragment n3"), "{plan:?}");
+    }
+
     /// With a member down, the plan is blocked and cannot be confirmed.
     #[test]
     fn a_member_down_blocks() {
         let mut cluster = samples::healthy();
         samples::mark_dead(&mut cluster.members[2], Duration::from_secs(9));
-        let plan = defragment(&cluster, None);
+        let plan = defragment(&cluster, None, None);
         assert!(plan.is_blocked());
         let error = plan.confirm().unwrap_err();
         assert!(error.changed_nothing());
@@ -185,7 +213,7 @@ mod tests {
         let chosen = ["127.0.0.1:23800".to_owned(), "http://127.0.0.1:23810/".to_owned()];
         cluster.members[2].is_learner = true;
         cluster.members[2].role = Value::Known(Role::Learner);
-        let plan = defragment(&cluster, Some(&chosen));
+        let plan = defragment(&cluster, Some(&chosen), None);
         assert_eq!(plan.steps.len(), 1);
         assert_eq!(plan.steps[0].command, "etcdctl --endpoints=http://127.0.0.1:23800 defrag");
         assert!(plan.checks.iter().any(|check| check.verdict == Verdict::Warns));

@@ -18,6 +18,7 @@ mod files;
 mod keys;
 mod lost_response;
 mod members;
+mod min_gain;
 mod nospace;
 mod operation;
 mod preconditions;
@@ -31,6 +32,7 @@ mod space;
 mod start_command;
 mod step;
 mod target;
+mod unattended;
 mod wait;
 
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
@@ -42,6 +44,7 @@ pub use defragment::defragment;
 pub use execute::{StepError, StepOutput};
 pub use keys::{REGISTRY, write_checks};
 pub use members::{add as member_add, move_leader, remove as member_remove};
+pub use min_gain::MinGain;
 pub(crate) use nospace::{
     SHRINK_A_LEARNER, blocking_learners, down_members, is_down, reclaim_without_down_voters,
     reclaimable_space, returning_members,
@@ -54,3 +57,4 @@ pub use run::{ConfirmedPlan, PlanError, Runner};
 pub(crate) use space::{alarm_name, started_learners};
 pub use step::{Action, Check, Confirmation, Plan, Step, Verdict};
 pub use target::Target;
+pub use unattended::{Obstacle, defragment_unattended};

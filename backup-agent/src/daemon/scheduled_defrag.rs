@@ -1,0 +1,176 @@
+//! Scheduled defragmentation. It runs in the scheduler's loop, so it never overlaps this agent's backups: whichever is
+//! due second waits for the other.
+
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_client::EtcdError;
+use quorate_cluster::model::Collector;
+use quorate_cluster::plan::{
+    MinGain, Obstacle, Plan, PlanError, StepOutput, defragment_unattended,
+};
+use quorate_cluster::text::bytes;
+use tokio_util::sync::CancellationToken;
+
+use super::scheduler::Daemon;
+use super::status_file::{DefragOutcome, DefragRun, DefragStatus, Role};
+use crate::notify::{Event, Kind};
+use crate::policy::Schedule;
+
+/// How long the members have to respond before the plan is made.
+const POLL_TIMEOUT: Duration = Duration::from_secs(5);
+
+const NEEDS_ROOT: &str = "Give the agent credentials with the root role.";
+const CHECK_MEMBER: &str = "Check the member's log and its free disk space.";
+
+#[derive(Clone, Debug)]
+pub struct DefragOptions {
+    pub schedule: Schedule,
+    pub min_gain: MinGain,
+    pub allows_downtime: bool,
+}
+
+impl Daemon {
+    /// Counts from now. A run that was missed is not made up, because its time was chosen for low traffic.
+    pub(super) fn schedule_defrag(&self) {
+        self.status.update_if_changed(|status| {
+            let last_run = status.defrag.take().and_then(|defrag| defrag.last_run);
+            status.defrag = self.options.defrag.as_ref().map(|options| DefragStatus {
+                running: false,
+                next_run_at: options.schedule.next_after(Timestamp::now()).ok(),
+                last_run,
+            });
+        });
+    }
+
+    pub(super) fn next_defrag_at(&self) -> Option<Timestamp> {
+        self.status.status().defrag?.next_run_at
+    }
+
+    pub(super) async fn defragment_if_due(&self, term: &CancellationToken) {
+        let (now, deadline) = (Timestamp::now(), self.options.deadline);
+        let is_due = !term.is_cancelled() && self.next_defrag_at().is_some_and(|at| at <= now);
+        let Some(options) = self.options.defrag.as_ref().filter(|_| is_due) else { return };
+        self.set_watchdog_deadline(
+            now.checked_add(deadline).unwrap_or(Timestamp::MAX),
+            format!("backups are waiting for the defragmentation that began at {now:.0}"),
+        );
+        // Dropping the plan is safe at any point: a member needs no client to conclude the request that it has.
+        let run = tokio::select! {
+            biased;
+            () = self.lease_lost() => skipped("this agent does not hold the lease"),
+            () = term.cancelled() => skipped("the agent was stopped"),
+            () = tokio::time::sleep(deadline) => {
+                failed(format!("not finished within {deadline:?}"), CHECK_MEMBER)
+            }
+            run = Box::pin(self.defragment(options)) => run,
+        };
+        self.report_defrag(run);
+    }
+
+    /// Unlike backups, defragmentation needs a current lease. Two agents at once could block a majority of the members.
+    async fn lease_lost(&self) {
+        let mut decisions = self.decisions.clone();
+        loop {
+            let (role, at) = {
+                let decision = decisions.borrow_and_update();
+                (decision.role, decision.at)
+            };
+            let expires_at = at + self.options.lease_duration;
+            if role != Role::Active || expires_at <= tokio::time::Instant::now() {
+                return;
+            }
+            let _ = tokio::time::timeout_at(expires_at, decisions.changed()).await;
+        }
+    }
+
+    async fn plan_defrag(&self, options: &DefragOptions) -> Result<Plan, Obstacle> {
+        let config = self.connections.client.config().clone();
+        let cluster = Collector::poll_once(config, POLL_TIMEOUT).await;
+        defragment_unattended(&cluster, options.min_gain, options.allows_downtime)
+    }
+
+    async fn defragment(&self, options: &DefragOptions) -> DefragRun {
+        let plan = match self.plan_defrag(options).await {
+            Ok(plan) if plan.steps.is_empty() => {
+                return ended(DefragOutcome::NotNeeded, plan.title);
+            }
+            Ok(plan) => plan,
+            Err(obstacle) => return not_started(&obstacle),
+        };
+        tracing::info!("starting to {}", plan.title);
+        self.status.update(|status| status.defrag.get_or_insert_default().running = true);
+        let (mut n_members, mut reclaimed) = (0, 0);
+        let run = async {
+            let steps = plan.confirm()?.run(&self.connections.client, |step, output| {
+                tracing::info!("{}: {output}", step.what);
+                if let StepOutput::Defragmented(before, after) = output {
+                    n_members += 1;
+                    reclaimed += before.zip(after).map_or(0, |(before, after)| before - after);
+                }
+            });
+            Box::pin(steps).await
+        };
+        let result: Result<(), PlanError> = run.await;
+        let Err(error) = result else {
+            let reclaimed = bytes(reclaimed.max(0).unsigned_abs());
+            let members = if n_members == 1 { "member" } else { "members" };
+            return ended(
+                DefragOutcome::Done,
+                format!("reclaimed {reclaimed} on {n_members} {members}"),
+            );
+        };
+        match (&error, error.call()) {
+            (_, Some(call)) if call.etcd() == Some(EtcdError::PermissionDenied) => {
+                failed(&error, NEEDS_ROOT)
+            }
+            (PlanError::Failed { .. }, Some(_)) => failed(&error, CHECK_MEMBER),
+            // A check has stopped the plan. After an election that is harmless, but not if a member has not recovered.
+            _ if n_members > 0 && self.plan_defrag(options).await.is_err() => {
+                failed(&error, CHECK_MEMBER)
+            }
+            _ => skipped(error.reason()),
+        }
+    }
+
+    fn report_defrag(&self, run: DefragRun) {
+        if run.outcome == DefragOutcome::Failed {
+            tracing::error!(error = run.message, hint = run.hint, "defragmentation failed");
+            let previous = self.status.status().defrag.and_then(|defrag| defrag.outcome());
+            if previous != Some(DefragOutcome::Failed) {
+                let event = Event::new(Kind::DefragFailed, &run.message);
+                self.notifications.send(Event { hint: run.hint.clone(), ..event });
+            }
+        } else {
+            tracing::info!("defragmentation {}: {}", run.outcome.word(), run.message);
+        }
+        self.status.update(|status| {
+            status.defrag = Some(DefragStatus { last_run: Some(run), ..DefragStatus::default() });
+        });
+        self.schedule_defrag();
+    }
+}
+
+fn not_started(obstacle: &Obstacle) -> DefragRun {
+    match obstacle {
+        Obstacle::Temporary(reason) => skipped(reason),
+        Obstacle::AccessDenied => failed(obstacle, NEEDS_ROOT),
+        Obstacle::UnsafeRelease { fixed_in, .. } => {
+            failed(obstacle, &format!("Upgrade to {fixed_in} or later."))
+        }
+        Obstacle::Downtime => failed(obstacle, "To accept that, set --defrag-allow-downtime."),
+    }
+}
+
+fn ended(outcome: DefragOutcome, message: String) -> DefragRun {
+    DefragRun { at: Timestamp::now(), outcome, message, hint: None }
+}
+
+fn skipped(reason: impl Into<String>) -> DefragRun {
+    ended(DefragOutcome::Skipped, reason.into())
+}
+
+fn failed(error: impl ToString, hint: &str) -> DefragRun {
+    let message = error.to_string().trim_end_matches('.').to_owned();
+    DefragRun { hint: Some(hint.to_owned()), ..ended(DefragOutcome::Failed, message) }
+}
