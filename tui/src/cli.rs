@@ -140,7 +140,7 @@ pub struct Flags {
     #[arg(long, value_name = "FILE")]
     pub encryption_config: Option<PathBuf>,
 
-    /// Colour theme: dark, light or plain [default: light if COLORFGBG reports a light background, else dark].
+    /// Colour theme: neutral, dark, light or plain [default: dark or light as COLORFGBG reports, else neutral].
     #[arg(long, value_name = "NAME", value_parser = theme)]
     pub theme: Option<ThemeName>,
 
@@ -299,7 +299,7 @@ fn read_password(path: &Path) -> Result<String, FlagError> {
 }
 
 fn theme(text: &str) -> Result<ThemeName, &'static str> {
-    ThemeName::of(&text.to_lowercase()).ok_or("the themes are dark, light and plain")
+    ThemeName::of(&text.to_lowercase()).ok_or(ThemeName::CHOICES)
 }
 
 /// Parses `500ms`, `1s`, `2m` or a number of seconds. The minimum is 100 ms, so a typo cannot overload the cluster.

@@ -54,12 +54,24 @@ pub fn copy_text(text: String) -> Vec<Request> {
 
 /// Writes the listing to a new file in the working directory.
 pub fn file(listing: Listing, world: &World) -> Vec<Request> {
+    write_csv(listing, "", world)
+}
+
+/// Like [`file()`], but with a byte-order mark if a key is not ASCII, without which spreadsheets garble it. Many programs
+/// take the mark for a part of the first header, so no other export has one.
+pub fn key_tree(listing: Listing, world: &World) -> Vec<Request> {
+    let is_ascii = listing.rows.iter().all(|row| row.text().is_ascii());
+    write_csv(listing, if is_ascii { "" } else { "\u{feff}" }, world)
+}
+
+fn write_csv(listing: Listing, mark: &str, world: &World) -> Vec<Request> {
     let listing = &released::listing(listing, world);
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }
-    let name = format!("quorate-{}-{}.csv", listing.title, stamp(world.now));
-    vec![Request::Do(Effect::Write { path: name.into(), content: csv(listing).into_bytes() })]
+    let path = format!("quorate-{}-{}.csv", listing.title, stamp(world.now)).into();
+    let content = (mark.to_owned() + &csv(listing)).into_bytes();
+    vec![Request::Do(Effect::Write { path, content })]
 }
 
 /// A UTC timestamp for file names.

@@ -18,7 +18,7 @@ use crate::run::{ANSWERS_MAX, message_of, perform_local};
 use crate::screens;
 use crate::style::printable_path;
 use crate::terminal::Screen;
-use crate::workers::PastWorker;
+use crate::workers::{PastWorker, render};
 
 /// How often the elapsed time is redrawn while the file opens.
 const TICK: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ pub async fn run(
 ) -> io::Result<ExitCode> {
     let mut app = App::new(world);
     let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut worker = PastWorker::new(None, answer);
+    let mut worker = PastWorker::new(None, answer.clone());
     let (width, height) = crossterm::terminal::size()?;
     let mut waiting =
         VecDeque::from([Message::Resized(width, height), Message::OpenFile(path.into())]);
@@ -53,6 +53,7 @@ pub async fn run(
                     Effect::Forget(_) if app.world.past.is_none() => return Ok(ExitCode::SUCCESS),
                     Effect::Forget(ticket) => worker.forget(ticket),
                     Effect::AskPast { ticket, query, .. } => worker.ask(ticket, query, Vec::new()),
+                    Effect::Render { ticket, job } => render(ticket, job, answer.clone()),
                     effect => waiting.extend(perform_local(effect, screen)?.map(Message::Notice)),
                 }
             }

@@ -76,7 +76,7 @@ pub enum FileError {
 
 fn theme<'de, D: serde::Deserializer<'de>>(input: D) -> Result<Option<ThemeName>, D::Error> {
     let word = String::deserialize(input)?;
-    let unknown = || serde::de::Error::custom("theme: the themes are dark, light and plain");
+    let unknown = || serde::de::Error::custom(format!("theme: {}", ThemeName::CHOICES));
     ThemeName::of(&word.to_lowercase()).map(Some).ok_or_else(unknown)
 }
 

@@ -377,10 +377,13 @@ fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
         // In `15;0` the last number is the background. 7 and 9 to 15 are light colours.
         None => match of("COLORFGBG").rsplit(';').next().and_then(|ground| ground.parse().ok()) {
             Some(7 | 9..=15) => ThemeName::Light,
-            _ => ThemeName::Dark,
+            Some(_) => ThemeName::Dark,
+            None => ThemeName::Neutral,
         },
     };
-    let has_many = of("TERM").contains("256") || !of("COLORTERM").is_empty();
+    // tmux accepts 256 colours even with TERM=screen, and converts them for its terminal.
+    let has_many =
+        of("TERM").contains("256") || !of("COLORTERM").is_empty() || !of("TMUX").is_empty();
     let colours = if has_many { Colours::Many } else { Colours::Sixteen };
     Appearance::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use quorate_cluster::findings::{Report, Severity};
 use quorate_cluster::model::ClusterSnapshot;
-use ratatui::buffer::Buffer;
+use ratatui::buffer::{Buffer, CellWidth};
 use ratatui::layout::Rect;
 use serde::Serialize;
 
@@ -34,10 +34,14 @@ pub fn text(app: &App, width: u16) -> String {
 }
 
 /// The buffer's lines without trailing spaces.
-pub(crate) fn rows(buffer: &Buffer) -> impl Iterator<Item = String> {
-    let area = buffer.area;
-    (area.top()..area.bottom()).map(move |y| {
-        let row: String = (area.left()..area.right()).map(|x| buffer[(x, y)].symbol()).collect();
+pub fn rows(buffer: &Buffer) -> impl Iterator<Item = String> {
+    buffer.content.chunks(usize::from(buffer.area.width.max(1))).map(|cells| {
+        let (mut row, mut x) = (String::new(), 0);
+        while let Some(cell) = cells.get(x) {
+            row.push_str(cell.symbol());
+            // A wide character also covers the next cell.
+            x += usize::from(cell.symbol().cell_width().max(1));
+        }
         row.trim_end().to_owned()
     })
 }

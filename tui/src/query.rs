@@ -1,6 +1,7 @@
 //! The queries that screens send to a cluster, and their replies. Workers answer them live, and a replay answers them
 //! from the recording.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -8,6 +9,7 @@ use quorate_keyspace::usage::Usage;
 use serde::{Deserialize, Serialize};
 
 use crate::past::PastReply;
+use crate::value::Rendered;
 
 /// A read request. It gets the same kind of reply from a cluster as from a recording.
 #[derive(Debug, Clone, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -87,6 +89,9 @@ pub enum Reply {
     /// The reply to a [`crate::past::PastQuery`].
     #[serde(skip)]
     Past(PastReply),
+    /// The result of a [`crate::value::RenderJob`].
+    #[serde(skip)]
+    Rendered(Arc<Rendered>),
 }
 
 /// A direct child of a prefix. Together, the entries of a reply cover the whole requested range.

@@ -25,7 +25,7 @@ use crate::overlays::Login;
 use crate::screens;
 use crate::system::{ShutdownSignal, Signals};
 use crate::terminal::{Screen, is_released, restore_terminal_without_output};
-use crate::workers::{PastWorker, QueryWorker, Runner};
+use crate::workers::{PastWorker, QueryWorker, Runner, render};
 
 /// Capacity of the reply queue. Workers block when it is full.
 pub(crate) const ANSWERS_MAX: usize = 64;
@@ -175,6 +175,7 @@ struct EffectRunner<'a> {
     queries: QueryWorker,
     past: PastWorker,
     runner: Runner,
+    answers: mpsc::Sender<Message>,
     /// The program to run next.
     external: Option<ExternalProgram>,
     /// Passed to the backup agent, which uses the same credentials.
@@ -201,7 +202,8 @@ impl<'a> EffectRunner<'a> {
         Self {
             runner: Runner::new(client.clone(), metrics_urls, answers.clone(), recorder.clone()),
             past: PastWorker::new(Some(client.config().clone()), answers.clone()),
-            queries: QueryWorker::new(client, answers, recorder.clone()),
+            queries: QueryWorker::new(client, answers.clone(), recorder.clone()),
+            answers,
             collector,
             screen,
             external: None,
@@ -279,6 +281,7 @@ impl EffectRunner<'_> {
                 self.queries.ask(ticket, question, &endpoints);
             }
             Effect::AskPast { ticket, query, endpoints } => self.past.ask(ticket, query, endpoints),
+            Effect::Render { ticket, job } => render(ticket, job, self.answers.clone()),
             Effect::Forget(ticket) => {
                 self.queries.forget(ticket);
                 self.past.forget(ticket);

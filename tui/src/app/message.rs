@@ -14,6 +14,7 @@ use crate::actions::{Draft, Intent};
 use crate::overlays::Login;
 use crate::past::{PastQuery, PastState};
 use crate::query::{Query, Reply};
+use crate::value::RenderJob;
 
 /// An input to the dashboard.
 #[derive(Debug)]
@@ -58,7 +59,10 @@ pub enum Message {
 /// A request from a screen or overlay to the dashboard.
 #[derive(Debug)]
 pub enum Request {
+    /// Open a screen on top of the current one, to which Esc returns.
     Go(Location),
+    /// Open a main screen in place of the current one.
+    SwitchTab(Location),
     Leave,
     OpenOverlay(Box<dyn Overlay>),
     Close,
@@ -121,6 +125,11 @@ pub enum Effect {
         question: Query,
         /// The endpoints to try, best first.
         endpoints: Vec<String>,
+    },
+    /// Render a large value in the background.
+    Render {
+        ticket: u64,
+        job: Box<RenderJob>,
     },
     /// Execute a confirmed plan.
     Begin {

@@ -29,6 +29,17 @@ pub fn go(app: &mut App, location: &Location) -> Vec<Request> {
     requests
 }
 
+/// Closes the screens of the previous tab first, so that they do not pile up in the breadcrumb.
+pub fn switch_tab(app: &mut App, location: &Location) -> Vec<Request> {
+    let is_open = app.stack.get(1).is_some_and(|screen| screen.location().is_same_screen(location));
+    let mut requests = Vec::new();
+    while !is_open && app.stack.len() > 1 {
+        requests.extend(leave(app));
+    }
+    requests.extend(go(app, location));
+    requests
+}
+
 pub fn leave(app: &mut App) -> Vec<Request> {
     if app.stack.len() < 2 {
         return Vec::new();

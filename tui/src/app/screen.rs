@@ -52,6 +52,11 @@ pub trait Screen: Debug + Send {
         Vec::new()
     }
 
+    /// Called on the front screen after every message, to prepare what is too slow to compute in [`Screen::draw`].
+    fn prepare(&mut self, _world: &mut World) -> Vec<Request> {
+        Vec::new()
+    }
+
     /// Handles Esc within the screen, such as leaving full screen. Returns `false` if there is nothing to go back from.
     fn go_back(&mut self, _world: &mut World) -> bool {
         false

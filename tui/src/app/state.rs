@@ -53,6 +53,7 @@ impl App {
         let breadcrumbs = self.stack.iter().map(|screen| screen.breadcrumb(&self.world));
         // The first screen is only named when it is the current screen.
         let skipped = usize::from(self.stack.len() > 1);
-        std::iter::once(self.world.name()).chain(breadcrumbs.skip(skipped)).collect()
+        let path = std::iter::once(self.world.name()).chain(breadcrumbs.skip(skipped));
+        path.map(|segment| self.world.look.symbols.displayed(&segment).into_owned()).collect()
     }
 }

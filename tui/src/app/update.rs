@@ -7,7 +7,7 @@ use crossterm::event::{KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 
 use quorate_cluster::plan::{Plan, Progress};
 
-use super::navigation::{close_overlays, go, leave, set_past};
+use super::navigation::{close_overlays, go, leave, set_past, switch_tab};
 use super::{App, Effect, Location, Message, Mode, Request};
 use crate::actions::{Intent, Undo};
 use crate::keymap::Action;
@@ -99,11 +99,20 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
         Message::Edited(Ok(draft)) => draft.end(&mut app.world),
         Message::Edited(Err(reason)) => vec![Request::ShowMessage(reason)],
     };
-    process_requests(app, requests)
+    [process_requests(app, requests), prepare(app)].into_iter().flatten().collect()
 }
 
-/// Clicks select and open rows. They are ignored while a dialog is open, so a click can never confirm a plan.
+fn prepare(app: &mut App) -> Vec<Effect> {
+    let requests = app.stack.last_mut().map(|screen| screen.prepare(&mut app.world));
+    process_requests(app, requests.unwrap_or_default())
+}
+
+/// Clicks switch tabs, and select and open rows. They are ignored while a dialog is open, so a click can never confirm
+/// a plan.
 fn click(app: &mut App, x: u16, y: u16) -> Vec<Request> {
+    if let Some(action) = screens::tab_at(app, x, y).filter(|_| app.overlays.is_empty()) {
+        return act(app, action);
+    }
     let Some(screen) = app.stack.last_mut().filter(|_| app.overlays.is_empty()) else {
         return Vec::new();
     };
@@ -214,7 +223,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Help => vec![Request::OpenOverlay(Box::new(Help::new(screen.as_ref(), world)))],
         Action::Palette => vec![Request::OpenOverlay(Box::new(Palette::new("")))],
         Action::NotChecked => vec![Request::OpenOverlay(Box::<NotCheckedDialog>::default())],
-        Action::Screen(digit) => Location::of_digit(digit).map(Request::Go).into_iter().collect(),
+        Action::Screen(digit) => Vec::from_iter(Location::of_digit(digit).map(Request::SwitchTab)),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
             Some(list) => {
@@ -284,7 +293,7 @@ fn past(app: &App, action: Action) -> Option<Vec<Request>> {
         };
     }
     Some(match (action, location) {
-        (Action::Backups, _) => vec![Request::Go(Location::Backups)],
+        (Action::Backups, _) => vec![Request::SwitchTab(Location::Backups)],
         (Action::OpenTime, _) => vec![
             Request::OpenOverlay(Box::new(Palette::new("open "))),
             Request::ShowMessage(commands::TIME_EXAMPLES.into()),
@@ -372,6 +381,7 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
     while let Some(request) = waiting.pop_front() {
         let more = match request {
             Request::Go(location) => go(app, &location),
+            Request::SwitchTab(location) => switch_tab(app, &location),
             Request::Leave => leave(app),
             Request::OpenOverlay(overlay) => {
                 app.overlays.push(overlay);

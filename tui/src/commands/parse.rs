@@ -408,7 +408,7 @@ fn unknown(name: &str) -> String {
 }
 
 fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> {
-    let name = word.and_then(ThemeName::of).ok_or("the themes are dark, light and plain")?;
+    let name = word.and_then(ThemeName::of).ok_or(ThemeName::CHOICES)?;
     world.look.change(name);
     Ok(vec![Request::Do(Effect::Redraw)])
 }

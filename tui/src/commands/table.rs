@@ -78,7 +78,7 @@ pub(super) const WORDS: &[Word] = &[
     word("act", "[forget]", "last action; dismiss old ones", "", Argument::Free),
     word("report", "[FILE]", "save an incident report", "", Argument::Free),
     word("login", "USER", "log in with a password", "", Argument::Free),
-    word("theme", "dark|light|plain", "change the colour theme", "", Argument::Theme),
+    word("theme", "NAME", "change the colour theme", "", Argument::Theme),
     word("write", "", "toggle write mode", "", Argument::Nothing),
     word("help", "[COMMAND]", "key bindings, or one command", "", Argument::Word),
     word("quit", "", "exit the dashboard", "", Argument::Nothing),

@@ -106,13 +106,13 @@ impl Overlay for RunExternal {
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
         let width = text_width(buffer.area, WIDTH);
-        let mut lines = paragraph(self.text, width, theme.text);
+        let mut lines = paragraph(self.text, width, theme.text, &world.look.symbols);
         if !self.is_typed {
-            lines.extend(paragraph(&last_backup(world), width, theme.text));
+            lines.extend(paragraph(&last_backup(world), width, theme.text, &world.look.symbols));
         }
         lines.push(Line::default());
-        lines.extend(paragraph(&self.line(), width, theme.quiet));
-        let mut footer = vec![Span::styled("[ Cancel ]   ", theme.selected)];
+        lines.extend(paragraph(&self.line(), width, theme.quiet, &world.look.symbols));
+        let mut footer = vec![Span::styled("[ Cancel ]   ", theme.button)];
         if !self.is_typed {
             footer.push(Span::styled("y", theme.key));
             footer.push(Span::styled(" confirm", theme.text));

@@ -47,9 +47,11 @@ impl Overlay for FilterField {
         let (theme, whole) = (&world.look.theme, buffer.area);
         let line =
             ratatui::layout::Rect { y: whole.bottom().saturating_sub(2), height: 1, ..whole };
+        let text =
+            self.input.visible(usize::from(whole.width).saturating_sub(4), &world.look.symbols);
         let mut spans = vec![
             Span::styled(" / ", theme.key),
-            Span::styled(self.input.text().to_owned(), theme.strong),
+            Span::styled(text, theme.strong),
             Span::styled(world.look.symbols.caret, theme.key),
         ];
         let filter = Filter::new(self.input.text());

@@ -1,12 +1,12 @@
 //! The frame of a dialog: position, border, title and scrolling.
 
-use ratatui::buffer::Buffer;
+use ratatui::buffer::{Buffer, CellWidth};
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
-use crate::style::{Appearance, Area, wrap, wrap_line};
+use crate::style::{Appearance, Area, Symbols, wrap, wrap_line};
 use crate::widgets::Scroll;
 
 /// Wider text is hard to read.
@@ -46,7 +46,7 @@ impl Dialog<'_> {
     pub fn draw(self, look: &Appearance, buffer: &mut Buffer) {
         let whole = buffer.area;
         let width = width(whole, self.width);
-        let wrapped = |line| wrap_line(line, text_width(whole, self.width));
+        let wrapped = |line| wrap_line(line, text_width(whole, self.width), &look.symbols);
         let lines: Vec<Line<'_>> = self.lines.iter().flat_map(wrapped).collect();
         let footer: Vec<Line<'_>> = self
             .footer
@@ -77,10 +77,20 @@ impl Dialog<'_> {
         let behind = Rect { y: whole.y + LINES_ABOVE, height: most, ..whole };
         buffer.set_style(behind, look.theme.behind);
         Clear.render(rect, buffer);
+        // A wide character that reaches under the left border would be drawn instead of the border.
+        for y in rect.top()..rect.bottom() {
+            let left = rect.x.checked_sub(1).and_then(|x| buffer.cell_mut((x, y)));
+            if let Some(cell) = left.filter(|cell| cell.symbol().cell_width() > 1) {
+                cell.reset();
+            }
+        }
         Block::bordered()
             .border_set(look.symbols.border)
             .border_style(look.theme.key)
-            .title(Span::styled(format!(" {} ", self.title), look.theme.title))
+            .title(Span::styled(
+                format!(" {} ", look.symbols.displayed(self.title)),
+                look.theme.title,
+            ))
             .title_bottom(Span::styled(more, look.theme.key))
             .render(rect, buffer);
         let inner = Rect {
@@ -98,6 +108,6 @@ pub fn field(label: &str, value: Span<'static>, look: &Appearance) -> Line<'stat
     Line::from(vec![Span::styled(format!("{label:<19}"), look.theme.quiet), value])
 }
 
-pub fn paragraph(text: &str, width: usize, style: Style) -> Vec<Line<'static>> {
-    wrap(text, width).into_iter().map(|line| Line::styled(line, style)).collect()
+pub fn paragraph(text: &str, width: usize, style: Style, symbols: &Symbols) -> Vec<Line<'static>> {
+    wrap(text, width, symbols).into_iter().map(|line| Line::styled(line, style)).collect()
 }

@@ -279,7 +279,7 @@ impl Overlay for KeyChangeDialog {
         let dialog = Dialog {
             title: "Preparing plan",
             lines: &[line],
-            footer: Some(Line::styled("[ Cancel ]", theme.selected)),
+            footer: Some(Line::styled("[ Cancel ]", theme.button)),
             scroll: &self.scroll,
             selected: None,
             width: 70,

@@ -8,6 +8,7 @@ use unicode_width::UnicodeWidthStr;
 use super::frame::{Dialog, text_width};
 use crate::app::{Overlay, Request, World};
 use crate::keymap::Action;
+use crate::style::highlighted;
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 76;
@@ -86,12 +87,11 @@ impl Overlay for Menu {
             .map(|(at, entry)| {
                 let is_selected = at == self.scroll.at;
                 let sign = if is_selected { symbols.selected } else { " " };
-                let style = if is_selected { theme.selected } else { theme.text };
                 let mut spans = vec![Span::styled(format!("{sign} "), theme.title)];
                 match &entry.line {
                     Ok(_) => {
                         let gap = width.saturating_sub(4 + entry.text.width() + entry.asks.width());
-                        spans.push(Span::styled(format!("  {}", entry.text), style));
+                        spans.push(Span::styled(format!("  {}", entry.text), theme.text));
                         let asks = format!("{}{}", " ".repeat(gap), entry.asks);
                         spans.push(Span::styled(asks, theme.quiet));
                     }
@@ -101,7 +101,8 @@ impl Overlay for Menu {
                         spans.push(Span::styled(text, theme.quiet));
                     }
                 }
-                Line::from(spans)
+                let line = Line::from(spans);
+                if is_selected { highlighted(line, width, &world.look) } else { line }
             })
             .collect();
         let dialog = Dialog {

@@ -30,7 +30,11 @@ fn lines(world: &World, width: usize) -> Vec<Line<'static>> {
             let sign = format!("{:<3}", if at == 0 { sign } else { "" });
             Line::from(vec![Span::styled(sign, sign_style), Span::styled(part, style)])
         };
-        wrap(text, width.saturating_sub(3)).into_iter().enumerate().map(line).collect()
+        wrap(text, width.saturating_sub(3), &world.look.symbols)
+            .into_iter()
+            .enumerate()
+            .map(line)
+            .collect()
     };
     for (rules, check) in groups {
         lines.push(Line::default());

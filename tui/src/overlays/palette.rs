@@ -134,7 +134,7 @@ impl Overlay for Palette {
         }
         area.line(&Line::from(vec![
             Span::styled(" :", theme.key),
-            Span::styled(self.input.shown(), theme.strong),
+            Span::styled(self.input.visible(area.width().saturating_sub(3), symbols), theme.strong),
             Span::styled(symbols.caret, theme.key),
         ]));
     }
@@ -145,11 +145,13 @@ fn row(completion: &Completion, is_chosen: bool, world: &World, area: &mut Area<
     let width = area.width();
     let (wide, asks) = (width >= 100, 7);
     let (name, arguments) = (18, if wide { 26 } else { 18 });
-    let style = if is_chosen { theme.selected } else { theme.text };
-    area.cell(3, name, Align::Left, &completion.shown, style);
+    area.cell(3, name, Align::Left, &completion.shown, theme.text);
     area.cell(3 + name + 1, arguments, Align::Left, &completion.arguments, theme.quiet);
     let x = 3 + name + 1 + arguments + 1;
     area.cell(x, width.saturating_sub(x + asks + 2), Align::Left, &completion.help, theme.quiet);
     area.cell(width.saturating_sub(asks + 1), asks, Align::Right, completion.asks, theme.quiet);
+    if is_chosen {
+        area.highlight(theme);
+    }
     area.skip();
 }

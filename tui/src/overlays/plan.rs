@@ -20,13 +20,16 @@ use super::frame::{Dialog, text_width};
 use crate::actions::Intent;
 use crate::app::{Effect, Mode, Overlay, Request, World};
 use crate::keymap::Action;
-use crate::style::{clip, wrap};
+use crate::style::{bytes, clip, wrap};
 use crate::widgets::{Input, Scroll};
 
 const WIDTH: u16 = 118;
 const LABEL_WIDTH: usize = 10;
 /// From this terminal height on, blank lines separate the sections.
 const SPACED_HEIGHT_MIN: u16 = 36;
+
+/// A `put` command contains its whole value. Only this many bytes of it are shown, so that drawing stays quick.
+const COMMAND_SHOWN_MAX: usize = 4096;
 
 /// Confirmation is disabled for this long after the plan changes.
 const CHANGE_PAUSE: Duration = Duration::from_secs(1);
@@ -36,6 +39,8 @@ const JUST_CHANGED: &str = "the plan just changed: review it again";
 pub struct PlanDialog {
     intent: Intent,
     plan: Plan,
+    /// Whether the plan writes a hidden value. Finding out decodes the value, so it is done once.
+    is_value_hidden: bool,
     changed: Option<Timestamp>,
     input: Input,
     scroll: Scroll,
@@ -49,8 +54,14 @@ impl PlanDialog {
     }
 
     pub fn of(intent: Intent, world: &World) -> Self {
+        let plan = intent.plan(world);
+        let is_value_hidden = plan.steps.iter().any(|step| match &step.action {
+            Step::Put { key, value, .. } => world.settings.is_value_hidden(key, value),
+            _ => false,
+        });
         Self {
-            plan: intent.plan(world),
+            plan,
+            is_value_hidden,
             intent,
             changed: None,
             input: Input::default(),
@@ -113,14 +124,38 @@ impl PlanDialog {
             && !world.name().starts_with(letter)
     }
 
+    /// A step's command, unless it contains a hidden value.
+    fn command<'a>(&self, step: &'a quorate_cluster::plan::Step) -> &'a str {
+        match step.action {
+            Step::Put { .. } if self.is_value_hidden => {
+                "# the command is not shown, because it contains a hidden value"
+            }
+            _ => &step.command,
+        }
+    }
+
+    /// The plan for the latest snapshot. Only the checks of a put can change, so its value is not quoted again.
+    fn replanned(&self, world: &World) -> Plan {
+        let Intent::Operation(Operation::Put { key, read_at, lease, .. }) = &self.intent else {
+            return self.intent.plan(world);
+        };
+        let empty = Operation::Put {
+            key: key.clone(),
+            value: Vec::new(),
+            read_at: *read_at,
+            lease: *lease,
+        };
+        let (title, steps) = (self.plan.title.clone(), self.plan.steps.clone());
+        Plan { title, steps, ..Intent::Operation(empty).plan(world) }
+    }
+
     /// The commands to copy. A blocked plan's commands are commented out, since their recipient may not have seen why.
     fn commands(&self, world: &World) -> String {
         if world.newest().round == 0 {
             // The endpoints are not known yet.
             return String::new();
         }
-        let commands: Vec<&str> =
-            self.plan.steps.iter().map(|step| shown_command(step, world)).collect();
+        let commands: Vec<&str> = self.plan.steps.iter().map(|step| self.command(step)).collect();
         let text = script(&commands);
         let Some(check) = self.plan.blocking() else { return text };
         let why = format!("BLOCKED: {}", check.found);
@@ -136,7 +171,8 @@ impl PlanDialog {
             if !label.is_empty() && !lines.is_empty() && world.size.1 >= SPACED_HEIGHT_MIN {
                 lines.push(Line::default());
             }
-            let parts = wrap(text, room.saturating_sub(first.0.width()).max(20));
+            let parts =
+                wrap(text, room.saturating_sub(first.0.width()).max(20), &world.look.symbols);
             for (at, part) in parts.into_iter().enumerate() {
                 let label = if at == 0 { label } else { "" };
                 let word = if at == 0 { first.0.to_owned() } else { " ".repeat(first.0.width()) };
@@ -164,7 +200,7 @@ impl PlanDialog {
         for (at, step) in self.plan.steps.iter().enumerate() {
             let label = if at == 0 { "STEPS" } else { "" };
             push(label, (&format!("{:<3}", at + 1), theme.text), &step.what, theme.text);
-            push("", ("   ", theme.text), shown_command(step, world), theme.quiet);
+            push("", ("   ", theme.text), &abridged(self.command(step)), theme.quiet);
         }
         push("ROLLBACK", ("", theme.text), &self.plan.undo, theme.text);
         lines
@@ -172,7 +208,7 @@ impl PlanDialog {
 
     fn last_line(&self, world: &World) -> Line<'static> {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-        let mut spans = vec![Span::styled("[ Cancel ]   ", theme.selected)];
+        let mut spans = vec![Span::styled("[ Cancel ]   ", theme.button)];
         match (self.refusal(world), self.plan.confirmation) {
             (Some(reason), _) => {
                 let style =
@@ -240,7 +276,7 @@ impl Overlay for PlanDialog {
     }
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
-        let mut plan = self.intent.plan(world);
+        let mut plan = self.replanned(world);
         let is_same = plan.steps.len() == self.plan.steps.len()
             && plan.steps.iter().zip(&self.plan.steps).all(|(a, b)| is_same(&a.action, &b.action));
         if is_same {
@@ -306,13 +342,13 @@ impl Overlay for PlanDialog {
     }
 }
 
-/// A step's command, unless it contains a hidden value.
-fn shown_command<'a>(step: &'a quorate_cluster::plan::Step, world: &World) -> &'a str {
-    match &step.action {
-        Step::Put { key, value, .. } if world.settings.is_value_hidden(key, value) => {
-            "# the command is not shown, because it contains a hidden value"
+fn abridged(command: &str) -> String {
+    let shown = &command[..command.floor_char_boundary(COMMAND_SHOWN_MAX)];
+    match command.len() - shown.len() {
+        0 => shown.to_owned(),
+        more => {
+            format!("{shown}\n({} more; copy the commands to get all of it)", bytes(more as u64))
         }
-        _ => &step.command,
     }
 }
 

@@ -151,9 +151,12 @@ impl Overlay for ProgressDialog {
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let lines = match &self.state {
             Ok(activity) => vec![activity_line(activity, self.began, world)],
-            Err(error) => {
-                paragraph(error, text_width(buffer.area, WIDTH), world.look.theme.warning)
-            }
+            Err(error) => paragraph(
+                error,
+                text_width(buffer.area, WIDTH),
+                world.look.theme.warning,
+                &world.look.symbols,
+            ),
         };
         let dialog = Dialog {
             title: &self.title,

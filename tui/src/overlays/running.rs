@@ -57,7 +57,7 @@ impl Running {
                 Span::styled(what.clone(), text),
             ]));
             if !more.trim().is_empty() {
-                let parts = wrap(more.trim(), width.saturating_sub(4));
+                let parts = wrap(more.trim(), width.saturating_sub(4), &world.look.symbols);
                 lines.extend(
                     parts.into_iter().map(|part| Line::styled(format!("    {part}"), theme.quiet)),
                 );
@@ -223,7 +223,7 @@ impl Overlay for Leave {
             Line::styled("A step that has started cannot be cancelled.", theme.quiet),
         ];
         let footer = Line::from(vec![
-            Span::styled("[ Stay ]   ", theme.selected),
+            Span::styled("[ Stay ]   ", theme.button),
             Span::styled("s", theme.key),
             Span::styled(" stop after this step, then quit", theme.text),
         ]);

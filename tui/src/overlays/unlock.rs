@@ -42,7 +42,7 @@ impl Overlay for AllowWrite {
             theme.text,
         )];
         let footer = Line::from(vec![
-            Span::styled("[ Cancel ]   ", theme.selected),
+            Span::styled("[ Cancel ]   ", theme.button),
             Span::styled(format!("type {name} to confirm: "), theme.text),
             Span::styled(self.input.text().to_owned(), theme.strong),
             Span::styled(world.look.symbols.caret, theme.key),

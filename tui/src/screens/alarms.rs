@@ -145,10 +145,10 @@ impl Screen for Alarms {
         }
         let width = area.width().saturating_sub(6);
         for finding in world.report.findings.iter().filter(|finding| finding.rule == "alarm") {
-            for line in paragraph(&finding.title, width, theme.strong)
+            for line in paragraph(&finding.title, width, theme.strong, &world.look.symbols)
                 .into_iter()
-                .chain(paragraph(&finding.evidence, width, theme.quiet))
-                .chain(paragraph(&finding.advice, width, theme.text))
+                .chain(paragraph(&finding.evidence, width, theme.quiet, &world.look.symbols))
+                .chain(paragraph(&finding.advice, width, theme.text, &world.look.symbols))
             {
                 area.spans(3, &line);
                 area.skip();

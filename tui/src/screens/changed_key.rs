@@ -1,10 +1,13 @@
 //! The diff of one key's value between the earlier state and the live cluster.
 
+use std::sync::Arc;
+
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use super::value_lines::{self, common_views};
+use super::frame::screen_area;
+use super::value_pane::{Content, ValuePane};
 use crate::app::{Effect, Hint, Location, Request, Screen, World};
 use crate::commands::restore_entries;
 use crate::keymap::Action;
@@ -12,18 +15,14 @@ use crate::overlays::Menu;
 use crate::past::{KeySelection, Origin};
 use crate::query::{Found, KeyValue, Query, Reply};
 use crate::style::{Area, bytes, clip, count, printable};
-use crate::value::View;
-use crate::widgets::{Panel, Scroll};
+use crate::widgets::Panel;
 
 #[derive(Debug, Default)]
 pub struct ChangedKey {
     key: Vec<u8>,
     /// The key in the earlier state, and in the live cluster.
     sides: [Side; 2],
-    /// How often the view has been switched.
-    view: usize,
-    is_revealed: bool,
-    scroll: Scroll,
+    pane: ValuePane,
 }
 
 #[derive(Debug, Default)]
@@ -33,12 +32,20 @@ enum Side {
     Reading(u64),
     Failed(String),
     /// `None` if the key does not exist.
-    Read(Option<KeyValue>),
+    Read(Option<Arc<KeyValue>>),
 }
 
 impl ChangedKey {
+    fn stop(&mut self) -> Vec<Request> {
+        let cancel = |side| match side {
+            Side::Reading(ticket) => Some(Request::Do(Effect::Forget(ticket))),
+            _ => None,
+        };
+        std::mem::take(&mut self.sides).into_iter().filter_map(cancel).collect()
+    }
+
     fn read(&mut self, world: &mut World) -> Vec<Request> {
-        let mut requests = self.leave();
+        let mut requests = self.stop();
         for (side, origin) in self.sides.iter_mut().zip([Origin::Past, Origin::Live]) {
             let (ticket, request) =
                 world.read(origin, Query::Value { key: self.key.clone(), revision: 0 });
@@ -46,28 +53,6 @@ impl ChangedKey {
             requests.push(request);
         }
         requests
-    }
-
-    fn values(&self) -> impl Iterator<Item = &KeyValue> {
-        self.sides.iter().filter_map(|side| match side {
-            Side::Read(value) => value.as_ref(),
-            _ => None,
-        })
-    }
-
-    fn view(&self) -> View {
-        let views = common_views(self.values().map(|it| it.value.as_slice()));
-        views[self.view % views.len()]
-    }
-
-    fn lines(&self, world: &World, width: usize) -> Vec<Line<'static>> {
-        let [Side::Read(old), Side::Read(new)] = &self.sides else { return Vec::new() };
-        let is_secret = |it: &&KeyValue| world.settings.is_value_hidden(&self.key, &it.value);
-        if let Some(secret) = self.values().find(is_secret).filter(|_| !self.is_revealed) {
-            return value_lines::hidden(secret.size, world);
-        }
-        let [old, new] = [old, new].map(|side| side.as_ref().map(|it| it.value.as_slice()));
-        value_lines::diff(&self.key, (old, new), self.view(), width, world)
     }
 }
 
@@ -109,7 +94,7 @@ impl Screen for ChangedKey {
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
         if let Location::ChangedKey(key) = location {
-            (self.key, self.view, self.scroll) = (key.clone(), 0, Scroll::default());
+            (self.key, self.pane) = (key.clone(), ValuePane::default());
         }
         self.read(world)
     }
@@ -118,11 +103,7 @@ impl Screen for ChangedKey {
         match action {
             Action::Refresh => return self.read(world),
             Action::Copy => return crate::export::copy_key(&self.key),
-            Action::Reveal => self.is_revealed = !self.is_revealed,
-            Action::View => (self.view, self.scroll) = (self.view + 1, Scroll::default()),
-            action => {
-                self.scroll.scroll_drawn_text(action);
-            }
+            action => self.pane.handle_action(action),
         }
         Vec::new()
     }
@@ -133,10 +114,13 @@ impl Screen for ChangedKey {
         reply: &Result<Reply, String>,
         _world: &mut World,
     ) -> Vec<Request> {
+        self.pane.on_reply(ticket, reply);
         for side in &mut self.sides {
             match reply {
                 _ if !matches!(side, Side::Reading(own) if *own == ticket) => {}
-                Ok(Reply::Value(Found::Value(value))) => *side = Side::Read(Some(value.clone())),
+                Ok(Reply::Value(Found::Value(value))) => {
+                    *side = Side::Read(Some(Arc::new(value.clone())))
+                }
                 Ok(Reply::Value(Found::Nothing)) => *side = Side::Read(None),
                 Ok(_) => {}
                 Err(error) => *side = Side::Failed(error.clone()),
@@ -145,14 +129,20 @@ impl Screen for ChangedKey {
         Vec::new()
     }
 
-    /// Does not keep values in memory after the screen is closed.
-    fn leave(&mut self) -> Vec<Request> {
-        self.is_revealed = false;
-        let cancel = |side| match side {
-            Side::Reading(ticket) => Some(Request::Do(Effect::Forget(ticket))),
+    fn prepare(&mut self, world: &mut World) -> Vec<Request> {
+        let content = match &self.sides {
+            [Side::Read(old), Side::Read(new)] => {
+                Some(Content::Diff { old: old.as_ref(), new: new.as_ref() })
+            }
             _ => None,
         };
-        std::mem::take(&mut self.sides).into_iter().filter_map(cancel).collect()
+        self.pane.show(content, Panel::inner(screen_area(world)).width, world)
+    }
+
+    /// Does not keep values in memory after the screen is closed.
+    fn leave(&mut self) -> Vec<Request> {
+        self.pane = ValuePane::default();
+        self.stop()
     }
 
     fn chosen_keys(&self, _world: &World) -> Result<KeySelection, String> {
@@ -174,12 +164,11 @@ impl Screen for ChangedKey {
         }
         let rect = area.rest();
         let mut panel = Panel::new(format!("DIFF  past {} live", look.symbols.advice), look);
-        panel.note = Span::styled(format!("view: {}", self.view().word()), theme.quiet).into();
-        panel.draw(look, buffer, rect);
-        let mut area = Area::new(buffer, Panel::inner(rect), &look.symbols);
-        let lines = self.lines(world, area.width());
-        for line in &lines[self.scroll.text_window(lines.len(), area.lines_left())] {
-            area.line(line);
+        if let Some(rendered) = self.pane.rendered() {
+            panel.note =
+                Span::styled(format!("view: {}", rendered.view.word()), theme.quiet).into();
         }
+        panel.draw(look, buffer, rect);
+        self.pane.draw(world, &mut Area::new(buffer, Panel::inner(rect), &look.symbols));
     }
 }

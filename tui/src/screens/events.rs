@@ -119,7 +119,9 @@ impl Screen for Events {
         let selected = self.list.row(&rows).and_then(|row| row.cells.last());
         let text = selected.map(|cell| Line::styled(&*cell.text, theme.text));
         let text = text.filter(|text| text.width() > column_width);
-        let n_lines = text.as_ref().map_or(0, |text| 1 + wrap_line(text, area.width() - 2).len());
+        let n_lines = text
+            .as_ref()
+            .map_or(0, |text| 1 + wrap_line(text, area.width() - 2, &world.look.symbols).len());
         draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, n_lines);
         if let Some(text) = text {
             area.skip();

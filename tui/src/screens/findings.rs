@@ -14,7 +14,7 @@ use super::members::{severity_style, severity_symbol};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
-use crate::style::{Area, ago, heading, measure_title, printable, wrap, wrap_line};
+use crate::style::{Area, ago, heading, highlighted, measure_title, printable, wrap, wrap_line};
 use crate::widgets::{
     Cell, Column, List, Listing, Panel, Plot, Row, Scroll, draw_table, split_left, split_top,
 };
@@ -138,7 +138,7 @@ impl Findings {
                 Span::styled(format!("{sign} "), style),
                 Span::styled(text.to_owned(), theme.quiet),
             ]);
-            wrap_line(&line, width)
+            wrap_line(&line, width, &world.look.symbols)
         };
         for (rules, cause) in world.report.not_checked_by_cause() {
             let cause =
@@ -236,7 +236,6 @@ impl Item<'_> {
     /// The item's name, with "plan" or "manual" on the right and its first command below.
     fn lines(&self, is_selected: bool, world: &World, width: usize) -> Vec<Line<'static>> {
         let (look, theme) = (&world.look, &world.look.theme);
-        let style = if is_selected { theme.selected } else { theme.text };
         let (text, how) = match self {
             Item::Remedy(remedy) if remedy.act.is_some() => (remedy.title.clone(), "plan"),
             Item::Remedy(remedy) => (remedy.title.clone(), "manual"),
@@ -244,20 +243,24 @@ impl Item<'_> {
         };
         let room = width.saturating_sub(how.len() + 4);
         let mut lines = Vec::new();
-        for (at, part) in wrap(&text, room).into_iter().enumerate() {
+        for (at, part) in wrap(&text, room, &world.look.symbols).into_iter().enumerate() {
             let is_first = at == 0;
             let sign = if is_selected && is_first { look.symbols.selected } else { " " };
             let gap = " ".repeat(room + 1 - part.width().min(room));
             let how = if is_first { how } else { "" };
-            lines.push(Line::from(vec![
+            let line = Line::from(vec![
                 Span::styled(format!("{sign} "), theme.title),
-                Span::styled(part, style),
+                Span::styled(part, theme.text),
                 Span::styled(format!("{gap}{how}"), theme.quiet),
-            ]));
+            ]);
+            lines.push(if is_selected { highlighted(line, width, look) } else { line });
         }
         if let Item::Remedy(remedy) = self {
             let quiet = |text: String| Line::styled(format!("    {text}"), theme.quiet);
-            let first = remedy.commands.first().map(|line| wrap(line, width.saturating_sub(4)));
+            let first = remedy
+                .commands
+                .first()
+                .map(|line| wrap(line, width.saturating_sub(4), &world.look.symbols));
             lines.extend(first.into_iter().flatten().map(quiet));
             if remedy.commands.len() > 1 {
                 lines.push(quiet(format!("and {} more commands", remedy.commands.len() - 1)));
@@ -279,7 +282,7 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
         let sign = Span::styled(format!("{sign} "), style);
         Line::from(vec![sign, Span::styled(part, theme.strong)])
     };
-    let parts = wrap(&finding.title, width.saturating_sub(2));
+    let parts = wrap(&finding.title, width.saturating_sub(2), &world.look.symbols);
     let mut lines: Vec<Line<'static>> = parts.into_iter().enumerate().map(title).collect();
     let times = match (finding.over_since, finding.since) {
         (Some(over), _) => Some((format!("resolved at {}", world.clock(over)), theme.good)),
@@ -288,9 +291,9 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
     };
     lines.extend(times.map(|(text, style)| Line::styled(text, style)));
     lines.push(Line::default());
-    lines.extend(paragraph(&finding.evidence, width, theme.text));
+    lines.extend(paragraph(&finding.evidence, width, theme.text, &world.look.symbols));
     lines.push(Line::default());
-    lines.extend(paragraph(&finding.advice, width, theme.text));
+    lines.extend(paragraph(&finding.advice, width, theme.text, &world.look.symbols));
     lines
 }
 

@@ -23,7 +23,7 @@ pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
 fn draw_message(text: &str, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let width = usize::from(rect.width);
-    let parts = wrap(text, width - 2).into_iter();
+    let parts = wrap(text, width - 2, &world.look.symbols).into_iter();
     let mut lines: Vec<_> =
         parts.map(|part| Line::styled(format!(" {part}"), theme.strong)).collect();
     if lines.len() > 1 {
@@ -61,7 +61,7 @@ fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
             continue;
         }
         used += width;
-        spans.push(Span::styled(key, theme.key));
+        spans.push(Span::styled(key, theme.title));
         spans.push(Span::styled(format!(" {word}   "), theme.quiet));
     }
     area.line(&Line::from(spans));

@@ -1,13 +1,13 @@
-//! Draws one frame: header, screen, overlays and footer, or a notice that the terminal is too small.
+//! Draws one frame: header, screen, tab bar, overlays and footer, or a notice that the terminal is too small.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 
 use crate::app::{App, World, verdict, votes};
 use crate::past::Origin;
-use crate::style::{Align, Area, Symbols, wrap};
+use crate::style::{Align, Area, wrap};
 
-use super::{footer, header, members, note_bar, past_banner, replay_bar};
+use super::{footer, header, members, note_bar, past_banner, replay_bar, tab_bar};
 
 /// The minimum supported terminal size.
 pub const MIN_WIDTH: u16 = 60;
@@ -22,7 +22,7 @@ pub(super) fn screen_area(world: &World) -> Rect {
     content_area(world, Rect::new(0, 0, world.size.0, world.size.1))
 }
 
-/// What remains of `whole` after the header, the footer with the blank row above it, and the bars.
+/// What remains of `whole` after the header, the footer with the tab bar above it, and the bars.
 fn content_area(world: &World, whole: Rect) -> Rect {
     let bars = world.playing.map_or(0, |_| replay_bar::LINES)
         + world.note.as_ref().map_or(0, |_| note_bar::LINES);
@@ -38,7 +38,7 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
     header::draw(app, buffer, Rect { height: 2, ..whole });
     let screen = content_area(&app.world, whole);
     if let Some(playing) = app.world.playing {
-        let y = whole.bottom() - 1 - replay_bar::LINES;
+        let y = whole.bottom() - 2 - replay_bar::LINES;
         let bar = Rect { y, height: replay_bar::LINES, ..whole };
         replay_bar::draw(playing, &app.world, buffer, bar);
     }
@@ -51,30 +51,11 @@ pub fn draw(app: &App, buffer: &mut Buffer) {
         Origin::Past => past_banner::draw_warnings(&app.world, buffer, screen),
     };
     app.screen().draw(&app.world, buffer, screen);
+    tab_bar::draw(app, buffer);
     for overlay in &app.overlays {
         overlay.draw(&app.world, buffer);
     }
     footer::draw(app, buffer, Rect { y: whole.y + 2, height: whole.height - 2, ..whole });
-    if !app.world.look.symbols.is_utf8 {
-        replace_what_is_not_ascii(buffer);
-    }
-}
-
-/// Replaces non-ASCII characters in names and values with `?`, and known symbols with an ASCII lookalike.
-fn replace_what_is_not_ascii(buffer: &mut Buffer) {
-    let (from, to) = (&Symbols::UTF8, &Symbols::ASCII);
-    let alike = [
-        (from.advice, to.path),
-        (from.cut, to.cut),
-        (from.dot, to.dot),
-        (from.unknown, to.unknown),
-    ];
-    for cell in &mut buffer.content {
-        if !cell.symbol().is_ascii() {
-            let found = alike.iter().find(|(sign, _)| *sign == cell.symbol());
-            cell.set_symbol(found.map_or("?", |(_, ascii)| ascii));
-        }
-    }
 }
 
 /// Draws the overview for `--once`, without hints or a selection.
@@ -100,7 +81,7 @@ fn too_small(world: &World, buffer: &mut Buffer) {
         false => world.name(),
     };
     for (text, style) in [(state, verdict.style), (needed, world.look.theme.text)] {
-        for line in wrap(&text, width) {
+        for line in wrap(&text, width, &world.look.symbols) {
             area.cell(0, width, Align::Left, &line, style);
             area.skip();
         }

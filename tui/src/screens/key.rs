@@ -1,6 +1,7 @@
 //! The key screen: a key's value, history and diffs. Each step back in the history is one read at the preceding
 //! revision.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
@@ -9,7 +10,8 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Line;
 
-use super::value_lines;
+use super::frame::screen_area;
+use super::value_pane::{Content, ValuePane};
 use crate::app::{Effect, Hint, Location, Request, Screen, World};
 use crate::commands::{quoted_key, restore_entries};
 use crate::keymap::Action;
@@ -17,8 +19,8 @@ use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin, PastReply};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply};
 use crate::style::{Align, Area, ago, bytes, clip, count, printable};
-use crate::value::{View, kind_of, views};
-use crate::widgets::{Cell, Listing, Panel, Row, Scroll, split_left};
+use crate::value::View;
+use crate::widgets::{Panel, Scroll, split_left};
 
 /// From this width on, the history and the value are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
@@ -33,14 +35,12 @@ pub struct KeyScreen {
     origin: Origin,
     key: Vec<u8>,
     /// Newest first.
-    versions: Vec<KeyValue>,
+    versions: Vec<Arc<KeyValue>>,
     /// Why there are no older versions, such as creation or compaction.
     end: Option<&'static str>,
     at: usize,
-    view: Option<View>,
     is_difference: bool,
-    is_revealed: bool,
-    scroll: Scroll,
+    pane: ValuePane,
     ticket: Option<u64>,
     error: Option<String>,
     /// The key does not exist, and was not found in the remaining history.
@@ -82,7 +82,7 @@ impl KeyScreen {
 
     /// Moves to the next older version, reading it if it is not loaded yet.
     fn earlier(&mut self, world: &mut World) -> Vec<Request> {
-        self.scroll = Scroll::default();
+        self.pane.scroll = Scroll::default();
         if self.at + 1 < self.versions.len() {
             self.at += 1;
             return Vec::new();
@@ -93,48 +93,6 @@ impl KeyScreen {
                 self.read(before, world)
             }
             _ => Vec::new(),
-        }
-    }
-
-    /// If any loaded version is secret, all versions are hidden, because a diff shows two of them at once.
-    fn is_hidden(&self, world: &World) -> bool {
-        !self.is_revealed
-            && self.versions.iter().any(|it| world.settings.is_value_hidden(&self.key, &it.value))
-    }
-
-    fn why_no_value(&self, world: &World) -> String {
-        let key = world.keymap.label(Action::Reveal, false);
-        match self.is_hidden(world) {
-            true => format!("the value is hidden; press {key} to reveal it first"),
-            false => "there is no value".into(),
-        }
-    }
-
-    fn view_of(&self, value: &KeyValue) -> View {
-        let fitting = views(&value.value);
-        self.view.filter(|view| fitting.contains(view)).unwrap_or(fitting[0])
-    }
-
-    fn render(&self, view: View, value: &KeyValue, world: &World) -> Vec<String> {
-        view.decrypted_lines(&self.key, &value.value, &world.settings.encryption)
-    }
-
-    /// The lines of the value, or of its diff against the previous version.
-    fn lines(&self, world: &World, width: usize) -> Vec<Line<'static>> {
-        let Some(value) = self.versions.get(self.at) else { return Vec::new() };
-        if self.is_hidden(world) {
-            return value_lines::hidden(value.size, world);
-        }
-        let view = self.view_of(value);
-        match self.versions.get(self.at + 1).filter(|_| self.is_difference) {
-            Some(old) => value_lines::diff(
-                &self.key,
-                (Some(&old.value), Some(&value.value)),
-                view,
-                width,
-                world,
-            ),
-            None => value_lines::value(&self.key, &value.value, view, width, world),
         }
     }
 
@@ -150,7 +108,7 @@ impl KeyScreen {
     fn summary(&self, world: &World) -> String {
         let Some(value) = self.versions.get(self.at) else { return String::new() };
         let dot = world.look.symbols.dot;
-        let kind = kind_of(&value.value).filter(|_| !self.is_hidden(world));
+        let kind = self.pane.visible(world).ok().and_then(|rendered| rendered.kind.as_ref());
         let kind = kind.map(|kind| format!("{}, {} {dot} ", kind.kind, kind.version));
         let kind = kind.or_else(|| Some(format!("{} {dot} ", Encrypted::of(&value.value)?)));
         let lease = value.lease_text();
@@ -171,7 +129,8 @@ impl KeyScreen {
             }
             None => format!("created at {}", count(value.create_revision.unsigned_abs())),
         };
-        let (size, view) = (bytes(value.size), self.view_of(value).word());
+        let view = self.pane.rendered().map_or(world.look.symbols.cut, |shown| shown.view.word());
+        let size = bytes(value.size);
         let kind = kind.unwrap_or_default();
         match self.deleted {
             Some(_) => format!("{since} {kind}{size} {dot} {lease} {dot} view: {view}{local}"),
@@ -188,16 +147,18 @@ impl KeyScreen {
             if is_selected {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
-            let style = if is_selected { theme.selected } else { theme.text };
             area.cell(
                 3,
                 12,
                 Align::Left,
                 &format!("version {}", count(value.version.unsigned_abs())),
-                style,
+                theme.text,
             );
-            area.cell(16, 16, Align::Right, &count(value.mod_revision.unsigned_abs()), style);
+            area.cell(16, 16, Align::Right, &count(value.mod_revision.unsigned_abs()), theme.text);
             area.cell(34, 9, Align::Right, &bytes(value.size), theme.quiet);
+            if is_selected {
+                area.highlight(theme);
+            }
             area.skip();
         }
         let text = match (self.ticket, self.end) {
@@ -209,6 +170,11 @@ impl KeyScreen {
         };
         area.cell(3, area.width().saturating_sub(4), Align::Left, &text, theme.quiet);
     }
+}
+
+/// The areas of the history and the value. On a narrow terminal, the history has no room.
+fn columns(rect: Rect) -> (Rect, Rect) {
+    split_left(rect, if rect.width >= SIDE_BY_SIDE_WIDTH { HISTORY_WIDTH } else { 0 })
 }
 
 impl Screen for KeyScreen {
@@ -260,11 +226,11 @@ impl Screen for KeyScreen {
             Action::Earlier => return self.earlier(world),
             Action::Later => {
                 self.at = self.at.saturating_sub(1);
-                self.scroll = Scroll::default();
+                self.pane.scroll = Scroll::default();
             }
             Action::NextPart | Action::PreviousPart => {
                 self.is_difference = !self.is_difference;
-                self.scroll = Scroll::default();
+                self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
                 if self.is_difference && self.at + 1 == self.versions.len() && self.end.is_none() {
                     let at = self.at;
@@ -273,16 +239,6 @@ impl Screen for KeyScreen {
                     return requests;
                 }
             }
-            Action::View => {
-                if let Some(value) = self.versions.get(self.at) {
-                    let fitting = views(&value.value);
-                    let now = self.view_of(value);
-                    let at = fitting.iter().position(|view| *view == now).unwrap_or(0);
-                    self.view = Some(fitting[(at + 1) % fitting.len()]);
-                    self.scroll = Scroll::default();
-                }
-            }
-            Action::Reveal => self.is_revealed = !self.is_revealed,
             Action::Refresh => {
                 (self.versions, self.at, self.end, self.is_gone) = (Vec::new(), 0, None, false);
                 (self.began_at, self.deleted) = (0, None);
@@ -290,19 +246,12 @@ impl Screen for KeyScreen {
             }
             Action::Copy => return crate::export::copy_key(&self.key),
             Action::CopyRow => {
-                let value = self.versions.get(self.at).filter(|_| !self.is_hidden(world));
-                return match value {
-                    Some(value) => {
-                        let lines = self.render(self.view_of(value), value, world);
-                        crate::export::copy_text(lines.join("\n"))
-                    }
-                    None => vec![Request::ShowMessage(self.why_no_value(world))],
+                return match self.pane.visible(world) {
+                    Ok(rendered) => crate::export::copy_text(rendered.text.clone()),
+                    Err(reason) => vec![Request::ShowMessage(reason)],
                 };
             }
-            action => {
-                let n_lines = self.lines(world, usize::from(world.size.0)).len();
-                self.scroll.scroll_text(action, n_lines);
-            }
+            action => self.pane.handle_action(action),
         }
         Vec::new()
     }
@@ -313,6 +262,7 @@ impl Screen for KeyScreen {
         reply: &Result<Reply, String>,
         world: &mut World,
     ) -> Vec<Request> {
+        self.pane.on_reply(ticket, reply);
         if self.ticket != Some(ticket) || matches!(reply, Ok(Reply::Past(PastReply::Busy(_)))) {
             return Vec::new();
         }
@@ -326,7 +276,7 @@ impl Screen for KeyScreen {
                 if value.version == 1 {
                     self.end = Some("start of history");
                 }
-                self.versions.push(value.clone());
+                self.versions.push(Arc::new(value.clone()));
                 if self.versions.len() >= VERSIONS_MAX {
                     self.end = Some("version limit reached");
                 }
@@ -343,7 +293,8 @@ impl Screen for KeyScreen {
                 if value.version == 1 {
                     self.end = Some("start of history");
                 }
-                (self.versions, self.deleted) = (vec![value.clone()], Some((*at, *is_last)));
+                (self.versions, self.deleted) =
+                    (vec![Arc::new(value.clone())], Some((*at, *is_last)));
             }
             Ok(Reply::Value(Found::Nothing)) => self.end = Some("start of history"),
             Ok(Reply::Value(Found::Compacted)) => self.end = Some("older versions are compacted"),
@@ -360,14 +311,23 @@ impl Screen for KeyScreen {
         Vec::new()
     }
 
+    fn prepare(&mut self, world: &mut World) -> Vec<Request> {
+        let old = self.versions.get(self.at + 1).filter(|_| self.is_difference);
+        let content = self.versions.get(self.at).map(|new| match old {
+            Some(_) => Content::Diff { old, new: Some(new) },
+            None => Content::Value(new),
+        });
+        let (_, value) = columns(screen_area(world));
+        self.pane.show(content, Panel::inner(value).width, world)
+    }
+
     fn go_back(&mut self, _world: &mut World) -> bool {
         std::mem::take(&mut self.is_difference)
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        self.is_revealed = false;
         // Do not keep values in memory after the screen is closed.
-        self.versions.clear();
+        (self.versions, self.pane) = Default::default();
         self.stop()
     }
 
@@ -402,34 +362,14 @@ impl Screen for KeyScreen {
         Some(Menu::new(printable(&self.key), entries))
     }
 
-    fn listing(&self, world: &World) -> Listing {
-        let text = world.look.theme.text;
-        if self.is_hidden(world) {
-            return Listing::default();
-        }
-        let value = self.versions.get(self.at);
-        let lines =
-            value.map_or_else(Vec::new, |value| self.render(self.view_of(value), value, world));
-        let row = |(at, line): (usize, String)| Row {
-            id: at.to_string(),
-            sign: None,
-            cells: vec![Cell::text(line, text)],
-        };
-        Listing {
-            title: "value".into(),
-            headings: vec![printable(&self.key)],
-            rows: lines.into_iter().enumerate().map(row).collect(),
-            at: None,
-        }
-    }
-
     /// Exports the raw value.
     fn export(&self, world: &World) -> Option<Vec<Request>> {
-        let value = self.versions.get(self.at).filter(|_| !self.is_hidden(world));
-        let Some(value) = value else {
-            return Some(vec![Request::ShowMessage(self.why_no_value(world))]);
+        let view = match self.pane.visible(world) {
+            Ok(rendered) => rendered.view,
+            Err(reason) => return Some(vec![Request::ShowMessage(reason)]),
         };
-        let kind = match self.view_of(value) {
+        let value = self.versions.get(self.at)?;
+        let kind = match view {
             View::Json => "json",
             View::Text => "txt",
             View::Object | View::FullObject if value.value.starts_with(b"{") => "json",
@@ -465,11 +405,8 @@ impl Screen for KeyScreen {
         } else {
             area.message(1, &Line::styled(self.summary(world), theme.quiet));
         }
-        let rest = area.rest();
-        let mut right = rest;
-        if rest.width >= SIDE_BY_SIDE_WIDTH {
-            let left;
-            (left, right) = split_left(rest, HISTORY_WIDTH);
+        let (left, right) = columns(area.rest());
+        if left.width > 0 {
             let left = Panel::new("HISTORY", &world.look).around(&world.look, buffer, left);
             self.draw_history(world, &mut Area::new(buffer, left, symbols));
         }
@@ -485,11 +422,6 @@ impl Screen for KeyScreen {
             (false, _) => format!("VALUE at revision {}", of(self.at)),
         };
         Panel::new(heading, &world.look).draw(&world.look, buffer, right);
-        let text = Panel::inner(right);
-        let lines = self.lines(world, usize::from(text.width));
-        let mut area = Area::new(buffer, text, symbols);
-        for line in &lines[self.scroll.text_window(lines.len(), area.lines_left())] {
-            area.line(line);
-        }
+        self.pane.draw(world, &mut Area::new(buffer, Panel::inner(right), symbols));
     }
 }

@@ -61,7 +61,9 @@ impl MemberScreen {
         let column = |fields: &[(&str, String)], width: usize| -> Vec<Line<'static>> {
             let wrapped = |(label, value): &(&str, String)| {
                 let (value, style) = rated_value(label, value, member, world);
-                let parts = wrap(&value, width.saturating_sub(LABEL_WIDTH)).into_iter().enumerate();
+                let parts = wrap(&value, width.saturating_sub(LABEL_WIDTH), &world.look.symbols)
+                    .into_iter()
+                    .enumerate();
                 let label = |at| if at == 0 { *label } else { "" };
                 parts
                     .map(|(at, part)| field(label(at), Span::styled(part, style), look))
@@ -90,10 +92,10 @@ impl MemberScreen {
                 Span::styled(format!("{sign} "), severity_style(finding.severity, look)),
                 Span::styled(finding.title.clone(), theme.strong),
             ]);
-            lines.extend(wrap_line(&title, width));
-            lines.extend(paragraph(&finding.evidence, width, theme.quiet));
+            lines.extend(wrap_line(&title, width, &world.look.symbols));
+            lines.extend(paragraph(&finding.evidence, width, theme.quiet, &world.look.symbols));
             let advice = format!("{} {}", look.symbols.advice, finding.advice);
-            lines.extend(paragraph(&advice, width, theme.text));
+            lines.extend(paragraph(&advice, width, theme.text, &world.look.symbols));
         }
         lines
     }

@@ -21,8 +21,10 @@ mod members;
 mod note_bar;
 mod past_banner;
 mod replay_bar;
-mod value_lines;
+mod tab_bar;
+mod value_pane;
 mod watch;
 
 pub use create::create;
 pub use frame::{MIN_HEIGHT, MIN_WIDTH, draw, draw_once, is_too_small};
+pub use tab_bar::tab_at;

@@ -51,7 +51,7 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
         if used + key.len() + word.len() + 1 > area.width() {
             break;
         }
-        spans.push(Span::styled(key, theme.key));
+        spans.push(Span::styled(key, theme.title));
         spans.push(Span::styled(format!(" {word}   "), theme.quiet));
     }
     area.line(&Line::from(spans));

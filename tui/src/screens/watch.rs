@@ -16,11 +16,12 @@ use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const CHANGES_MAX: usize = 2000;
 
+/// On a narrow terminal, the numbers give way to the key.
 const COLUMNS: [Column; 5] = [
-    Column::figures("REVISION", 13, 1),
-    Column::words("WHAT", 7, 0),
-    Column::growing("KEY", 20),
-    Column::figures("SIZE", 9, 2),
+    Column::figures("REVISION", 8, 1),
+    Column::words("WHAT", 6, 0),
+    Column::keys("KEY", 44),
+    Column::figures("SIZE", 7, 2),
     Column::figures("VERSION", 10, 3),
 ];
 
@@ -290,6 +291,9 @@ impl Screen for Watch {
             area.cell(5, 60, Align::Left, text, theme.text);
             return;
         }
-        draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, 0);
+        let mut columns = COLUMNS;
+        // No listed revision is above the next one.
+        columns[0].width = columns[0].width.max(count(self.next.unsigned_abs()).len());
+        draw_table(&columns, &rows, &self.list, true, look, &mut area, 0);
     }
 }

@@ -1,4 +1,4 @@
-//! Drawing helpers shared by the screens: aligned cells, truncation and word wrap.
+//! Drawing helpers shared by the screens: aligned cells, lines and the highlighted row.
 
 use std::path::Path;
 
@@ -6,9 +6,9 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
-use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+use unicode_width::UnicodeWidthStr;
 
-use super::{Appearance, Symbols, printable};
+use super::{Appearance, Symbols, Theme, clip, printable, wrap_line};
 
 /// Horizontal alignment within a cell.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -22,14 +22,14 @@ pub struct Area<'a> {
     buffer: &'a mut Buffer,
     rect: Rect,
     line: u16,
-    cut: &'static str,
+    symbols: &'a Symbols,
 }
 
 impl<'a> Area<'a> {
     /// Begins at the top of `rect`.
-    pub fn new(buffer: &'a mut Buffer, rect: Rect, symbols: &Symbols) -> Self {
+    pub fn new(buffer: &'a mut Buffer, rect: Rect, symbols: &'a Symbols) -> Self {
         let rect = rect.intersection(buffer.area);
-        Self { buffer, rect, line: 0, cut: symbols.cut }
+        Self { buffer, rect, line: 0, symbols }
     }
 
     pub fn width(&self) -> usize {
@@ -46,9 +46,7 @@ impl<'a> Area<'a> {
 
     /// Writes a line of spans, truncated to fit.
     pub fn line(&mut self, line: &Line<'_>) {
-        if self.lines_left() > 0 {
-            self.buffer.set_line(self.rect.x, self.rect.y + self.line, line, self.rect.width);
-        }
+        self.spans(0, line);
         self.skip();
     }
 
@@ -58,10 +56,10 @@ impl<'a> Area<'a> {
             return;
         }
         let width = width.min(self.width() - x);
-        let text = clip(text, width, self.cut);
+        let text = clip(&self.symbols.displayed(text), width, self.symbols.cut);
         let indent = match align {
             Align::Left => 0,
-            Align::Right => width - text.width(),
+            Align::Right => width.saturating_sub(text.width()),
         };
         let left = self.rect.x + u16::try_from(x + indent).unwrap_or(u16::MAX);
         // Reset the previous style, so that a marker on a dim rule is not dim.
@@ -74,13 +72,14 @@ impl<'a> Area<'a> {
         if self.lines_left() > 0 && x < self.width() {
             let left = self.rect.x + u16::try_from(x).unwrap_or(u16::MAX);
             let width = self.rect.width - (left - self.rect.x);
-            self.buffer.set_line(left, self.rect.y + self.line, line, width);
+            let line = self.symbols.displayed_line(line);
+            self.buffer.set_line(left, self.rect.y + self.line, &line, width);
         }
     }
 
     /// Writes a message from column `x`, on as many lines as it needs, and advances past them.
     pub fn message(&mut self, x: usize, line: &Line<'_>) {
-        for part in wrap_line(line, self.width().saturating_sub(x + 1)) {
+        for part in wrap_line(line, self.width().saturating_sub(x + 1), self.symbols) {
             self.spans(x, &part);
             self.skip();
         }
@@ -97,81 +96,25 @@ impl<'a> Area<'a> {
         Rect { y: self.rect.y + used, height: self.rect.height - used, ..self.rect }
     }
 
-    /// Applies a style to the current line.
-    pub fn paint(&mut self, style: Style) {
+    /// Marks what has been drawn on the current line as the selected row. The first and last columns are margins.
+    pub fn highlight(&mut self, theme: &Theme) {
         if self.lines_left() > 0 {
-            let line = Rect { y: self.rect.y + self.line, height: 1, ..self.rect };
-            self.buffer.set_style(line, style);
-        }
-    }
-}
-
-/// Truncates text to `width` columns, ending it with `cut`.
-pub fn clip(text: &str, width: usize, cut: &str) -> String {
-    if text.width() <= width {
-        return text.to_owned();
-    }
-    let room = width.saturating_sub(cut.width());
-    let mut used = 0;
-    let kept: String = text
-        .chars()
-        .take_while(|letter| {
-            used += letter.width().unwrap_or(0);
-            used <= room
-        })
-        .collect();
-    if width >= cut.width() { kept + cut } else { kept }
-}
-
-/// Wraps text to `width` columns, between words where possible. Leading spaces are kept, for indented JSON.
-pub fn wrap(text: &str, width: usize) -> Vec<String> {
-    let width = width.max(1);
-    let mut lines = Vec::new();
-    for paragraph in text.split('\n') {
-        let words = paragraph.trim_start_matches(' ');
-        let indent = (paragraph.len() - words.len()).min(width - 1);
-        let mut line = " ".repeat(indent);
-        let mut is_empty = true;
-        for word in words.split(' ') {
-            if line.width() + usize::from(!is_empty) + word.width() > width && !is_empty {
-                lines.push(std::mem::take(&mut line));
-            } else if !is_empty {
-                line.push(' ');
-            }
-            is_empty = false;
-            for letter in word.chars() {
-                if line.width() + letter.width().unwrap_or(0) > width {
-                    lines.push(std::mem::take(&mut line));
-                }
-                line.push(letter);
+            for x in self.rect.left() + 1..self.rect.right().saturating_sub(1) {
+                let cell = &mut self.buffer[(x, self.rect.y + self.line)];
+                cell.set_style(theme.highlighted(cell.style()));
             }
         }
-        lines.push(line);
     }
-    lines
 }
 
-/// Like [`wrap`], for a line with several styles.
-pub fn wrap_line<'a>(line: &Line<'a>, width: usize) -> Vec<Line<'a>> {
-    if line.width() <= width {
-        return vec![line.clone()];
+/// Like [`Area::highlight`], for a line that is drawn later. It is padded to `width`.
+pub fn highlighted<'a>(mut line: Line<'a>, width: usize, look: &Appearance) -> Line<'a> {
+    let padding = width.saturating_sub(look.symbols.displayed_line(&line).width());
+    line.push_span(" ".repeat(padding));
+    for span in &mut line.spans {
+        span.style = look.theme.highlighted(span.style);
     }
-    let mut styled = line
-        .spans
-        .iter()
-        .flat_map(|span| span.content.chars().map(|letter| (letter, line.style.patch(span.style))));
-    // Wrapping only removes white space, so each character is found further along the original.
-    let restyled = |part: String| {
-        let letters: Vec<(char, Style)> = part
-            .chars()
-            .filter_map(|letter| styled.find(|(original, _)| *original == letter))
-            .collect();
-        let span = |run: &[(char, Style)]| {
-            Span::styled(run.iter().map(|(letter, _)| letter).collect::<String>(), run[0].1)
-        };
-        letters.chunk_by(|left, right| left.1 == right.1).map(span).collect()
-    };
-    wrap(&line.to_string(), width).into_iter().map(restyled).collect()
+    line
 }
 
 /// Joins items with dots. Those that do not fit in `width` are dropped whole.
@@ -183,6 +126,7 @@ pub fn joined(
     let dot = Span::styled(format!(" {} ", look.symbols.dot), look.theme.quiet);
     let mut line = Line::default();
     for item in items.into_iter().filter(|item| item.width() > 0) {
+        let item = Span::styled(look.symbols.displayed(&item.content).into_owned(), item.style);
         let separator = (!line.spans.is_empty()).then(|| dot.clone());
         if line.width() + separator.as_ref().map_or(0, Span::width) + item.width() <= width {
             line.extend(separator.into_iter().chain([item]));
@@ -200,35 +144,4 @@ pub fn progress_bar(part: f64, cells: usize, symbols: &Symbols) -> String {
 /// A path that is safe to draw. Backslashes stay single, because they separate directories on Windows.
 pub fn printable_path(path: &Path) -> String {
     printable(path.as_os_str().as_encoded_bytes()).replace(r"\\", r"\")
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Truncation counts columns rather than bytes, and is marked.
-    #[test]
-    fn clip_marks_the_cut() {
-        assert_eq!(clip("etcd", 4, "…"), "etcd");
-        assert_eq!(clip("etcd-0", 4, "…"), "etc…");
-        assert_eq!(clip("日本語", 5, "…"), "日本…");
-        assert_eq!(clip("etcd", 0, "…"), "");
-    }
-
-    #[test]
-    fn wrapped_spans_keep_their_styles() {
-        let (bold, dim) = (Style::new().bold(), Style::new().dim());
-        let line = Line::from(vec![Span::styled("one two", bold), Span::styled(" a three", dim)]);
-        let second = Line::from(vec![Span::styled("two", bold), Span::styled(" a", dim)]);
-        let whole = |text, style| Line::from(Span::styled(text, style));
-        assert_eq!(wrap_line(&line, 6), [whole("one", bold), second, whole("three", dim)]);
-    }
-
-    /// Words stay whole if they fit, long ones are broken, and nothing is lost.
-    #[test]
-    fn wrap_breaks_between_words() {
-        assert_eq!(wrap("one two three", 8), ["one two", "three"]);
-        assert_eq!(wrap("abcdefgh ij", 3), ["abc", "def", "gh", "ij"]);
-        assert_eq!(wrap("a\n\n  b c", 9), ["a", "", "  b c"]);
-    }
 }

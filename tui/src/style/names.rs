@@ -2,7 +2,7 @@
 
 use unicode_width::UnicodeWidthStr;
 
-use super::Symbols;
+use super::{Symbols, clip_middle};
 
 /// The number of ID digits appended to names that are identical after shortening.
 const ID_DIGITS: usize = 4;
@@ -14,30 +14,31 @@ pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> 
         let has_twin = |(at, name): (usize, &String)| shown[..at].contains(name);
         shown.iter().all(|name| name.width() <= width) && !shown.iter().enumerate().any(has_twin)
     };
-    let whole: Vec<String> = names.iter().map(|(name, _)| name.clone()).collect();
+    let whole: Vec<String> =
+        names.iter().map(|(name, _)| symbols.displayed(name).into_owned()).collect();
     if fits(&whole) {
         return whole;
     }
     let letters: Vec<Vec<char>> = whole.iter().map(|name| name.chars().collect()).collect();
-    let shared: Vec<String> = without_shared(&letters, width, symbols.cut);
-    if fits(&shared) {
+    // A wide character takes two columns, so fewer than `width` characters may fit.
+    let mut shared = (1..=width).rev().map(|n| without_shared(&letters, n, symbols.cut));
+    if let Some(shared) = shared.find(|shown| shown.len() == whole.len() && fits(shown)) {
         return shared;
     }
-    let cut: Vec<String> =
-        letters.iter().map(|name| middle_cut(name, width, symbols.cut)).collect();
+    let cut: Vec<String> = whole.iter().map(|name| clip_middle(name, width, symbols.cut)).collect();
     if fits(&cut) {
         return cut;
     }
     let room = width.saturating_sub(ID_DIGITS + 1);
-    let with_id = |(name, (_, id)): (&Vec<char>, &(String, String))| {
+    let with_id = |(name, (_, id)): (&String, &(String, String))| {
         let digits: String = id.chars().take(ID_DIGITS).collect();
-        format!("{} {digits}", middle_cut(name, room, symbols.cut))
+        format!("{} {digits}", clip_middle(name, room, symbols.cut))
     };
-    letters.iter().zip(names).map(with_id).collect()
+    whole.iter().zip(names).map(with_id).collect()
 }
 
 /// The names without most of their common prefix and suffix.
-fn without_shared(names: &[Vec<char>], width: usize, cut: &str) -> Vec<String> {
+fn without_shared(names: &[Vec<char>], n_letters: usize, cut: &str) -> Vec<String> {
     let Some(first) = names.first().filter(|_| names.len() > 1) else { return Vec::new() };
     let same = |from_end: bool, limit: usize| {
         let at = |name: &Vec<char>, n: usize| {
@@ -54,7 +55,7 @@ fn without_shared(names: &[Vec<char>], width: usize, cut: &str) -> Vec<String> {
     let after = same(true, shortest - before);
     // Keep as much of the shared text as fits, nearest to the part that differs.
     let longest = names.iter().map(Vec::len).max().unwrap_or(0) - before - after;
-    let spare = width.saturating_sub(longest + 2);
+    let spare = n_letters.saturating_sub(longest + 2);
     let kept_before = before.min(spare.div_ceil(2));
     let before = before - kept_before;
     let after = after - after.min(spare - kept_before);
@@ -64,16 +65,6 @@ fn without_shared(names: &[Vec<char>], width: usize, cut: &str) -> Vec<String> {
         format!("{}{own}{}", mark(before), mark(after))
     };
     names.iter().map(shown).collect()
-}
-
-fn middle_cut(name: &[char], width: usize, cut: &str) -> String {
-    if name.len() <= width {
-        return name.iter().collect();
-    }
-    let room = width.saturating_sub(1);
-    let (head, tail) = (room.div_ceil(2), room / 2);
-    let text = |letters: &[char]| letters.iter().collect::<String>();
-    format!("{}{cut}{}", text(&name[..head]), text(&name[name.len() - tail..]))
 }
 
 #[cfg(test)]
@@ -100,5 +91,14 @@ mod tests {
         let shown = cut(&twins, 12);
         assert_ne!(shown[0], shown[1]);
         assert!(shown.iter().all(|name| name.chars().count() <= 12), "{shown:?}");
+    }
+
+    #[test]
+    fn wide_names_fit_their_column() {
+        assert_eq!(
+            cut(&["北京生产集群节点一", "北京生产集群节点二"], 10),
+            ["…群节点一", "…群节点二"]
+        );
+        assert_eq!(cut(&["北京生产集群节点一"], 10), ["北京…点一"]);
     }
 }

@@ -1,6 +1,9 @@
 //! Symbols, for terminals with UTF-8 and for those without.
 
+use std::borrow::Cow;
+
 use ratatui::symbols::border;
+use ratatui::text::Line;
 use ratatui::widgets::BorderType;
 
 /// The symbols for one kind of terminal. Most are one column wide.
@@ -130,4 +133,36 @@ impl Symbols {
         arrows: "up/down",
         border: ASCII_BORDER,
     };
+
+    /// The text as this terminal shows it. Without UTF-8, punctuation gets a lookalike, and other characters are
+    /// escaped as in a shell's `$'\u5317'`, so that different names stay different.
+    pub fn displayed<'a>(&self, text: &'a str) -> Cow<'a, str> {
+        if self.is_utf8 || text.is_ascii() {
+            return text.into();
+        }
+        let mut shown = String::with_capacity(text.len());
+        for letter in text.chars() {
+            match letter {
+                _ if letter.is_ascii() => shown.push(letter),
+                '→' => shown.push_str(self.path),
+                '…' => shown.push_str(self.cut),
+                '·' => shown.push_str(self.dot),
+                '–' => shown.push_str(self.unknown),
+                ..='\u{ffff}' => shown.push_str(&format!("\\u{:04x}", u32::from(letter))),
+                _ => shown.push_str(&format!("\\U{:08x}", u32::from(letter))),
+            }
+        }
+        shown.into()
+    }
+
+    pub fn displayed_line<'a, 'b>(&self, line: &'a Line<'b>) -> Cow<'a, Line<'b>> {
+        if self.is_utf8 {
+            return Cow::Borrowed(line);
+        }
+        let mut line = line.clone();
+        for span in &mut line.spans {
+            span.content = self.displayed(&span.content).into_owned().into();
+        }
+        Cow::Owned(line)
+    }
 }

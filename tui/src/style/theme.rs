@@ -5,6 +5,8 @@ use ratatui::style::{Color, Modifier, Style};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum ThemeName {
+    /// For an unknown background, as in tmux or over ssh.
+    Neutral,
     /// For a dark background.
     Dark,
     /// For a light background.
@@ -14,11 +16,15 @@ pub enum ThemeName {
 }
 
 impl ThemeName {
-    pub const ALL: [Self; 3] = [Self::Dark, Self::Light, Self::Plain];
+    pub const ALL: [Self; 4] = [Self::Neutral, Self::Dark, Self::Light, Self::Plain];
+
+    /// The error for an unknown name.
+    pub const CHOICES: &str = "the themes are neutral, dark, light and plain";
 
     /// The name used by `:theme`.
     pub fn word(self) -> &'static str {
         match self {
+            Self::Neutral => "neutral",
             Self::Dark => "dark",
             Self::Light => "light",
             Self::Plain => "plain",
@@ -54,7 +60,8 @@ pub struct Theme {
     pub critical: Style,
     /// Informational or uncertain.
     pub info: Style,
-    pub selected: Style,
+    /// The button that Enter presses.
+    pub button: Style,
     pub key: Style,
     /// Reversed text, for the badges `WRITE` and `REPLAY` and for the cluster status.
     pub badge: Style,
@@ -62,6 +69,11 @@ pub struct Theme {
     pub added: Style,
     /// Removed lines of a diff.
     pub removed: Style,
+    /// A field name in JSON or YAML.
+    pub field: Style,
+    pub string: Style,
+    /// A number, a boolean or null.
+    pub literal: Style,
     /// The screen behind a dialog.
     pub behind: Style,
     /// The lines of a chart, by the member's position in the list.
@@ -89,15 +101,26 @@ const DARK_SIXTEEN: Shades =
     [Color::Cyan, Color::Green, Color::Yellow, Color::LightRed, Color::LightBlue];
 const LIGHT_SIXTEEN: Shades = [Color::Blue, Color::Green, Color::Magenta, Color::Red, Color::Blue];
 
+// Mid-tones, with a contrast ratio of at least 3.5 against both.
+const NEUTRAL: Shades = shades([31, 28, 166, 197, 68]);
+// The terminal's cyan and yellow vanish on white, and its blue on black.
+const NEUTRAL_SIXTEEN: Shades =
+    [Color::Reset, Color::Green, Color::Magenta, Color::Red, Color::Reset];
+
 // The first colours of each list are the easiest to tell apart, and none is that of a warning.
 const DARK_SERIES: [u8; 9] = [75, 213, 79, 216, 141, 150, 117, 218, 187];
 const LIGHT_SERIES: [u8; 9] = [26, 127, 29, 94, 91, 64, 24, 161, 60];
+const NEUTRAL_SERIES: [u8; 9] = [32, 164, 29, 130, 99, 64, 30, 132, 101];
 const SIXTEEN_SERIES: [Color; 4] = [Color::Blue, Color::Magenta, Color::Cyan, Color::Green];
 
 impl Theme {
     pub fn new(name: ThemeName, colours: Colours) -> Self {
         let sixteen = std::array::from_fn(|at| SIXTEEN_SERIES[at % SIXTEEN_SERIES.len()]);
         match (name, colours) {
+            (ThemeName::Neutral, Colours::Many) => {
+                Self::coloured(NEUTRAL, NEUTRAL_SERIES.map(Color::Indexed))
+            }
+            (ThemeName::Neutral, Colours::Sixteen) => Self::coloured(NEUTRAL_SIXTEEN, sixteen),
             (ThemeName::Dark, Colours::Many) => {
                 Self::coloured(DARK, DARK_SERIES.map(Color::Indexed))
             }
@@ -116,6 +139,16 @@ impl Theme {
         if is_selected { style.remove_modifier(Modifier::DIM) } else { style }
     }
 
+    /// What a style becomes in the selected row: reversed, which suits any background. A problem keeps its colour.
+    pub fn highlighted(&self, style: Style) -> Style {
+        let is_problem = [self.warning.fg, self.critical.fg].contains(&style.fg);
+        let fg = if is_problem { style.fg } else { self.key.fg };
+        Style {
+            fg,
+            ..Style::new().remove_modifier(Modifier::all()).add_modifier(Modifier::REVERSED)
+        }
+    }
+
     fn coloured([title, good, warning, critical, info]: Shades, series: [Color; 9]) -> Self {
         let base = Style::new();
         Self {
@@ -127,6 +160,9 @@ impl Theme {
             key: base.fg(title),
             added: base.fg(good),
             removed: base.fg(critical),
+            field: base.fg(info),
+            string: base.fg(good),
+            literal: base.fg(series[1]),
             series: series.map(|colour| base.fg(colour)),
             ..Self::plain()
         }
@@ -148,11 +184,14 @@ impl Theme {
             warning: bold,
             critical: bold.add_modifier(Modifier::UNDERLINED),
             info: base,
-            selected: bold,
+            button: bold,
             key: bold,
             badge: bold.add_modifier(Modifier::REVERSED),
             added: bold,
             removed: dim,
+            field: bold,
+            string: base,
+            literal: base,
             behind: dim.remove_modifier(Modifier::BOLD | Modifier::REVERSED),
             series: [dim; 9],
         }

@@ -1,9 +1,14 @@
 //! Renders a stored value as text, indented JSON, a Kubernetes object or hex, and diffs two values.
 
+mod document;
 mod hex;
 mod json;
+mod render;
+mod syntax;
 mod view;
 
-pub use quorate_keyspace::diff::{Change, difference};
-pub use quorate_kubernetes::{Kind, is_secret, kind_of};
+pub use document::Document;
+pub use quorate_kubernetes::is_secret;
+pub use render::{RenderJob, Rendered};
+pub use syntax::Token;
 pub use view::{View, views};

@@ -2,6 +2,8 @@
 
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 
+use crate::style::{Symbols, clip_start};
+
 /// The maximum length: enough for a long etcd key, but not for an accidental paste.
 const TEXT_MAX: usize = 4096;
 
@@ -74,8 +76,13 @@ impl Input {
         quote.is_some()
     }
 
+    /// The end of the text, where the caret is, in at most `width` columns.
+    pub fn visible(&self, width: usize, symbols: &Symbols) -> String {
+        clip_start(&symbols.displayed(&self.shown()), width, symbols.cut)
+    }
+
     /// The text for display, with control characters in caret notation such as `^J`.
-    pub fn shown(&self) -> String {
+    fn shown(&self) -> String {
         let mut shown = String::with_capacity(self.text.len());
         for letter in self.text.chars() {
             match u8::try_from(letter) {

@@ -62,12 +62,14 @@ impl Panel {
         block.render(rect, buffer);
         let room = Self::text_width(rect.width);
         let mut top = Area::new(buffer, rect, &look.symbols);
-        label(&self.title, 2, room, &mut top);
-        if self.title.width() + self.note.width() + 3 <= room {
-            label(&self.note, room + 2 - self.note.width(), room, &mut top);
+        let [title, note, footer] =
+            [&self.title, &self.note, &self.footer].map(|line| look.symbols.displayed_line(line));
+        label(&title, 2, room, &mut top);
+        if title.width() + note.width() + 3 <= room {
+            label(&note, room + 2 - note.width(), room, &mut top);
         }
         let last_row = Rect { y: rect.bottom() - 1, height: 1, ..rect };
-        label(&self.footer, 2, room, &mut Area::new(buffer, last_row, &look.symbols));
+        label(&footer, 2, room, &mut Area::new(buffer, last_row, &look.symbols));
     }
 }
 

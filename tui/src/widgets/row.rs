@@ -52,22 +52,36 @@ pub struct Column {
     pub is_growing: bool,
     /// On narrow terminals, columns with a higher rank are dropped first.
     pub rank: u8,
+    /// Whether long text keeps its end too. Keys often differ only there.
+    pub is_cut_in_middle: bool,
 }
 
 impl Column {
     /// A left-aligned text column.
     pub const fn words(heading: &'static str, width: usize, rank: u8) -> Self {
-        Self { heading, width, align: Align::Left, is_growing: false, rank }
+        Self {
+            heading,
+            width,
+            align: Align::Left,
+            is_growing: false,
+            rank,
+            is_cut_in_middle: false,
+        }
     }
 
     /// A right-aligned numeric column.
     pub const fn figures(heading: &'static str, width: usize, rank: u8) -> Self {
-        Self { heading, width, align: Align::Right, is_growing: false, rank }
+        Self { align: Align::Right, ..Self::words(heading, width, rank) }
     }
 
     /// A text column that expands into the remaining space.
     pub const fn growing(heading: &'static str, width: usize) -> Self {
-        Self { heading, width, align: Align::Left, is_growing: true, rank: 0 }
+        Self { is_growing: true, ..Self::words(heading, width, 0) }
+    }
+
+    /// A growing column of whole keys.
+    pub const fn keys(heading: &'static str, width: usize) -> Self {
+        Self { is_cut_in_middle: true, ..Self::growing(heading, width) }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use super::{Column, Drawn, List, Row};
-use crate::style::{Align, Appearance, Area};
+use crate::style::{Align, Appearance, Area, clip_middle};
 
 /// The width before the first column: a margin, the selection marker and the row's symbol.
 const LEFT: usize = 5;
@@ -84,9 +84,17 @@ pub fn draw_table(
         }
         for &(column, x, width) in &placed {
             let Some(cell) = row.cells.get(column) else { continue };
-            let style =
-                if is_selected { cell.style.patch(look.theme.selected) } else { cell.style };
-            area.cell(x, width, columns[column].align, &cell.text, style);
+            let column = columns[column];
+            if column.is_cut_in_middle {
+                let text =
+                    clip_middle(&look.symbols.displayed(&cell.text), width, look.symbols.cut);
+                area.cell(x, width, column.align, &text, cell.style);
+            } else {
+                area.cell(x, width, column.align, &cell.text, cell.style);
+            }
+        }
+        if is_selected {
+            area.highlight(&look.theme);
         }
         area.skip();
     }

@@ -6,6 +6,7 @@ mod leases_and_auth;
 mod past;
 mod prefix;
 mod query_worker;
+mod render;
 mod runner;
 mod source;
 mod space;
@@ -18,6 +19,7 @@ pub use past::PastWorker;
 pub use prefix::branch_of;
 pub use query_worker::QueryWorker;
 pub use quorate_cluster::audit::{BackupSource, agent_for};
+pub use render::render;
 pub use runner::Runner;
 
 use source::Source;

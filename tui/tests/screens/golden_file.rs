@@ -12,12 +12,15 @@ use ratatui::buffer::{Buffer, Cell};
 use ratatui::layout::Rect;
 use ratatui::style::{Color, Modifier, Style};
 use sha2::{Digest, Sha256};
+use unicode_width::UnicodeWidthStr;
 
 use super::picture::svg;
 
+pub use quorate_tui::once::rows;
+
 /// The first line of every file.
-const LEGEND: &str = "After ┃, the column at which each style starts: . text, q quiet, T title, S strong or selected, g good, w warning, \
-    C critical, i info, k key, B badge, s chart line, + added, - removed, b behind a dialog";
+const LEGEND: &str = "After ┃, the column at which each style starts: . text, q quiet, T title, S strong, g good, w warning, \
+    C critical, H selected row, i info, k key, B badge, s chart line, + added, - removed, b behind a dialog";
 
 /// Draws the whole screen into an in-memory terminal.
 pub fn draw(app: &App, width: u16, height: u16) -> Buffer {
@@ -34,14 +37,6 @@ pub fn draw_alone(width: u16, height: u16, draw: impl FnOnce(&mut Buffer)) -> Bu
     let mut buffer = Buffer::empty(Rect::new(0, 0, width, height));
     draw(&mut buffer);
     buffer
-}
-
-/// The text, line by line, without trailing spaces.
-pub fn rows(buffer: &Buffer) -> impl Iterator<Item = String> {
-    lines(buffer).map(|row| {
-        let row: String = row.iter().map(|cell| cell.symbol()).collect();
-        row.trim_end().to_owned()
-    })
 }
 
 fn lines(buffer: &Buffer) -> impl Iterator<Item = Vec<&Cell>> {
@@ -63,9 +58,11 @@ fn meanings(theme: &Theme) -> Vec<(char, Style)> {
         ('i', theme.info),
         ('k', theme.key),
         ('B', theme.badge),
-        ('S', theme.selected),
         ('+', theme.added),
         ('-', theme.removed),
+        ('i', theme.field),
+        ('g', theme.string),
+        ('s', theme.literal),
     ];
     let badges = named.map(|(_, style)| ('B', style.patch(theme.badge)));
     let series = (0..9).flat_map(|index| [false, true].map(|it| ('s', theme.series(index, it))));
@@ -81,15 +78,18 @@ fn drawn(cell: &Cell) -> Drawn {
 
 /// How each style is rendered, with its letter: on its own, in a selected row, and behind a dialog (`b`).
 fn renderings(theme: &Theme) -> Vec<(char, Drawn)> {
-    let over = [(None, Style::new()), (None, theme.selected), (Some('b'), theme.behind)];
-    let renderings = over.into_iter().flat_map(|(letter, above)| {
-        meanings(theme).into_iter().map(move |(own, style)| {
-            let mut cell = Cell::default();
-            cell.set_style(style).set_style(above);
-            (letter.unwrap_or(own), drawn(&cell))
-        })
-    });
-    renderings.collect()
+    let rendering = |styles: &[Style]| {
+        let mut cell = Cell::default();
+        for style in styles {
+            cell.set_style(*style);
+        }
+        drawn(&cell)
+    };
+    let own = meanings(theme).into_iter();
+    let selected = own.clone().map(|(_, style)| ('H', theme.highlighted(style)));
+    let front: Vec<_> = own.chain(selected).collect();
+    let behind = front.iter().map(|(_, style)| ('b', rendering(&[*style, theme.behind])));
+    front.iter().map(|(letter, style)| (*letter, rendering(&[*style]))).chain(behind).collect()
 }
 
 /// Where each style starts in a line. `3T 15q` means title from column 3 and quiet from column 15.
@@ -133,13 +133,14 @@ impl GoldenFile {
         let size = format!("=== {}x{}", buffer.area.width, buffer.area.height);
         self.buffers.push(buffer.clone());
         let renderings = renderings(theme);
-        let line = |row: Vec<&Cell>| match styles(&row, &renderings) {
+        let line = |(cells, text): (Vec<&Cell>, String)| match styles(&cells, &renderings) {
             styles if styles.is_empty() => "\n".to_owned(),
             styles => {
-                row.iter().map(|cell| cell.symbol()).collect::<String>() + "┃" + &styles + "\n"
+                let padding = " ".repeat(cells.len().saturating_sub(text.width()));
+                format!("{text}{padding}┃{styles}\n")
             }
         };
-        let screenshot: String = lines(buffer).map(line).collect();
+        let screenshot: String = lines(buffer).zip(rows(buffer)).map(line).collect();
         let screenshot = screenshot.trim_end();
         self.whole += &format!("{size}\n{screenshot}\n");
         self.kept += &if buffer.area.width <= WIDTH_KEPT {
@@ -190,8 +191,8 @@ fn hex(bytes: &[u8]) -> String {
     bytes.iter().take(8).map(|byte| format!("{byte:02x}")).collect()
 }
 
-/// Checks the other appearances and returns at most one error for each. The light and plain themes must show the same
-/// text, with each cell in the equivalent style. ASCII mode must be pure ASCII, and only user data may become `?`.
+/// Checks the other appearances and returns at most one error for each. The other themes must show the same
+/// text, with each cell in the equivalent style. ASCII mode must be pure ASCII, and only user data may be escaped.
 pub fn check_other_appearances(
     name: &str,
     draw: &mut dyn FnMut(&Appearance) -> Buffer,
@@ -201,7 +202,7 @@ pub fn check_other_appearances(
     let (dark_appearance, ascii_appearance) =
         (appearance(ThemeName::Dark, true), appearance(ThemeName::Dark, false));
     let dark = draw(&dark_appearance);
-    for theme in [ThemeName::Light, ThemeName::Plain] {
+    for theme in [ThemeName::Neutral, ThemeName::Light, ThemeName::Plain] {
         let look = appearance(theme, true);
         let other = draw(&look);
         let pairs: Vec<(Drawn, Drawn)> = renderings(&dark_appearance.theme)
@@ -222,11 +223,10 @@ pub fn check_other_appearances(
     let ascii = draw(&ascii_appearance);
     let letters = |buffer: &Buffer| -> String { rows(buffer).collect() };
     let (dark, ascii) = (letters(&dark), letters(&ascii));
-    let asks = |text: &str| text.chars().filter(|letter| *letter == '?').count();
     let of_users =
         dark.chars().filter(|letter| letter.is_alphabetic() && !letter.is_ascii()).count();
     let is_ascii = ascii.chars().all(|letter| (' '..='~').contains(&letter));
-    if !is_ascii || asks(&ascii) > asks(&dark) + of_users {
+    if !is_ascii || ascii.matches("\\u").count() > of_users {
         faults.push(format!("{name}: a symbol has no ASCII form:\n{ascii}"));
     }
     faults

@@ -6,6 +6,7 @@
 
 mod golden_file;
 mod keys;
+mod legibility;
 mod load;
 mod many_keys;
 mod messages;
@@ -16,6 +17,9 @@ mod readme_picture;
 mod released;
 mod scenes;
 mod session;
+mod tabs;
+mod values;
+mod wide_characters;
 
 use std::collections::BTreeMap;
 

@@ -55,7 +55,7 @@ fn the_worst_finding_and_its_fix_fit_on_a_small_terminal() {
     }
 }
 
-/// With any number of members, a large terminal shows all of them, and leaves only the row above the footer empty.
+/// With any number of members, a large terminal shows all of them, and leaves no row empty.
 #[test]
 fn a_large_terminal_is_filled() {
     for n_members in 1..=9 {

@@ -2,7 +2,7 @@
 //!
 //! Lines, bars and braille are drawn as shapes, because fonts leave gaps between such characters or lack them.
 
-use ratatui::buffer::{Buffer, Cell};
+use ratatui::buffer::{Buffer, Cell, CellWidth};
 use ratatui::style::{Color, Modifier};
 
 // Sizes in pixels.
@@ -44,13 +44,21 @@ pub fn svg(buffer: &Buffer, title: &str) -> String {
     );
     for (line, cells) in buffer.content().chunks(buffer.area.width.into()).enumerate() {
         let (mut x, y) = (MARGIN, MARGIN + line * CELL_HEIGHT);
-        for run in cells.chunk_by(is_same_run) {
+        // A wide character covers the cell after it.
+        let is_covered = |at: usize| at > 0 && cells[at - 1].symbol().cell_width() > 1;
+        let visible = cells.iter().enumerate().filter(|(at, _)| !is_covered(*at));
+        let visible: Vec<Cell> = visible.map(|(_, cell)| cell.clone()).collect();
+        for run in visible.chunk_by(is_same_run) {
             svg += &element(run, x, y);
-            x += run.len() * CELL_WIDTH;
+            x += width_of(run);
         }
         svg.push('\n');
     }
     svg + "</svg>\n"
+}
+
+fn width_of(run: &[Cell]) -> usize {
+    run.iter().map(|cell| usize::from(cell.symbol().cell_width()) * CELL_WIDTH).sum()
 }
 
 /// A run is a sequence of cells in one style that form an ASCII word, a horizontal line or a braille chart. Any other
@@ -59,13 +67,14 @@ fn is_same_run(left: &Cell, right: &Cell) -> bool {
     let both = |test: fn(&str) -> bool| test(left.symbol()) && test(right.symbol());
     left.style() == right.style()
         && (both(|symbol| symbol.is_ascii() && symbol != " ")
+            || both(|symbol| symbol == " ")
             || both(|symbol| symbol == "─")
             || both(|symbol| braille(symbol).is_some()))
 }
 
 /// The SVG elements for a run whose top left corner is at `x`, `y`.
 fn element(run: &[Cell], x: usize, y: usize) -> String {
-    let (cell, width) = (&run[0], run.len() * CELL_WIDTH);
+    let (cell, width) = (&run[0], width_of(run));
     let has = |modifier| cell.modifier.contains(modifier);
     assert_eq!(cell.bg, Color::Reset, "the dashboard never paints a background");
     let (mut ink, mut svg) = (colour(cell.fg), String::new());
@@ -102,7 +111,7 @@ fn element(run: &[Cell], x: usize, y: usize) -> String {
     let text: String = run.iter().map(Cell::symbol).collect();
     let text = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
     let place = match run.len() {
-        1 => format!("x=\"{}.5\" text-anchor=\"middle\"", x + CELL_WIDTH / 2),
+        1 => format!("x=\"{}.5\" text-anchor=\"middle\"", x + width / 2),
         _ => format!("x=\"{x}\" textLength=\"{width}\""),
     };
     let weight = if has(Modifier::BOLD) { " font-weight=\"bold\"" } else { "" };
@@ -128,14 +137,20 @@ fn dots(run: &[Cell], x: usize, y: usize) -> String {
     path
 }
 
-/// The dark theme uses only the default colour and xterm's 6x6x6 colour cube.
 fn colour(colour: Color) -> String {
+    rgb(colour).map_or(FOREGROUND.to_owned(), |[red, green, blue]| {
+        format!("#{red:02x}{green:02x}{blue:02x}")
+    })
+}
+
+/// With 256 colours, the themes use only the default colour, which gives `None`, and xterm's 6x6x6 colour cube.
+pub fn rgb(colour: Color) -> Option<[u8; 3]> {
     match colour {
-        Color::Reset => FOREGROUND.to_owned(),
+        Color::Reset => None,
         Color::Indexed(index @ 16..=231) => {
             let level =
                 |step: u8| [0, 95, 135, 175, 215, 255][usize::from((index - 16) / step % 6)];
-            format!("#{:02x}{:02x}{:02x}", level(36), level(6), level(1))
+            Some([36, 6, 1].map(level))
         }
         other => panic!("{other:?} is not supported"),
     }

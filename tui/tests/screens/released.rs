@@ -40,7 +40,9 @@ fn file_names_and_headers() {
     for (keys, name, header) in screens {
         let (file, csv) = exported(samples::nospace(), keys);
         assert_eq!(file, format!("quorate-{name}-20260314T031207Z.csv"));
-        assert_eq!(csv.lines().next(), Some(header));
+        // The sample tree has a key that is not ASCII, and only then does a file start with a byte-order mark.
+        let mark = if keys == "4" { "\u{feff}" } else { "" };
+        assert_eq!(csv.lines().next(), Some(&*format!("{mark}{header}")));
     }
 }
 

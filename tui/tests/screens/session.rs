@@ -16,6 +16,7 @@ use quorate_tui::query::{
 };
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 use quorate_tui::workers::BackupSource;
+use ratatui::buffer::Buffer;
 
 use super::golden_file::{draw, rows};
 
@@ -31,14 +32,16 @@ pub struct Session {
     pub error: Option<String>,
     /// If set, the next query about the past gets this reply.
     pub past_reply: Option<PastReply>,
+    /// If set, these are the versions of every key, newest first.
+    pub values: Vec<Vec<u8>>,
     /// All effects so far.
     pub effects: Vec<Effect>,
 }
 
 impl From<App> for Session {
     fn from(app: App) -> Self {
-        let (copied, written, effects) = Default::default();
-        Self { app, copied, written, error: None, past_reply: None, effects }
+        let (copied, written, values, effects) = Default::default();
+        Self { app, copied, written, error: None, past_reply: None, values, effects }
     }
 }
 
@@ -88,11 +91,18 @@ impl Session {
         app.into()
     }
 
+    pub fn buffer(&self) -> Buffer {
+        let (width, height) = self.app.world.size;
+        draw(&self.app, width, height)
+    }
+
+    pub fn rows(&self) -> Vec<String> {
+        rows(&self.buffer()).collect()
+    }
+
     /// The words on the screen, without borders and line breaks.
     pub fn text(&self) -> String {
-        let (width, height) = self.app.world.size;
-        let rows: Vec<String> = rows(&draw(&self.app, width, height)).collect();
-        rows.join(" ").replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ")
+        self.rows().join(" ").replace('│', " ").split_whitespace().collect::<Vec<_>>().join(" ")
     }
 
     /// Presses keys, with a newline as Enter. Queries are answered immediately.
@@ -133,6 +143,22 @@ impl Session {
         self.press(keys)
     }
 
+    /// One of `values`. Each has its version as its revision.
+    fn version(&self, key: Vec<u8>, revision: i64) -> Found {
+        let newest = self.values.len() as i64;
+        let version = if revision == 0 { newest } else { revision };
+        let value = self.values[(newest - version) as usize].clone();
+        let size = value.len() as u64;
+        Found::Value(KeyValue {
+            key,
+            value,
+            size,
+            version,
+            mod_revision: version,
+            ..KeyValue::default()
+        })
+    }
+
     fn send(&mut self, message: Message) {
         let mut waiting = VecDeque::from([message]);
         while let Some(message) = waiting.pop_front() {
@@ -143,6 +169,12 @@ impl Session {
                         let reply = self.past_reply.take().map(Reply::Past);
                         let reply = reply.unwrap_or_else(|| super::past::answer(ticket, query));
                         let reply = self.error.clone().map_or(Ok(reply), Err);
+                        waiting.push_back(Message::Answer { ticket, reply });
+                    }
+                    Effect::Ask { ticket, question: Query::Value { key, revision }, .. }
+                        if !self.values.is_empty() =>
+                    {
+                        let reply = Ok(Reply::Value(self.version(key, revision)));
                         waiting.push_back(Message::Answer { ticket, reply });
                     }
                     Effect::Ask { ticket, question, .. } => {
@@ -268,6 +300,9 @@ fn branch(prefix: &[u8]) -> Vec<Entry> {
             key(b"/registry/configmaps/kube-system/kube-proxy", 811_023),
             key(b"/registry/configmaps/kube-system/kubeadm-config", 203),
         ],
+        _ if prefix == "/城市/".as_bytes() => {
+            ["/城市/上海", "/城市/北京"].map(|name| key(name.as_bytes(), 9)).into()
+        }
         _ => Vec::new(),
     }
 }

@@ -5,6 +5,7 @@ use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
 use testbed::{Version, reference};
+use unicode_width::UnicodeWidthStr;
 
 use crate::actions::{confirm, open, quit};
 use crate::cluster::{Cluster, Setup};
@@ -276,6 +277,30 @@ fn interrupt_action(is_killed: bool) {
     assert!(!screen.contains("interrupted"), "{screen}");
     terminal.press("q");
     terminal.wait_for("ended-with=0");
+}
+
+/// A value that is too large to format between two frames appears, and Chinese text keeps its columns.
+#[test]
+fn a_large_chinese_value_is_shown() {
+    let cluster = Cluster::start(1);
+    etcdctl(
+        &cluster.endpoint(0),
+        &["put", "/城市", &("名称: 北京\n".repeat(5_000) + "名称: 上海")],
+    );
+    let home = tempfile::tempdir().expect("a directory");
+    let terminal = open(&cluster, home.path());
+    terminal.wait_for("1 of 1 alive");
+    terminal.type_line(":key /城市");
+    terminal.wait_for("名称: 北京");
+    terminal.press("G");
+    terminal.wait_until("the last row, with its border in the last column", |screen| {
+        let width = screen.lines().nth(1).map(UnicodeWidthStr::width);
+        screen
+            .lines()
+            .find(|row| row.contains("名称: 上海"))
+            .is_some_and(|row| Some(row.width()) == width)
+    });
+    quit(&terminal);
 }
 
 /// Large values that follow many small ones are counted in full, and the operator can descend to them.

@@ -318,17 +318,22 @@ fn panics_leave_a_clean_terminal() {
     }
 }
 
-/// With NO_COLOR there is no colour sequence, but bold and dim remain.
+/// The theme follows the environment. With NO_COLOR there is no colour sequence, but bold and dim remain.
 #[test]
 fn no_color_keeps_bold() {
     let cluster = Cluster::start(1);
     let terminal = Terminal::open(80, 24);
-    start(&terminal, "TERM=xterm-256color", &cluster);
-    terminal.wait_for("1 of 1 alive");
-    let screen = terminal.styled_screen();
-    assert!(screen.contains("38;5;80m"), "no colour by default: {screen:?}");
-    terminal.press("q");
-    terminal.wait_for("ended-with=0");
+    // tmux reports no background, so the default is the neutral theme.
+    for (variables, title) in
+        [("TERM=screen COLORFGBG=", "38;5;31m"), ("COLORFGBG='15;0'", "38;5;80m")]
+    {
+        start(&terminal, variables, &cluster);
+        terminal.wait_for("1 of 1 alive");
+        let screen = terminal.styled_screen();
+        assert!(screen.contains(title), "{variables}: {screen:?}");
+        terminal.press("q");
+        terminal.wait_for("ended-with=0");
+    }
     start(&terminal, "NO_COLOR=1", &cluster);
     terminal.wait_for("1 of 1 alive");
     let screen = terminal.styled_screen();

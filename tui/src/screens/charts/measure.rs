@@ -12,7 +12,8 @@ use quorate_cluster::model::{Measure, MemberId, MemberSnapshot};
 use crate::app::World;
 use crate::screens::members::{percentile_window, rated};
 use crate::style::{
-    ago, bytes, distinct, heading, measure_text, measure_title, measure_unit, milliseconds,
+    ago, bytes, distinct, heading, highlighted, measure_text, measure_title, measure_unit,
+    milliseconds,
 };
 use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
 
@@ -49,6 +50,7 @@ impl MeasureChart {
         if self.is_selected {
             let marker = Span::styled(format!("{} ", look.symbols.selected), theme.title);
             panel.title.spans.insert(0, marker);
+            panel.title = highlighted(panel.title, 0, look);
             panel.border = theme.key;
         }
         let (limit, mut notes) = self.limit_and_notes(world);

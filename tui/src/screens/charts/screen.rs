@@ -129,7 +129,10 @@ impl Charts {
         let (chart, table) = split_top(rect, height.unwrap_or(rect.height));
         self.chart(measure, world).draw(world, buffer, chart);
         let mut area = Area::new(buffer, table, &look.symbols);
-        let longest = members.iter().map(|member| Span::raw(member.label()).width()).max();
+        let longest = members
+            .iter()
+            .map(|member| Span::raw(world.look.symbols.displayed(&member.label())).width())
+            .max();
         let name_width =
             longest.unwrap_or(0).max(6).min(area.width().saturating_sub(3 * VALUE_WIDTH + 6));
         let mut row = |swatch: Span<'_>, name: Span<'_>, values: [Span<'_>; 3]| {

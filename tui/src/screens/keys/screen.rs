@@ -135,6 +135,17 @@ impl Keys {
         }
     }
 
+    /// Replaces the indented names and their symbols with whole keys and prefixes.
+    fn with_whole_keys(&self, mut listing: Listing) -> Listing {
+        let lines = self.root.lines().into_iter();
+        let keys: BTreeMap<_, _> = lines.map(|line| (line.id(), line.node.key())).collect();
+        for row in &mut listing.rows {
+            let key = keys.get(&row.id).copied().flatten();
+            row.cells[0].text = key.map_or_else(|| "(not loaded)".to_owned(), printable);
+        }
+        listing
+    }
+
     fn past_menu(&self, world: &World) -> Option<Menu> {
         let (chosen, mut entries) = (self.chosen_keys(world), Vec::new());
         if world.has_cluster() {
@@ -419,8 +430,11 @@ impl Screen for Keys {
     }
 
     fn export(&self, world: &World) -> Option<Vec<Request>> {
-        let listing = self.is_in_space.then(|| self.space.exported(self.listing(world), world))?;
-        Some(crate::export::file(listing, world))
+        let listing = self.listing(world);
+        Some(match self.is_in_space {
+            true => crate::export::file(self.space.exported(listing, world), world),
+            false => crate::export::key_tree(self.with_whole_keys(listing), world),
+        })
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {

@@ -185,7 +185,10 @@ impl Space {
         area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
         let mut summary: Vec<_> = usage.breakdown.iter().flat_map(|it| parts(it, world)).collect();
-        let notes = usage.notes.iter().flat_map(|note| wrap(note, area.width().saturating_sub(6)));
+        let notes = usage
+            .notes
+            .iter()
+            .flat_map(|note| wrap(note, area.width().saturating_sub(6), &world.look.symbols));
         summary.extend(notes.map(|line| Line::styled(format!("     {line}"), theme.warning)));
         summary.iter().for_each(|line| area.line(line));
         area.skip();

@@ -130,11 +130,7 @@ impl Screen for LoadScreen {
         };
         let mut hints = vec![(Action::NextPart, "next table")];
         hints.extend(open);
-        hints.extend([
-            (Action::Sort, "sort"),
-            (Action::Filter, "filter"),
-            (Action::Screen(2), "findings"),
-        ]);
+        hints.extend([(Action::Sort, "sort"), (Action::Filter, "filter")]);
         hints.push((Action::Back, "back"));
         let quiet = [
             Action::Up,

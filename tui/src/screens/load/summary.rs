@@ -116,7 +116,9 @@ pub fn finding(width: usize, world: &World) -> Vec<Line<'static>> {
         Span::styled(title, severity_style(worst.severity, look)),
         Span::styled(more, look.theme.quiet),
     ])];
-    for (at, text) in wrap(&worst.advice, width.saturating_sub(4)).into_iter().enumerate() {
+    for (at, text) in
+        wrap(&worst.advice, width.saturating_sub(4), &look.symbols).into_iter().enumerate()
+    {
         let arrow = if at == 0 { look.symbols.advice } else { "" };
         lines.push(Line::styled(format!("  {arrow:<1} {text}"), look.theme.text));
     }

@@ -4,7 +4,7 @@
 use quorate_cluster::model::{Measure, MemberSnapshot};
 use unicode_width::UnicodeWidthStr;
 
-use crate::style::{Align, count};
+use crate::style::{Align, Symbols, count};
 
 /// A column of the table.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -145,9 +145,13 @@ impl Column {
         }
     }
 
-    fn width(self, members: &[MemberSnapshot], screen: usize) -> usize {
+    fn width(self, members: &[MemberSnapshot], screen: usize, symbols: &Symbols) -> usize {
         let longest = |text: fn(&MemberSnapshot) -> String, at_least: usize, at_most: usize| {
-            let longest = members.iter().map(|member| text(member).width()).max().unwrap_or(0);
+            let longest = members
+                .iter()
+                .map(|member| symbols.displayed(&text(member)).width())
+                .max()
+                .unwrap_or(0);
             longest.clamp(at_least, at_most)
         };
         match self {
@@ -176,12 +180,12 @@ fn index(member: &MemberSnapshot) -> String {
 }
 
 /// Lays out the columns that fit in `width`.
-pub fn location(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
+pub fn location(members: &[MemberSnapshot], width: usize, symbols: &Symbols) -> Vec<Placed> {
     let room = width.saturating_sub(LEFT + 1);
     let mut used = 0;
     let mut chosen: Vec<Column> = Vec::new();
     for column in BY_IMPORTANCE {
-        let more = column.width(members, width) + if chosen.is_empty() { 0 } else { GAP };
+        let more = column.width(members, width, symbols) + if chosen.is_empty() { 0 } else { GAP };
         if used + more > room {
             break;
         }
@@ -192,7 +196,7 @@ pub fn location(members: &[MemberSnapshot], width: usize) -> Vec<Placed> {
     let mut x = LEFT;
     let mut placed = Vec::with_capacity(chosen.len());
     for column in Column::DISPLAY_ORDER.into_iter().filter(|column| chosen.contains(column)) {
-        let mut width = column.width(members, width);
+        let mut width = column.width(members, width, symbols);
         if column == Column::Database {
             let more = spare.min(BAR_MAX - width);
             width += more;
@@ -214,11 +218,13 @@ mod tests {
     fn columns_fit() {
         let members = samples::healthy().members;
         for width in 60..=220 {
-            let placed = location(&members, width);
+            let placed = location(&members, width, &Symbols::UTF8);
             let last = placed.last().unwrap();
             assert!(last.x + last.width < width, "{width}: {placed:?}");
         }
-        let at = |width| location(&members, width).iter().map(|p| p.column).collect::<Vec<_>>();
+        let at = |width| {
+            location(&members, width, &Symbols::UTF8).iter().map(|p| p.column).collect::<Vec<_>>()
+        };
         for column in [Column::Database, Column::Lag, Column::Fsync, Column::RoundTrip] {
             assert!(at(80).contains(&column), "{column:?} is missing at 80 columns");
         }

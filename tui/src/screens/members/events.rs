@@ -24,7 +24,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     }
     let mut n_hidden = 0;
     while let Some(event) = events.next() {
-        let lines = wrap(&event.text, width);
+        let lines = wrap(&event.text, width, &world.look.symbols);
         if lines.len() > area.lines_left() {
             n_hidden = 1 + events.count();
             break;

@@ -11,7 +11,7 @@ use quorate_cluster::findings::{Finding, Severity};
 
 use crate::app::World;
 use crate::keymap::Action;
-use crate::style::{Appearance, Area, clip, joined, several, wrap};
+use crate::style::{Appearance, Area, Symbols, clip, joined, several, wrap};
 use crate::widgets::{Panel, split_top};
 
 /// The columns before a finding's text: the border, the selection marker and the symbol.
@@ -94,9 +94,15 @@ fn draw_list(
         .find(|first| through_selected[*first..].iter().map(Vec::len).sum::<usize>() <= room)
         .unwrap_or(through_selected.len().saturating_sub(1));
     let mut n_hidden = first;
-    for block in &blocks[first..] {
+    for (at, block) in blocks.iter().enumerate().skip(first) {
         n_hidden += usize::from(area.lines_left() < block.len());
-        block.iter().for_each(|line| area.line(line));
+        for (row, line) in block.iter().enumerate() {
+            area.spans(0, line);
+            if row == 0 && selected == Some(at) {
+                area.highlight(&world.look.theme);
+            }
+            area.skip();
+        }
     }
     remarks(world, rect.width).iter().for_each(|line| area.line(line));
     if blocks.is_empty() && shows_passed {
@@ -144,13 +150,19 @@ impl Entry {
         let start = [Span::raw(" "), marker, Span::raw(" "), sign, Span::raw(" ")];
         let indent = Span::raw(" ".repeat(INDENT));
         let arrow = Span::styled(format!("{} ", symbols.advice), theme.key);
-        let short_title = clip(&finding.title, width, symbols.cut);
+        let short_title = clip(&symbols.displayed(&finding.title), width, symbols.cut);
         let fix_width = width.saturating_sub(arrow.width());
         Self {
-            collapsed: hanging(&start, &short_title, width, theme.strong).remove(0),
-            title: hanging(&start, &finding.title, width, theme.strong),
-            evidence: hanging(std::slice::from_ref(&indent), &finding.evidence, width, theme.quiet),
-            fix: hanging(&[indent, arrow], &finding.advice, fix_width, theme.text),
+            collapsed: hanging(&start, &short_title, width, theme.strong, symbols).remove(0),
+            title: hanging(&start, &finding.title, width, theme.strong, symbols),
+            evidence: hanging(
+                std::slice::from_ref(&indent),
+                &finding.evidence,
+                width,
+                theme.quiet,
+                symbols,
+            ),
+            fix: hanging(&[indent, arrow], &finding.advice, fix_width, theme.text, symbols),
         }
     }
 
@@ -174,7 +186,7 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
     }
     let remark = |sign: &str, style, text: &str| {
         let start = [Span::raw("   "), Span::styled(format!("{sign} "), style)];
-        hanging(&start, text, text_width(width), theme.text)
+        hanging(&start, text, text_width(width), theme.text, symbols)
     };
     let groups = world.report.not_checked_by_cause();
     let mut lines = match (world.report.findings.is_empty(), groups.is_empty()) {
@@ -210,13 +222,19 @@ fn text_width(panel_width: u16) -> usize {
 }
 
 /// Wraps text after `start`, and indents the following lines by the width of `start`.
-fn hanging(start: &[Span<'static>], text: &str, width: usize, style: Style) -> Vec<Line<'static>> {
+fn hanging(
+    start: &[Span<'static>],
+    text: &str,
+    width: usize,
+    style: Style,
+    symbols: &Symbols,
+) -> Vec<Line<'static>> {
     let indent = [Span::raw(" ".repeat(start.iter().map(|span| span.content.width()).sum()))];
     let line = |(at, part): (usize, String)| {
         let start = if at == 0 { start } else { &indent };
         start.iter().cloned().chain([Span::styled(part, style)]).collect()
     };
-    wrap(text, width).into_iter().enumerate().map(line).collect()
+    wrap(text, width, symbols).into_iter().enumerate().map(line).collect()
 }
 
 /// The symbol of a severity.

@@ -12,7 +12,7 @@ use super::gauge;
 use super::rating::{mark, percentile_window, rated};
 use super::screen::{Members, rows};
 use crate::app::World;
-use crate::style::{Align, Area, ago, bytes, distinct, joined};
+use crate::style::{Align, Area, ago, bytes, distinct, highlighted, joined};
 use crate::widgets::{Drawn, Panel, grid};
 
 const PANEL_WIDTH_MIN: u16 = 32;
@@ -93,6 +93,7 @@ impl PanelGrid {
             }
             if at == selected && !screen.is_in_findings {
                 prefix(look.symbols.selected, theme.title);
+                panel.title = highlighted(panel.title, 0, look);
                 // The colour of a problem matters more than that of the selection.
                 if panel.border == theme.quiet {
                     panel.border = theme.key;

@@ -86,13 +86,6 @@ impl Screen for Members {
         if has_room_for_panels(world) && self.list.filter.is_empty() {
             hints.push((Action::View, if self.is_table { "panels" } else { "table" }));
         }
-        hints.extend([
-            (Action::Screen(2), "findings"),
-            (Action::Screen(0), "load"),
-            (Action::Screen(3), "charts"),
-            (Action::Screen(4), "keys"),
-            (Action::Screen(9), "events"),
-        ]);
         hints.extend([Action::Up, Action::Down, Action::First, Action::Last].map(|a| (a, "")));
         if !self.is_in_findings {
             hints.extend(

@@ -85,7 +85,7 @@ pub fn draw_rows(
     let (members, unmatched_endpoints) =
         (&world.cluster.members, &world.cluster.unmatched_endpoints);
     // Keep one more column free, for the border.
-    let columns = location(members, area.width().saturating_sub(1));
+    let columns = location(members, area.width().saturating_sub(1), &look.symbols);
     let mut drawn = places(&columns, rect.width, area.position());
     if !members.is_empty() {
         for Placed { column, x, width } in &columns {
@@ -179,7 +179,6 @@ fn row(
             continue;
         }
         let (text, style) = text(column, member, world);
-        let style = if is_selected { style.patch(look.theme.selected) } else { style };
         let text = match column {
             Column::Name => name.to_owned(),
             Column::State => state_word(member, width),
@@ -191,6 +190,9 @@ fn row(
             let x = x + width - text.width().min(width) - 1;
             area.cell(x, 1, Align::Left, severity_symbol(severity, look), style);
         }
+    }
+    if is_selected {
+        area.highlight(&look.theme);
     }
     area.skip();
 }

@@ -1,0 +1,117 @@
+//! The row above the footer: every main screen with its key, and the current one highlighted.
+
+use std::ops::Range;
+
+use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
+use ratatui::text::{Line, Span};
+
+use super::frame::is_too_small;
+use crate::app::{App, Location};
+use crate::keymap::Action;
+use crate::style::{Area, highlighted};
+
+/// Each tab's name, and a short one. The short names fill exactly 80 columns.
+const TABS: [(Action, &str, &str); 11] = [
+    (Action::Screen(1), "members", "members"),
+    (Action::Screen(2), "findings", "findings"),
+    (Action::Screen(3), "charts", "charts"),
+    (Action::Screen(4), "keys", "keys"),
+    (Action::Screen(5), "watch", "watch"),
+    (Action::Screen(6), "leases", "lease"),
+    (Action::Screen(7), "auth", "auth"),
+    (Action::Screen(8), "alarms", "alarm"),
+    (Action::Screen(9), "events", "event"),
+    (Action::Screen(0), "load", "load"),
+    (Action::Backups, "backups", "backup"),
+];
+
+/// How much room the tabs take. The first form that fits is used.
+#[derive(Clone, Copy)]
+enum Form {
+    Padded,
+    Spaced,
+    /// The key touches a short name, as in `htop`.
+    Compact,
+    /// Only the current tab has a name.
+    KeysOnly,
+}
+
+/// The tab that a screen belongs to. A key belongs to the tab that it was opened from.
+fn tab_of(location: &Location) -> Option<Action> {
+    Some(Action::Screen(match location {
+        Location::Members | Location::Member(_) => 1,
+        Location::Findings(_) => 2,
+        Location::Charts(_) => 3,
+        Location::Keys(_) => 4,
+        Location::Watch(_) => 5,
+        Location::Leases => 6,
+        Location::Auth => 7,
+        Location::Alarms => 8,
+        Location::Events => 9,
+        Location::Load(_) => 0,
+        Location::Key(_) | Location::Version { .. } => return None,
+        Location::Backups
+        | Location::PastKeys(_)
+        | Location::PastKey(_)
+        | Location::Changes(_)
+        | Location::ChangedKey(_) => return Some(Action::Backups),
+    }))
+}
+
+fn current(app: &App) -> Action {
+    let opened = app.stack.iter().skip(1).rev().find_map(|screen| tab_of(&screen.location()));
+    opened.or_else(|| tab_of(&app.screen().location())).unwrap_or(Action::Screen(4))
+}
+
+/// The tabs in one form, each with its columns.
+fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> {
+    let (look, current, mut end) = (&app.world.look, current(app), 0);
+    let tab = |(action, name, short): (Action, &str, &str)| {
+        let key = app.world.keymap.label(action, false);
+        let (gap, key, name) = match form {
+            Form::Padded => (0, format!(" {key}"), format!(" {name} ")),
+            Form::Compact => (1, key.clone(), short.strip_prefix(&key).unwrap_or(short).to_owned()),
+            Form::KeysOnly if action != current => (2, key, String::new()),
+            Form::Spaced | Form::KeysOnly => (1, key, format!(" {name}")),
+        };
+        let line = Line::from(vec![
+            Span::styled(key, look.theme.title),
+            Span::styled(name, look.theme.text),
+        ]);
+        let columns = end + gap..end + gap + line.width();
+        end = columns.end;
+        (action, columns, if action == current { highlighted(line, 0, look) } else { line })
+    };
+    TABS.into_iter().map(tab).collect()
+}
+
+/// A file that is browsed without a cluster has no other screens, and so no tabs.
+fn tabs(app: &App, width: u16) -> Vec<(Action, Range<usize>, Line<'static>)> {
+    if !app.world.has_cluster() {
+        return Vec::new();
+    }
+    let mut forms =
+        [Form::Padded, Form::Spaced, Form::Compact].into_iter().map(|form| tabs_in(form, app));
+    let fitting =
+        forms.find(|tabs| tabs.iter().all(|(_, columns, _)| columns.end <= usize::from(width)));
+    fitting.unwrap_or_else(|| tabs_in(Form::KeysOnly, app))
+}
+
+pub fn draw(app: &App, buffer: &mut Buffer) {
+    let rect = Rect { y: buffer.area.bottom() - 2, height: 1, ..buffer.area };
+    let mut area = Area::new(buffer, rect, &app.world.look.symbols);
+    for (_, columns, line) in tabs(app, rect.width) {
+        area.spans(columns.start, &line);
+    }
+}
+
+/// The action of the tab at a position on the terminal.
+pub fn tab_at(app: &App, x: u16, y: u16) -> Option<Action> {
+    let (width, height) = app.world.size;
+    if is_too_small(app.world.size) || y != height - 2 {
+        return None;
+    }
+    let mut tabs = tabs(app, width).into_iter();
+    tabs.find(|(_, columns, _)| columns.contains(&usize::from(x))).map(|(action, ..)| action)
+}

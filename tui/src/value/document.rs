@@ -1,0 +1,55 @@
+//! Coloured text that is already wrapped, so that any row can be drawn without reading the others.
+
+use std::ops::Range;
+
+use super::Token;
+use crate::style::wrapped_ranges;
+
+/// It has three allocations whatever its size, so it is also quick to drop.
+#[derive(Debug, Default, PartialEq, Eq)]
+pub struct Document {
+    text: String,
+    runs: Vec<(Range<usize>, Token)>,
+    /// Each row's part of `runs`.
+    rows: Vec<Range<usize>>,
+}
+
+impl Document {
+    pub fn n_rows(&self) -> usize {
+        self.rows.len()
+    }
+
+    pub fn row(&self, at: usize) -> impl Iterator<Item = (&str, Token)> {
+        let runs = self.runs[self.rows[at].clone()].iter();
+        runs.map(|(range, token)| (&self.text[range.clone()], *token))
+    }
+
+    /// Appends a line, wrapped to `width`. `sign` starts each of its rows, and has the token of the first run.
+    pub(super) fn push(
+        &mut self,
+        sign: &str,
+        line: &str,
+        mut runs: &[(usize, Token)],
+        width: usize,
+    ) {
+        let sign_token = runs.first().map_or(Token::Plain, |(_, token)| *token);
+        for Range { mut start, end } in wrapped_ranges(line, width.saturating_sub(sign.len())) {
+            let first = self.runs.len();
+            self.push_run(sign, sign_token);
+            while start < end {
+                runs = &runs[runs.iter().take_while(|(run_end, _)| *run_end <= start).count()..];
+                let (run_end, token) = runs.first().copied().unwrap_or((end, Token::Plain));
+                self.push_run(&line[start..run_end.min(end)], token);
+                start = run_end;
+            }
+            self.rows.push(first..self.runs.len());
+        }
+    }
+
+    fn push_run(&mut self, text: &str, token: Token) {
+        if !text.is_empty() {
+            self.runs.push((self.text.len()..self.text.len() + text.len(), token));
+            self.text.push_str(text);
+        }
+    }
+}
