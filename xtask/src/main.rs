@@ -69,7 +69,7 @@ enum Command {
     Package(package::Options),
     /// Print all flags, metrics and JSON fields, for testing/released/NAME/interface.txt
     Interface(check::InterfaceOptions),
-    /// Install etcd 3.7.4, 3.6.18, 3.5.1 and 3.4.23 under target/reference
+    /// Install etcd 3.7.4, 3.6.18, 3.5.37, 3.5.1 and 3.4.23 under target/reference
     Reference(reference::Options),
     /// Run a cluster through seeded faults on a simulated clock, network and disk
     Simulate(simulate::Options),

@@ -10,6 +10,8 @@ pub enum Version {
     V3_7_4,
     /// The release that kubeadm installs. Only the tests on hosts use it.
     V3_6_18,
+    /// A release that can be upgraded to 3.6. It has only the server.
+    V3_5_37,
     /// From PyPI.
     V3_5_1,
     /// Debian's.
@@ -22,6 +24,7 @@ impl Version {
         match self {
             Version::V3_7_4 => "3.7.4",
             Version::V3_6_18 => "3.6.18",
+            Version::V3_5_37 => "3.5.37",
             Version::V3_5_1 => "3.5.1",
             Version::V3_4_23 => "3.4.23",
         }
