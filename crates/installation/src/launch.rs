@@ -162,7 +162,8 @@ impl Launch {
 
 /// Settings are printed, so secrets are left out.
 fn is_secret(name: &str) -> bool {
-    name.contains("password") || name.contains("secret") || name.starts_with("discovery-")
+    let is_discovery = name.starts_with("discovery-") && name != "discovery-fallback";
+    name.contains("password") || name.contains("secret") || is_discovery
 }
 
 /// A setting's value without stray whitespace, or `None` if it is unset or empty.

@@ -15,6 +15,7 @@ mod pages;
 mod salvage;
 mod stopped;
 mod termination;
+mod upgrade;
 mod v2;
 
 use std::path::{Path, PathBuf};

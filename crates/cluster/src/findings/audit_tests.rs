@@ -397,7 +397,7 @@ fn releases_with_data_loss_bugs() {
         report.findings.into_iter().next()
     };
     let early = with("etcd", "3.5.2").unwrap();
-    assert!(early.evidence.contains("#13908") && early.advice.contains("3.5.23"), "{early:?}");
+    assert!(early.evidence.contains("#13908") && early.advice.contains("3.5.32"), "{early:?}");
     assert!(!with("etcd", "3.5.3").unwrap().evidence.contains("#13908"));
     assert!(with("etcd", "3.6.0-rc.1").is_some());
     assert_eq!([with("etcd", "3.5.23"), with("quorate-server", "3.5.2")], [None, None]);

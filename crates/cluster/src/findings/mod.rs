@@ -30,6 +30,7 @@ mod versions;
 
 pub use consistency::Agreement;
 pub use load::{LoadLimits, needs_longer_observation};
+pub use releases::{minor_and_patch, patch_for_next_minor};
 pub use remedy::{Location, Remedy};
 pub use report::{
     ClusterState, Finding, NotApplicable, NotChecked, Passed, Report, Severity, evaluate,

@@ -70,13 +70,28 @@ pub(super) fn release(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(by_version.iter().filter_map(|(version, on)| affected(version, on)).collect())
 }
 
-fn affected(version: &str, members: &[&MemberSnapshot]) -> Option<Finding> {
+/// `(5, 21)` for `3.5.21` or `3.5.21-k3s1`.
+pub fn minor_and_patch(version: &str) -> Option<(u32, u32)> {
     let mut numbers = version.strip_prefix("3.")?.split(['.', '-', '+']).map(str::parse::<u32>);
-    let (minor, patch) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+}
+
+/// The oldest patch release of a minor release from which etcd's upgrade guide supports the next minor release.
+pub fn patch_for_next_minor(minor: u32) -> u32 {
+    match minor {
+        5 => 32,
+        6 => 11,
+        _ => 0,
+    }
+}
+
+fn affected(version: &str, members: &[&MemberSnapshot]) -> Option<Finding> {
+    let (minor, patch) = minor_and_patch(version)?;
     let fix =
         |bug: &Bug| bug.fixed_in.iter().find(|it| it.0 == minor && it.1 > patch).map(|it| it.1);
     let bugs: Vec<(&Bug, u32)> = BUGS.iter().filter_map(|bug| Some((bug, fix(bug)?))).collect();
-    let safe = bugs.iter().map(|(_, fix)| *fix).max()?;
+    // A release that only fixes these bugs could leave the operator with a second round of restarts.
+    let safe = bugs.iter().map(|(_, fix)| *fix).max()?.max(patch_for_next_minor(minor));
     let each = bugs.iter().map(|(bug, fix)| {
         format!("{} (etcd-io/etcd#{}, fixed in 3.{minor}.{fix})", bug.effect, bug.pull_request)
     });

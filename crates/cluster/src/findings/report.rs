@@ -53,7 +53,7 @@ pub struct Finding {
 }
 
 impl Finding {
-    pub(super) fn new(rule: &'static str, severity: Severity, title: impl Into<String>) -> Self {
+    pub fn new(rule: &'static str, severity: Severity, title: impl Into<String>) -> Self {
         Self {
             rule,
             subject: String::new(),
@@ -70,7 +70,7 @@ impl Finding {
     }
 
     /// Sets the affected members and links to them.
-    pub(super) fn about(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
+    pub fn about(mut self, members: impl IntoIterator<Item = MemberId>) -> Self {
         self.members = members.into_iter().collect();
         self.places.extend(self.members.iter().map(|id| Location::Member { id: *id }));
         if let [only] = self.members[..] {
@@ -79,17 +79,17 @@ impl Finding {
         self
     }
 
-    pub(super) fn subject(mut self, subject: impl Into<String>) -> Self {
+    pub fn subject(mut self, subject: impl Into<String>) -> Self {
         self.subject = subject.into();
         self
     }
 
-    pub(super) fn evidence(mut self, evidence: impl Into<String>) -> Self {
+    pub fn evidence(mut self, evidence: impl Into<String>) -> Self {
         self.evidence = evidence.into();
         self
     }
 
-    pub(super) fn advice(mut self, advice: impl Into<String>) -> Self {
+    pub fn advice(mut self, advice: impl Into<String>) -> Self {
         self.advice = advice.into();
         self
     }

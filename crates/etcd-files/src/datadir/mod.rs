@@ -13,6 +13,7 @@ mod membership;
 mod migrate;
 mod release;
 mod restore;
+mod running;
 mod survivor;
 #[cfg(test)]
 mod tests;
@@ -29,5 +30,6 @@ pub use release::Release;
 pub use restore::{
     RestoreOptions, Restored, UNFINISHED, has_only_unfinished, restore, restore_for,
 };
+pub use running::V2Data;
 pub(crate) use survivor::consistent_index;
 pub use survivor::{Survivor, TailPolicy};

@@ -3,5 +3,6 @@
 mod bundle;
 mod run;
 mod text;
+mod upgrade;
 
 pub use run::{Args, UNKNOWN, run};

@@ -1,6 +1,6 @@
 //! The arguments of `doctor`, and its steps: observe, compare hashes, evaluate, print.
 
-use super::{bundle, text};
+use super::{bundle, text, upgrade};
 use crate::cli::Global;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
@@ -36,6 +36,9 @@ pub struct Args {
     /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
+    /// Check whether the cluster can be upgraded to this release, and print what to do first. Run it on each member's host
+    #[arg(long, value_name = "RELEASE", ignore_case = true, conflicts_with = "bundle")]
+    upgrade_to: Option<upgrade::Target>,
     /// The backup agent's status file or metrics URL [default: the agent on this host]
     #[arg(long, value_name = "FILE|URL")]
     backup_status: Option<String>,
@@ -110,6 +113,10 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     let thresholds = Thresholds::for_timeouts(heartbeat, election);
     let cluster = observe(args, &session, &thresholds).await;
     let diagnosis = Diagnosis::of(&cluster, &thresholds);
+    // Without a member list, the usual report says why the cluster cannot be checked.
+    if let Some(target) = args.upgrade_to.filter(|_| !cluster.members.is_empty()) {
+        return upgrade::run(target, diagnosis, &session).await;
+    }
     terminal::print_line(match format {
         Format::Json => serde_json::to_string(&diagnosis)
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,

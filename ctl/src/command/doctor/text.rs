@@ -54,6 +54,27 @@ pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize) -> String {
     page.lines.join("\n")
 }
 
+/// The report of `--upgrade-to`.
+pub(super) fn render_upgrade(
+    diagnosis: &Diagnosis<'_>,
+    headline: &(&str, String),
+    next: &str,
+    width: usize,
+) -> String {
+    let mut page = Page { lines: Vec::new(), width, printed: Vec::new() };
+    let report = &diagnosis.report;
+    page.paragraph(&format!("{}  ", headline.0), &headline.1);
+    report.findings.iter().for_each(|finding| page.finding(finding));
+    page.lines.extend((!report.findings.is_empty()).then(String::new));
+    for (_, cause) in report.not_checked_by_cause() {
+        page.paragraph("Not checked: ", &cause.reason);
+    }
+    if !next.is_empty() {
+        page.paragraph("Next: ", next);
+    }
+    page.lines.join("\n")
+}
+
 fn summary(diagnosis: &Diagnosis<'_>) -> String {
     let report = &diagnosis.report;
     let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();

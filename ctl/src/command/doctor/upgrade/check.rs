@@ -1,0 +1,258 @@
+//! Runs the upgrade rules, and prints the verdict, the findings and the next step.
+
+use super::local::Local;
+use super::target::{Target, names};
+use super::{cluster, flags, migration, v2};
+use crate::command::doctor::run::{Diagnosis, UNKNOWN};
+use crate::command::doctor::text;
+use crate::connect::Session;
+use crate::failure::{Failure, Outcome};
+use crate::print::Format;
+use crate::terminal;
+use quorate_client::Client;
+use quorate_cluster::findings::{
+    Finding, NotChecked, Passed, Report, Severity, patch_for_next_minor,
+};
+use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot, MemberState};
+use serde::Serialize;
+
+/// The output of `-w json`: the usual fields, with the upgrade rules in place of the others.
+#[derive(Serialize)]
+struct Output<'a> {
+    upgrade_to: Target,
+    next_step: String,
+    #[serde(flatten)]
+    diagnosis: Diagnosis<'a>,
+}
+
+struct Check<'a> {
+    target: Target,
+    cluster: &'a ClusterSnapshot,
+    report: Report,
+    /// The members that do not run the target yet.
+    pending: Vec<&'a MemberSnapshot>,
+    /// The pending members whose files were read.
+    locals: Vec<Local<'a>>,
+}
+
+/// Returns the exit code. `diagnosis` is the result of the usual rules.
+pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session) -> Outcome<u8> {
+    let cluster = diagnosis.cluster;
+    let installations = quorate_installation::detect().installations;
+    let started = cluster.members.iter().filter(|member| member.state != MemberState::NeverStarted);
+    let mut check = Check {
+        target,
+        cluster,
+        report: Report {
+            findings: Vec::new(),
+            n_checked: 0,
+            not_checked: Vec::new(),
+            not_applicable: Vec::new(),
+            passed: Vec::new(),
+            ..diagnosis.report.clone()
+        },
+        pending: started.filter(|member| !target.is_run_by(member)).collect(),
+        locals: Vec::new(),
+    };
+    if !check.pending.is_empty() {
+        let health = cluster::health(&diagnosis.report);
+        check.add(cluster::HEALTH, "the cluster is healthy", health);
+        match cluster::wrong_step(target, &check.pending) {
+            Some(finding) => check.add(cluster::VERSION, "", [finding]),
+            None => {
+                check.read_files(&installations);
+                check.evaluate(&session.client).await;
+            }
+        }
+    }
+    let (exit_code, verdict, headline) = check.verdict();
+    let next_step = check.next_step();
+    (diagnosis.exit_code, diagnosis.verdict, diagnosis.report) = (exit_code, verdict, check.report);
+    terminal::print_line(match session.printer.format {
+        Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
+            .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
+        _ => text::render_upgrade(&diagnosis, &headline, &next_step, text::width()),
+    });
+    Ok(exit_code)
+}
+
+impl<'a> Check<'a> {
+    /// The rules that need a member's files.
+    fn host_rules(&self) -> &'static [&'static str] {
+        match self.target {
+            Target::V3_5 | Target::V3_7 => &[flags::RULE],
+            Target::V3_6 => &[flags::RULE, v2::RULE, cluster::MEMBERS],
+            Target::Quorate => &[flags::RULE, v2::RULE, migration::RULE],
+        }
+    }
+
+    fn read_files(&mut self, installations: &'a [quorate_installation::Installation]) {
+        let (mut remote, mut gaps) = (Vec::new(), Vec::new());
+        for member in self.pending.iter().copied() {
+            match Local::find(self.target, self.cluster, member, installations) {
+                Ok(Some(local)) => self.locals.push(local),
+                Ok(None) => remote.push(member),
+                Err(error) => {
+                    gaps.push(format!("the flags and data of {}: {error}", member.label()))
+                }
+            }
+        }
+        if !remote.is_empty() {
+            let hosts = if remote.len() == 1 { "its host" } else { "their hosts" };
+            gaps.push(format!("the flags and data of {}, visible only on {hosts}", names(remote)));
+        }
+        for reason in gaps {
+            for rule in self.host_rules() {
+                self.skip(rule, &reason, "Run this check as root on the member's host.");
+            }
+        }
+    }
+
+    /// The rules are in the order in which their fixes must be made.
+    async fn evaluate(&mut self, client: &Client) {
+        let target = self.target;
+        let silent = self.pending.iter().copied().filter(|member| member.version.last().is_none());
+        let silent = names(silent);
+        if !silent.is_empty() {
+            let remedy = "Check again from a host that reaches every member.";
+            self.skip(cluster::VERSION, &format!("the release of {silent}"), remedy);
+        }
+        let patch = cluster::patch_release(target, &self.pending, &self.locals);
+        self.add(cluster::VERSION, "every member's release can be upgraded", patch);
+        match target {
+            Target::V3_5 if self.cluster.members.len() > 1 => {
+                match cluster::is_auth_enabled(client).await {
+                    Ok(is_on) => {
+                        let finding = is_on.then(cluster::auth_finding);
+                        self.add(cluster::AUTH, "authentication is off", finding);
+                    }
+                    Err(error) => {
+                        let reason = format!("whether authentication is on: {error}");
+                        self.skip(cluster::AUTH, &reason, "Check again in a moment.");
+                    }
+                }
+            }
+            Target::V3_5 | Target::V3_7 => {}
+            Target::V3_6 => {
+                let members = cluster::members(self.cluster, &self.locals);
+                self.add(cluster::MEMBERS, "the databases list the current members", members);
+                let servers = v2::servers(client.config(), &self.pending).await;
+                self.add(
+                    v2::RULE,
+                    "there is no v2 data",
+                    v2::check_for_3_6(&self.locals, &servers),
+                );
+            }
+            Target::Quorate => {
+                let obstacles = Vec::from_iter(self.locals.iter().filter_map(migration::check));
+                self.add(migration::RULE, "the data can be migrated in place", obstacles);
+                self.add(v2::RULE, "there is no v2 data", v2::check_for_quorate(&self.locals));
+            }
+        }
+        let flags =
+            Vec::from_iter(self.locals.iter().filter_map(|local| flags::check(target, local)));
+        self.add(flags::RULE, "no setting is rejected or ignored", flags);
+        self.report.findings.sort_by_key(|finding| finding.severity);
+    }
+
+    fn add(
+        &mut self,
+        rule: &'static str,
+        passed: &str,
+        findings: impl IntoIterator<Item = Finding>,
+    ) {
+        let n_before = self.report.findings.len();
+        self.report.findings.extend(findings);
+        self.report.n_checked += 1;
+        if self.report.findings.len() == n_before && !self.is_skipped(rule) {
+            self.report.passed.push(Passed { rule, statement: passed.to_owned() });
+        }
+    }
+
+    fn skip(&mut self, rule: &'static str, reason: &str, remedy: &str) {
+        let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
+        self.report.not_checked.push(NotChecked { rule, reason, remedy });
+    }
+
+    fn is_skipped(&self, rule: &str) -> bool {
+        self.report.not_checked.iter().any(|entry| entry.rule == rule)
+    }
+
+    fn has(&self, severity: Severity) -> bool {
+        self.report.findings.iter().any(|finding| finding.severity == severity)
+    }
+
+    /// The exit code, the verdict for scripts, and the headline's word and text. It vouches only for members whose files were read.
+    fn verdict(&self) -> (u8, &'static str, (&'static str, String)) {
+        let target = self.target;
+        let checked = match self.locals.len() == self.pending.len() {
+            true => "the cluster".to_owned(),
+            false => names(self.locals.iter().map(|local| local.member)),
+        };
+        if self.pending.is_empty() {
+            (0, "healthy", ("DONE", format!("every member already runs {target}")))
+        } else if self.has(Severity::Critical) {
+            (2, "critical", ("NOT READY", format!("do not upgrade to {target} yet")))
+        } else if self.locals.is_empty() || self.is_skipped(cluster::AUTH) {
+            (UNKNOWN, "unknown", ("UNKNOWN", format!("the check for {target} is incomplete")))
+        } else if self.has(Severity::Warning) {
+            (
+                1,
+                "warning",
+                (
+                    "WARNING",
+                    format!("{checked} can be upgraded to {target}, but needs preparation"),
+                ),
+            )
+        } else {
+            (0, "healthy", ("READY", format!("{checked} can be upgraded to {target}")))
+        }
+    }
+
+    fn next_step(&self) -> String {
+        let is_local =
+            |member: &&MemberSnapshot| self.locals.iter().any(|local| local.member.id == member.id);
+        let unread = names(self.pending.iter().copied().filter(|member| !is_local(member)));
+        let needs_edits = self.report.findings.iter().any(|finding| finding.rule == flags::RULE);
+        if self.pending.is_empty() {
+            String::new()
+        } else if self.has(Severity::Critical) || needs_edits {
+            "Make the fixes in this order, and run this check again.".to_owned()
+        } else if self.is_skipped(cluster::AUTH) {
+            "Run this check again.".to_owned()
+        } else if self.locals.is_empty() {
+            "Run this check as root on each member's host.".to_owned()
+        } else if unread.is_empty() {
+            format!("Take a backup. Then {}", self.rollout())
+        } else {
+            format!(
+                "Run this check as root on {unread}. If all are ready, take a backup, and {}",
+                self.rollout()
+            )
+        }
+    }
+
+    fn rollout(&self) -> String {
+        let minor = self.target.minor();
+        let release = match patch_for_next_minor(minor) {
+            0 => format!("the latest 3.{minor} release"),
+            _ if self.target == Target::V3_6 && self.locals.iter().any(v2::skips_check) => {
+                format!("3.6.{} or a later 3.6 release", v2::SKIP_CHECK_PATCH)
+            }
+            patch => format!("3.{minor}.{patch} or a later 3.{minor} release"),
+        };
+        let has_auth = self.report.findings.iter().any(|finding| finding.rule == cluster::AUTH);
+        match self.target {
+            Target::Quorate => {
+                "stop etcd on every member before you start Quorate on any.".to_owned()
+            }
+            _ if has_auth => format!("stop all members, and start them all on {release}."),
+            _ if self.cluster.members.len() == 1 => {
+                format!("restart the member on {release}. The old binary will not work afterwards.")
+            }
+            _ => format!(
+                "restart each member in turn on {release}. After the last one, the old binary no longer works."
+            ),
+        }
+    }
+}

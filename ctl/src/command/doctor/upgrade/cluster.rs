@@ -1,0 +1,168 @@
+//! Rules about the cluster as a whole: its health, releases, authentication and member list.
+
+use super::local::Local;
+use super::target::{Target, is_quorate, names, release};
+use quorate_client::{Client, EtcdError};
+use quorate_cluster::findings::{Finding, Report, Severity, patch_for_next_minor};
+use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
+use quorate_etcd_files::rows::Member;
+use std::collections::BTreeSet;
+
+pub(super) const HEALTH: &str = "upgrade-health";
+pub(super) const VERSION: &str = "upgrade-version";
+pub(super) const AUTH: &str = "upgrade-auth";
+pub(super) const MEMBERS: &str = "upgrade-members";
+
+/// The rules whose warnings mean that restarting a member could lose quorum.
+const AVAILABILITY: [&str; 7] = [
+    "member-up",
+    "member-started",
+    "member-lag",
+    "member-lists",
+    "leader-agreement",
+    "serving",
+    "stall",
+];
+
+pub(super) fn health(report: &Report) -> Option<Finding> {
+    let blocks = |finding: &&Finding| match finding.severity {
+        Severity::Critical => true,
+        Severity::Warning => AVAILABILITY.contains(&finding.rule),
+        Severity::Info => false,
+    };
+    let titles = Vec::from_iter(report.findings.iter().filter(blocks).map(|found| &*found.title));
+    (!titles.is_empty()).then(|| {
+        Finding::new(HEALTH, Severity::Critical, "the cluster is not healthy")
+            .evidence(titles.join("; "))
+            .advice("Run doctor without --upgrade-to, and follow its advice.")
+    })
+}
+
+fn with_release<'a>(
+    members: &[&'a MemberSnapshot],
+    fits: impl Fn(u32, u32) -> bool,
+) -> Vec<&'a MemberSnapshot> {
+    let fits = |member: &&MemberSnapshot| release(member).is_some_and(|(x, y)| fits(x, y));
+    members.iter().copied().filter(fits).collect()
+}
+
+fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -> Finding {
+    let versions = members.iter().filter_map(|member| {
+        let program = if is_quorate(member) { "Quorate" } else { member.version.last()? };
+        Some(format!("{} runs {program}", member.label()))
+    });
+    Finding::new(VERSION, Severity::Critical, title)
+        .about(members.iter().map(|member| member.id))
+        .evidence(Vec::from_iter(versions).join(", "))
+        .advice(advice)
+}
+
+/// The target is not the next step from the members' releases, so no other check applies.
+pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
+    if pending.iter().any(|member| is_quorate(member)) {
+        let advice = format!(
+            "Save a snapshot, and restore it with `quoratectl snapshot restore --for-etcd 3.{}`.",
+            target.minor()
+        );
+        return Some(version_finding(
+            format!("{target} cannot read Quorate's data"),
+            pending,
+            advice,
+        ));
+    }
+    let newer = with_release(pending, |minor, _| minor > target.minor());
+    if !newer.is_empty() {
+        let title = format!("moving to {target} would be a downgrade");
+        let advice = "Follow etcd's downgrade guide. Only replacing the binary does not work.";
+        return Some(version_finding(title, &newer, advice.to_owned()));
+    }
+    let older = with_release(pending, |minor, _| minor < target.oldest_source());
+    let next = older.iter().filter_map(|member| release(member)).min()?.0 + 1;
+    let title = format!("a direct upgrade from etcd 3.{} to {target} is not supported", next - 1);
+    let advice = match next {
+        ..5 => format!("Upgrade to 3.{next} first."),
+        _ => format!("Upgrade to 3.{next} first. Check that step with --upgrade-to 3.{next}."),
+    };
+    Some(version_finding(title, &older, advice))
+}
+
+pub(super) fn patch_release(
+    target: Target,
+    pending: &[&MemberSnapshot],
+    locals: &[Local<'_>],
+) -> Option<Finding> {
+    let minor = target.oldest_source();
+    let needed = patch_for_next_minor(minor);
+    let old = with_release(pending, |found, patch| found == minor && patch < needed);
+    let needed = format!("3.{minor}.{needed} or a later 3.{minor} release");
+    let advice = match locals.iter().find(|local| local.is_embedded()) {
+        Some(local) => {
+            let product = local.installation.kind;
+            format!("Upgrade each server in turn to a {product} release that has etcd {needed}.")
+        }
+        None => format!("Take a backup. Then upgrade each member in turn to {needed}."),
+    };
+    let title = format!("etcd supports this upgrade only from {needed}");
+    (!old.is_empty()).then(|| version_finding(title, &old, advice))
+}
+
+/// etcd 3.4 has no request for this, but rejects a login in a different way if authentication is off.
+pub(super) async fn is_auth_enabled(client: &Client) -> Result<bool, String> {
+    match client.auth().authenticate("", "").await {
+        Ok(_) => Ok(true),
+        Err(error) => match error.etcd() {
+            Some(EtcdError::AuthenticationIsNotEnabled) => Ok(false),
+            Some(EtcdError::AuthFailed) => Ok(true),
+            _ => Err(error.message()),
+        },
+    }
+}
+
+pub(super) fn auth_finding() -> Finding {
+    Finding::new(
+        AUTH,
+        Severity::Warning,
+        "etcd does not support a rolling upgrade with authentication",
+    )
+    .evidence("a password that is set through a 3.5 member is lost on the 3.4 members")
+    .advice("Plan a short outage, so that 3.4 and 3.5 never run together.")
+}
+
+/// etcd 3.5 takes its members from the v2 store, and so does not notice that its database lists others.
+pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option<Finding> {
+    let (mut affected, mut all) = (Vec::new(), BTreeSet::new());
+    for local in locals {
+        let found = differences(cluster, local.stored_members.as_deref()?);
+        affected.extend((!found.is_empty()).then_some(local.member));
+        all.extend(found);
+    }
+    let title = format!("etcd 3.6 would use a wrong member list on {}", names(affected.clone()));
+    let finding = Finding::new(MEMBERS, Severity::Critical, title)
+        .about(affected.iter().map(|member| member.id))
+        .evidence(format!("in the database, {}", Vec::from_iter(all).join("; ")))
+        .advice(format!(
+            "Restart every member in turn on 3.5.{} or a later 3.5 release, which corrects the list.",
+            patch_for_next_minor(5)
+        ));
+    (!affected.is_empty()).then_some(finding)
+}
+
+fn differences(cluster: &ClusterSnapshot, stored: &[Member]) -> Vec<String> {
+    let listed = cluster.members.iter().filter_map(|member| {
+        let difference = match stored.iter().find(|row| row.id == member.id.0) {
+            None => "is missing",
+            Some(row) if row.is_learner && !member.is_learner => "is still a learner",
+            Some(row)
+                if BTreeSet::from_iter(&row.peer_urls)
+                    != BTreeSet::from_iter(&member.peer_urls) =>
+            {
+                "has other peer URLs"
+            }
+            Some(_) => return None,
+        };
+        Some(format!("{} {difference}", member.label()))
+    });
+    let former =
+        stored.iter().map(|row| MemberId(row.id)).filter(|id| cluster.member(*id).is_none());
+    listed.chain(former.map(|id| format!("{id} is still a member"))).collect()
+}

@@ -1,0 +1,175 @@
+//! Rule about the flags, variables and config file keys that the target release rejects or ignores.
+//!
+//! Every edit also works on the release that is running, so the operator can make it first and check again.
+
+use super::local::{Form, Local, Setting};
+use super::target::Target;
+use quorate_cluster::findings::{Finding, Severity};
+use quorate_installation::{Control, Kind};
+use std::collections::BTreeMap;
+
+pub(super) const RULE: &str = "upgrade-flags";
+
+/// The `--experimental-*` switches that became feature gates. The other such flags only lost the prefix.
+const GATES: [(&str, &str); 6] = [
+    ("compact-hash-check-enabled", "CompactHashCheck"),
+    ("enable-lease-checkpoint", "LeaseCheckpoint"),
+    ("enable-lease-checkpoint-persist", "LeaseCheckpointPersist"),
+    ("initial-corrupt-check", "InitialCorruptCheck"),
+    ("stop-grpc-service-on-defrag", "StopGRPCServiceOnDefrag"),
+    ("txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer"),
+];
+
+const RENAMED_IN_3_7: [&str; 17] = [
+    "bootstrap-defrag-threshold-megabytes",
+    "compact-hash-check-time",
+    "compaction-batch-limit",
+    "compaction-sleep-interval",
+    "corrupt-check-time",
+    "distributed-tracing-address",
+    "distributed-tracing-instance-id",
+    "distributed-tracing-sampling-rate",
+    "distributed-tracing-service-name",
+    "downgrade-check-time",
+    "enable-distributed-tracing",
+    "memory-mlock",
+    "peer-skip-client-san-verification",
+    "snapshot-catchup-entries",
+    "warning-apply-duration",
+    "warning-unary-request-duration",
+    "watch-progress-notify-interval",
+];
+
+const REMOVED_IN_3_6: [&str; 8] = [
+    "enable-v2",
+    "experimental-enable-v2v3",
+    "proxy",
+    "proxy-dial-timeout",
+    "proxy-failure-wait",
+    "proxy-read-timeout",
+    "proxy-refresh-interval",
+    "proxy-write-timeout",
+];
+
+/// k3s and RKE2 write these themselves, in the form that their etcd release takes.
+const GENERATED: [&str; 2] =
+    ["experimental-initial-corrupt-check", "experimental-watch-progress-notify-interval"];
+
+const JWT_OPTIONS: [&str; 4] = ["sign-method", "pub-key", "priv-key", "ttl"];
+
+enum Change<'a> {
+    /// The name is gone, and nothing replaces it.
+    Removed,
+    Renamed(&'a str),
+    /// Another setting's name and value replace it.
+    Replaced(&'static str, &'static str),
+    Gate(&'static str),
+    /// The name stays, but the value is rejected. This value replaces it.
+    Value(String),
+    /// The name stays, but the value is rejected, and only the default suits both releases.
+    Invalid,
+}
+
+fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
+    use Target::{Quorate, V3_5, V3_6, V3_7};
+    let is_parsed = matches!(setting.form, Form::Flag | Form::Variable);
+    let value = |value: &str| Change::Value(value.to_owned());
+    Some(match (target, setting.name.as_str(), setting.value.as_str()) {
+        (V3_5 | Quorate, "log-output", _) => Change::Renamed("log-outputs"),
+        (V3_5 | Quorate, "logger", "capnslog") => value("zap"),
+        (V3_5, "debug", _) if setting.is_on() => Change::Replaced("log-level", "debug"),
+        // `map`, the only reason to set the freelist type, is the default of etcd 3.5.
+        (V3_5, "debug" | "log-package-levels" | "experimental-backend-bbolt-freelist-type", _) => {
+            Change::Removed
+        }
+        // Turning the v2 API off takes more than an edit, so the v2 rule reports it.
+        (V3_6, "enable-v2", _) if setting.is_on() => return None,
+        (V3_6, name, _) if REMOVED_IN_3_6.contains(&name) => Change::Removed,
+        (V3_6 | Quorate, "discovery-fallback", "proxy") if is_parsed => value("exit"),
+        (V3_6 | Quorate, "v2-deprecation", "not-yet") if is_parsed => Change::Invalid,
+        (V3_7 | Quorate, "discovery" | "discovery-proxy", _) => Change::Removed,
+        (V3_7, name, _) => {
+            let name = name.strip_prefix("experimental-")?;
+            match GATES.iter().find(|(switch, _)| *switch == name) {
+                Some((_, gate)) => Change::Gate(gate),
+                None => Change::Renamed(RENAMED_IN_3_7.into_iter().find(|new| *new == name)?),
+            }
+        }
+        (Quorate, "auth-token", token) if token.starts_with("jwt,") => {
+            let is_known = |option: &&str| {
+                option.split_once('=').is_none_or(|(name, _)| JWT_OPTIONS.contains(&name))
+            };
+            let known = Vec::from_iter(token.split(',').filter(is_known)).join(",");
+            (known != token).then_some(Change::Value(known))?
+        }
+        _ => return None,
+    })
+}
+
+pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
+    let (mut rejected, mut ignored, mut gates) = (Vec::new(), Vec::new(), Vec::new());
+    let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    for setting in &local.settings {
+        let is_generated = local.is_embedded() && GENERATED.contains(&setting.name.as_str());
+        let Some(change) = change(target, setting).filter(|_| !is_generated) else { continue };
+        let (form, name) = (setting.form, setting.spelling());
+        match &change {
+            Change::Value(_) | Change::Invalid => rejected.push(name.clone()),
+            _ if form == Form::Flag => rejected.push(name.clone()),
+            Change::Removed => continue,
+            _ => ignored.push(name.clone()),
+        }
+        edits.entry(local.place(setting)).or_default().push(match change {
+            Change::Removed | Change::Invalid => format!("remove {name}"),
+            Change::Renamed(new) => format!("rename {name} to {}", form.name(new)),
+            Change::Replaced(new, value) => {
+                let form = local.setting(new).map_or(form, |existing| existing.form);
+                format!("remove {name}; set {}", form.assignment(new, value))
+            }
+            Change::Value(value) => format!("set {}", form.assignment(&setting.name, &value)),
+            Change::Gate(gate) => {
+                gates.push((setting, format!("{gate}={}", setting.is_on())));
+                format!("remove {name}")
+            }
+        });
+    }
+    if let Some((first, _)) = gates.first() {
+        let existing = local.setting("feature-gates").filter(|gates| !gates.value.is_empty());
+        let all = existing.map(|gates| gates.value.as_str()).into_iter();
+        let all = Vec::from_iter(all.chain(gates.iter().map(|(_, gate)| gate.as_str()))).join(",");
+        let model = existing.unwrap_or(first);
+        let edit = format!("set {}", model.form.assignment("feature-gates", &all));
+        edits.entry(local.place(model)).or_default().push(edit);
+    }
+    let member = local.member.label();
+    let (severity, title) = match (rejected.is_empty(), ignored.is_empty()) {
+        (true, true) => return None,
+        (true, false) => (Severity::Warning, format!("{target} ignores settings of {member}")),
+        (false, _) => {
+            (Severity::Critical, format!("{target} does not start with the settings of {member}"))
+        }
+    };
+    let lists = [("rejected", rejected), ("ignored", ignored)].into_iter();
+    let lists = lists.filter(|(_, names)| !names.is_empty());
+    let evidence = lists.map(|(effect, names)| format!("{effect}: {}", names.join(", ")));
+    let edits = edits.iter().map(|(place, edits)| format!("In {place}: {}. ", edits.join("; ")));
+    let finding = Finding::new(RULE, severity, title)
+        .about([local.member.id])
+        .evidence(Vec::from_iter(evidence).join("; "))
+        .advice(String::from_iter(edits) + &restart(local));
+    Some(finding)
+}
+
+fn restart(local: &Local<'_>) -> String {
+    match (&local.installation.control, local.installation.kind) {
+        (_, Kind::Kubeadm) => {
+            "If etcd.local.extraArgs in kubeadm's ClusterConfiguration has these \
+                               settings, change them there too."
+                .to_owned()
+        }
+        (Control::Systemd { unit } | Control::Embedded { unit, .. }, _) => {
+            format!("Then run `systemctl daemon-reload`, and restart {unit}.")
+        }
+        _ => format!("Then restart {}.", local.member.label()),
+    }
+}

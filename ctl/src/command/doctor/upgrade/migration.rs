@@ -1,0 +1,78 @@
+//! Rule about what keeps Quorate from migrating a data directory in place. `server/src/node/migration` enforces it.
+
+use super::local::Local;
+use quorate_cluster::findings::{Finding, Severity};
+use quorate_cluster::text::bytes;
+use quorate_etcd_files::datadir::resolve;
+use quorate_etcd_files::disk::{Disk, OsDisk};
+use quorate_etcd_files::wal::list_segments;
+use std::path::Path;
+
+pub(super) const RULE: &str = "upgrade-migration";
+
+pub(super) fn check(local: &Local<'_>) -> Option<Finding> {
+    let (evidence, advice) = obstacle(local)?;
+    let title = format!("Quorate cannot migrate {} in place", local.member.label());
+    let finding = Finding::new(RULE, Severity::Critical, title).about([local.member.id]);
+    Some(finding.evidence(evidence).advice(advice))
+}
+
+fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
+    let (member, wal) = (local.data_dir.member(), local.data_dir.wal());
+    if local.is_embedded() {
+        return Some((
+            format!("{} runs its own etcd, which cannot be replaced", local.installation.kind),
+            "Restore a snapshot into a separate Quorate cluster, and use that as the external datastore.",
+        ));
+    }
+    let is_shared = match local.data_dir.wal_in_member() {
+        Some(below) => below.as_os_str().is_empty() || below.starts_with("snap"),
+        None => resolve(&member).starts_with(resolve(&wal)),
+    };
+    if is_shared {
+        return Some((
+            format!("the WAL shares {} with other data", wal.display()),
+            "Stop the member, move the *.wal files into a new directory, and start it with that --wal-dir.",
+        ));
+    }
+    let is_volume = |path: &Path| local.installation.mounts.iter().any(|mount| mount.host == path);
+    if let Some(path) =
+        [&member, &wal].into_iter().find(|dir| is_volume(dir) || is_mount_point(dir))
+    {
+        return Some((
+            format!("{} is a mount point, and the migration has to rename it", path.display()),
+            "Stop the member, and move the contents into a subdirectory of that disk. Then start it with a \
+             --data-dir or --wal-dir for which neither `member` nor the WAL is the mount point.",
+        ));
+    }
+    let (needed, free) = (space_needed(local), OsDisk.free_bytes(&member).ok()?);
+    (free < needed).then(|| {
+        let (needed, free, dir) = (bytes(needed), bytes(free), local.data_dir.root().display());
+        let evidence =
+            format!("the copy of its data needs about {needed}, but {dir} has {free} free");
+        (evidence, "Free some space on that disk, or enlarge it.")
+    })
+}
+
+/// The migration copies the rows, not the database's free pages. A separate WAL is copied on its own disk.
+fn space_needed(local: &Local<'_>) -> u64 {
+    let length = |path: &Path| path.metadata().map_or(0, |metadata| metadata.len());
+    let rows = local.member.db_in_use.last().copied();
+    let wal = local.data_dir.wal_in_member().map(|_| local.data_dir.wal());
+    let segments = wal.and_then(|wal| list_segments(&OsDisk, &wal).ok()).unwrap_or_default();
+    rows.unwrap_or_else(|| length(&local.data_dir.database()))
+        + segments.iter().map(|segment| length(&segment.path)).sum::<u64>()
+}
+
+#[cfg(unix)]
+fn is_mount_point(path: &Path) -> bool {
+    use std::os::unix::fs::MetadataExt;
+    let device = |path: &Path| path.metadata().ok().map(|metadata| metadata.dev());
+    !path.is_symlink() && device(path) != path.parent().and_then(device)
+}
+
+/// Members are detected only on Linux.
+#[cfg(not(unix))]
+fn is_mount_point(_: &Path) -> bool {
+    false
+}

@@ -1,0 +1,15 @@
+//! `doctor --upgrade-to`: whether an upgrade will work, and what to do first.
+//!
+//! `check` runs the rules and gives the verdict. `local` finds the members on this host, for the rules that need their
+//! files. The facts are from etcd's upgrade guides and source, and `ctl/tests/own/upgrade` stages them on real releases.
+
+mod check;
+mod cluster;
+mod flags;
+mod local;
+mod migration;
+mod target;
+mod v2;
+
+pub(super) use check::run;
+pub(super) use target::Target;

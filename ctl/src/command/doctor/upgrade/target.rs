@@ -1,0 +1,68 @@
+//! The releases that a cluster can be checked for.
+
+use quorate_cluster::findings::minor_and_patch;
+use quorate_cluster::model::MemberSnapshot;
+use serde::Serialize;
+use std::fmt;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+pub enum Target {
+    #[value(name = "3.5", alias = "v3.5")]
+    #[serde(rename = "3.5")]
+    V3_5,
+    #[value(name = "3.6", alias = "v3.6")]
+    #[serde(rename = "3.6")]
+    V3_6,
+    #[value(name = "3.7", alias = "v3.7")]
+    #[serde(rename = "3.7")]
+    V3_7,
+    #[serde(rename = "quorate")]
+    Quorate,
+}
+
+impl fmt::Display for Target {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Quorate => formatter.write_str("Quorate"),
+            _ => write!(formatter, "etcd 3.{}", self.minor()),
+        }
+    }
+}
+
+impl Target {
+    /// The minor release of etcd 3 that it is, or is compatible with.
+    pub(super) fn minor(self) -> u32 {
+        match self {
+            Self::V3_5 => 5,
+            Self::V3_6 => 6,
+            Self::V3_7 | Self::Quorate => 7,
+        }
+    }
+
+    /// The oldest minor release that can be upgraded to it directly.
+    pub(super) fn oldest_source(self) -> u32 {
+        if self == Self::Quorate { 4 } else { self.minor() - 1 }
+    }
+
+    pub(super) fn is_run_by(self, member: &MemberSnapshot) -> bool {
+        match (self, is_quorate(member)) {
+            (Self::Quorate, is_quorate) => is_quorate,
+            (_, true) => false,
+            (_, false) => release(member).is_some_and(|(minor, _)| minor == self.minor()),
+        }
+    }
+}
+
+pub(super) fn is_quorate(member: &MemberSnapshot) -> bool {
+    member.program.last().is_some_and(|program| program == "quorate-server")
+}
+
+/// The member's minor and patch release.
+pub(super) fn release(member: &MemberSnapshot) -> Option<(u32, u32)> {
+    minor_and_patch(member.version.last()?)
+}
+
+/// The members' labels, separated by commas.
+pub(super) fn names<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> String {
+    Vec::from_iter(members.into_iter().map(MemberSnapshot::label)).join(", ")
+}

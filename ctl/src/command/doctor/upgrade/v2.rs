@@ -1,0 +1,134 @@
+//! Rule about the v2 API and its data, which neither etcd 3.6 nor a migration to Quorate takes over.
+
+use super::local::{Form, Local, Setting};
+use super::target::names;
+use futures::future::join_all;
+use quorate_client::{Config, http_get};
+use quorate_cluster::findings::{Finding, Severity};
+use quorate_cluster::model::MemberSnapshot;
+use quorate_cluster::text::{printable, short_duration};
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+pub(super) const RULE: &str = "upgrade-v2";
+
+/// With this `--v2-deprecation`, etcd 3.6 starts although the snapshot has v2 data. etcd 3.5.32 accepts it too.
+const SKIP_CHECK: &str = "write-only-skip-check";
+/// The first patch release of etcd 3.6 with [`SKIP_CHECK`].
+pub(super) const SKIP_CHECK_PATCH: u32 = 13;
+
+const KEYS_SHOWN: usize = 3;
+const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// The members that serve the v2 API. The request adds nothing to their logs.
+pub(super) async fn servers<'a>(
+    config: &Config,
+    members: &[&'a MemberSnapshot],
+) -> Vec<&'a MemberSnapshot> {
+    let probes = members.iter().map(|member| async move {
+        let page = http_get(config, member.endpoint.as_ref()?, "/v2/stats/self", PROBE_TIMEOUT);
+        (page.await.ok()?.status == 200).then_some(*member)
+    });
+    join_all(probes).await.into_iter().flatten().collect()
+}
+
+pub(super) fn skips_check(local: &Local<'_>) -> bool {
+    local.setting("v2-deprecation").is_some_and(|setting| setting.value == SKIP_CHECK)
+}
+
+fn switch<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
+    local.settings.iter().find(|setting| setting.name == "enable-v2" && setting.is_on())
+}
+
+/// Whether etcd 3.6 rejects the data. Its check lists directories, so it misses hidden keys.
+fn is_rejected(local: &Local<'_>) -> bool {
+    let has_keys = local.v2.keys.iter().any(|key| !key.starts_with('_'));
+    (has_keys || !local.v2.accounts.is_empty()) && !skips_check(local)
+}
+
+/// For example `v2 keys /a, /b`. `None` if there is no data.
+fn contents(locals: &[Local<'_>]) -> Option<String> {
+    let keys = BTreeSet::from_iter(locals.iter().flat_map(|local| &local.v2.keys));
+    let shown = keys.iter().take(KEYS_SHOWN).map(|key| format!("/{}", printable(key.as_bytes())));
+    let shown = Vec::from_iter(shown).join(", ");
+    match keys.len() {
+        0 if locals.iter().all(|local| local.v2.accounts.is_empty()) => None,
+        0 => Some("v2 users or roles".to_owned()),
+        1..=KEYS_SHOWN => Some(format!("v2 keys in {shown}")),
+        n => Some(format!("v2 keys in {shown} and {} more", n - KEYS_SHOWN)),
+    }
+}
+
+/// One finding for the whole cluster: the data is replicated, and a v2 request to any member reaches every log.
+pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -> Option<Finding> {
+    let enabled = locals.iter().find_map(|local| Some((local, switch(local)?)));
+    let is_served = enabled.is_some() || !servers.is_empty();
+    let has_data = locals.iter().any(is_rejected);
+    let n_requests = locals.iter().map(|local| local.v2.n_requests).max().unwrap_or(0);
+    let ttl_left = locals.iter().filter_map(|local| local.v2.ttl_left).max();
+    if !is_served && !has_data && n_requests == 0 && ttl_left.is_none() {
+        let finding = Finding::new(RULE, Severity::Info, "etcd 3.6 will discard the v2 data");
+        let advice = "Copy anything that you still need before you upgrade.";
+        return Some(finding.evidence(contents(locals)?).advice(advice));
+    }
+    let set = |name: &str, value: &str| {
+        locals.first().map_or(Form::Flag, |local| local.form_for(name)).assignment(name, value)
+    };
+    let evidence = [
+        (!servers.is_empty())
+            .then(|| format!("v2 is served by {}", names(servers.iter().copied()))),
+        enabled.map(|(local, on)| format!("{} is set in {}", on.spelling(), local.place(on))),
+        contents(locals),
+        (n_requests > 0).then(|| format!("v2 requests in the log: {n_requests}")),
+    ];
+    let switch = enabled.map_or_else(|| "--enable-v2".to_owned(), |(_, on)| on.spelling());
+    let edits = [
+        is_served.then(|| format!("without {switch}")),
+        has_data.then(|| {
+            let flag = set("v2-deprecation", SKIP_CHECK);
+            format!("with {flag} (etcd 3.6 will then discard the v2 data)")
+        }),
+    ];
+    let edits = Vec::from_iter(edits.into_iter().flatten()).join(" and ");
+    let steps = [
+        is_served.then(|| "Move the applications that use v2 to the v3 API.".to_owned()),
+        // Until then, the leader logs a v2 request twice a second, even with the API turned off.
+        ttl_left.map(|left| {
+            let left = short_duration(left);
+            format!("Delete the v2 keys that have a TTL, or wait {left} until they expire.")
+        }),
+        (!edits.is_empty()).then(|| format!("Restart each member in turn {edits}.")),
+        (is_served || n_requests > 0 || ttl_left.is_some()).then(|| {
+            let flag = set("snapshot-count", "1");
+            format!(
+                "To clear the logs, restart each member in turn with {flag}, then undo that edit."
+            )
+        }),
+    ];
+    let title = match is_served {
+        true => "the v2 API is on, and etcd 3.6 has removed it",
+        false => "etcd 3.6 fails on leftover v2 data",
+    };
+    let finding = Finding::new(RULE, Severity::Critical, title)
+        .evidence(Vec::from_iter(evidence.into_iter().flatten()).join("; "))
+        .advice(Vec::from_iter(steps.into_iter().flatten()).join(" "));
+    Some(finding)
+}
+
+pub(super) fn check_for_quorate(locals: &[Local<'_>]) -> Option<Finding> {
+    let with_keys = locals.iter().filter(|local| local.v2.had_keys);
+    let Some(switch) = with_keys.filter_map(switch).next() else {
+        let finding = Finding::new(RULE, Severity::Info, "Quorate does not migrate the v2 data");
+        let advice = "It stays in etcd's directory, which the migration keeps.";
+        return Some(finding.evidence(contents(locals)?).advice(advice));
+    };
+    let switch = switch.spelling();
+    let title = format!("Quorate does not migrate v2 keys, and so does not start with {switch}");
+    let finding = Finding::new(RULE, Severity::Critical, title)
+        .evidence(contents(locals).unwrap_or_else(|| "deleted v2 keys in the log".to_owned()))
+        .advice(format!(
+            "Stop the applications that use v2, and save their keys (GET /v2/keys/?recursive=true). Restart each \
+             member in turn without {switch}. After the migration, set it again and write the keys back."
+        ));
+    Some(finding)
+}

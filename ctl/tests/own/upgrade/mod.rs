@@ -1,0 +1,8 @@
+//! `doctor --upgrade-to`, with the real next release as the judge: it must fail when doctor says so, and start once the
+//! printed advice has been followed.
+
+mod data;
+mod flags;
+mod releases;
+mod set_ups;
+mod site;
