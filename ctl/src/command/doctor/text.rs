@@ -57,13 +57,13 @@ pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize) -> String {
 /// The report of `--upgrade-to`.
 pub(super) fn render_upgrade(
     diagnosis: &Diagnosis<'_>,
-    headline: &(&str, String),
+    (verdict, headline): (&str, &str),
     next: &str,
     width: usize,
 ) -> String {
     let mut page = Page { lines: Vec::new(), width, printed: Vec::new() };
     let report = &diagnosis.report;
-    page.paragraph(&format!("{}  ", headline.0), &headline.1);
+    page.paragraph(&format!("{verdict}  "), headline);
     report.findings.iter().for_each(|finding| page.finding(finding));
     page.lines.extend((!report.findings.is_empty()).then(String::new));
     for (_, cause) in report.not_checked_by_cause() {

@@ -114,6 +114,9 @@ fn promotions_that_3_5_1_did_not_store_stop_3_6() {
     assert_contains(report.last("evidence"), "m2 is still a learner; m3 is still a learner");
     site.members[0].fails_on(&etcd(V3_6_18), "too many learner");
     site.roll(V3_5_37);
+    // m3 was still on 3.5.1 when m2 restarted, so the patch upgrade alone is not enough.
+    let report = site.check("3.6").expect(2, &["members"]);
+    site.follow(report.last("advice"));
     site.check("3.6").expect(0, &[]);
     site.roll(V3_6_18);
 }

@@ -1,7 +1,7 @@
 //! Clean upgrades, and the traps that show from any host: health, releases and authentication.
 
 use super::site::{Site, assert_contains, etcd};
-use crate::{ctl, quorate_server};
+use crate::{ctl, quorate_server, wait_until_caught_up};
 use testbed::Version::{V3_4_23, V3_5_1, V3_5_37, V3_6_18, V3_7_4};
 
 #[test]
@@ -52,8 +52,11 @@ fn members_that_are_down_or_elsewhere_prevent_an_all_clear() {
 fn skipping_a_minor_release_crashes_the_other_members() {
     let mut site = Site::start(V3_4_23, 3, &[]);
     assert_contains(site.check("3.6").expect(2, &["version"]).last("advice"), "--upgrade-to 3.5");
+    // Without any write, it is the upgraded member that crashes.
+    site.ctl(&["put", "key", "value"]);
+    wait_until_caught_up(&[site.members[2].client_url.clone()]);
     site.members[2].spawn(&etcd(V3_6_18));
-    site.members[0].exits("panic");
+    site.members[0].exits("panic: not implemented");
 }
 
 #[test]
@@ -69,7 +72,7 @@ fn old_patch_releases_and_downgrades_are_refused() {
 
     let typo = site.run_doctor(&["--upgrade-to", "3.6.18"]);
     assert_eq!(typo.status.code(), Some(3));
-    assert_contains(&String::from_utf8_lossy(&typo.stderr), "3.5, 3.6, 3.7, quorate");
+    assert_contains(&String::from_utf8_lossy(&typo.stderr), "3.5, 3.6, 3.7 or quorate");
 }
 
 #[test]

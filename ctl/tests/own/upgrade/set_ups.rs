@@ -29,7 +29,7 @@ fn check(lab: &Lab, target: &str, verdict: &str) -> String {
 
 #[test]
 fn a_unit_without_initial_flags_whose_applications_use_v2() {
-    let (lab, unit) = (lab(Layout::PlainUnit), "/lib/systemd/system/etcd.service");
+    let (lab, unit) = (lab(Layout::PlainUnit), "/usr/lib/systemd/system/etcd.service");
     let run = |script: &str| lab.hosts[0].run(script).unwrap();
     let restart = "systemctl daemon-reload; systemctl restart etcd";
     run("ETCDCTL_API=2 quoratectl set /network/config 1");

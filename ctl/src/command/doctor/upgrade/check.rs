@@ -65,13 +65,14 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
             }
         }
     }
-    let (exit_code, verdict, headline) = check.verdict();
+    let (exit_code, word, headline) = check.verdict();
+    let verdict = ["healthy", "warning", "critical", "unknown"][usize::from(exit_code)];
     let next_step = check.next_step();
     (diagnosis.exit_code, diagnosis.verdict, diagnosis.report) = (exit_code, verdict, check.report);
     terminal::print_line(match session.printer.format {
         Format::Json => serde_json::to_string(&Output { upgrade_to: target, next_step, diagnosis })
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::render_upgrade(&diagnosis, &headline, &next_step, text::width()),
+        _ => text::render_upgrade(&diagnosis, (word, &headline), &next_step, text::width()),
     });
     Ok(exit_code)
 }
@@ -182,30 +183,23 @@ impl<'a> Check<'a> {
         self.report.findings.iter().any(|finding| finding.severity == severity)
     }
 
-    /// The exit code, the verdict for scripts, and the headline's word and text. It vouches only for members whose files were read.
-    fn verdict(&self) -> (u8, &'static str, (&'static str, String)) {
+    /// The exit code, and the headline's word and text. It vouches only for the members whose files were read.
+    fn verdict(&self) -> (u8, &'static str, String) {
         let target = self.target;
         let checked = match self.locals.len() == self.pending.len() {
             true => "the cluster".to_owned(),
             false => names(self.locals.iter().map(|local| local.member)),
         };
         if self.pending.is_empty() {
-            (0, "healthy", ("DONE", format!("every member already runs {target}")))
+            (0, "DONE", format!("every member already runs {target}"))
         } else if self.has(Severity::Critical) {
-            (2, "critical", ("NOT READY", format!("do not upgrade to {target} yet")))
+            (2, "NOT READY", format!("do not upgrade to {target} yet"))
         } else if self.locals.is_empty() || self.is_skipped(cluster::AUTH) {
-            (UNKNOWN, "unknown", ("UNKNOWN", format!("the check for {target} is incomplete")))
+            (UNKNOWN, "UNKNOWN", format!("the check for {target} is incomplete"))
         } else if self.has(Severity::Warning) {
-            (
-                1,
-                "warning",
-                (
-                    "WARNING",
-                    format!("{checked} can be upgraded to {target}, but needs preparation"),
-                ),
-            )
+            (1, "WARNING", format!("{checked} can be upgraded to {target}, but needs preparation"))
         } else {
-            (0, "healthy", ("READY", format!("{checked} can be upgraded to {target}")))
+            (0, "READY", format!("{checked} can be upgraded to {target}"))
         }
     }
 

@@ -140,8 +140,9 @@ pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option
     let finding = Finding::new(MEMBERS, Severity::Critical, title)
         .about(affected.iter().map(|member| member.id))
         .evidence(format!("in the database, {}", Vec::from_iter(all).join("; ")))
+        // A restarting member republishes its row, but members on early 3.5 releases do not store it.
         .advice(format!(
-            "Restart every member in turn on 3.5.{} or a later 3.5 release, which corrects the list.",
+            "Once all members run 3.5.{} or later, restart each of them in turn. That corrects the list.",
             patch_for_next_minor(5)
         ));
     (!affected.is_empty()).then_some(finding)

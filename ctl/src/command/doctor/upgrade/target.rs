@@ -5,15 +5,12 @@ use quorate_cluster::model::MemberSnapshot;
 use serde::Serialize;
 use std::fmt;
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, clap::ValueEnum)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 pub enum Target {
-    #[value(name = "3.5", alias = "v3.5")]
     #[serde(rename = "3.5")]
     V3_5,
-    #[value(name = "3.6", alias = "v3.6")]
     #[serde(rename = "3.6")]
     V3_6,
-    #[value(name = "3.7", alias = "v3.7")]
     #[serde(rename = "3.7")]
     V3_7,
     #[serde(rename = "quorate")]
@@ -30,6 +27,16 @@ impl fmt::Display for Target {
 }
 
 impl Target {
+    pub fn parse(text: &str) -> Result<Self, &'static str> {
+        match quorate_input::tidy(text).value.to_lowercase().trim_start_matches('v') {
+            "3.5" => Ok(Self::V3_5),
+            "3.6" => Ok(Self::V3_6),
+            "3.7" => Ok(Self::V3_7),
+            "quorate" => Ok(Self::Quorate),
+            _ => Err("expected 3.5, 3.6, 3.7 or quorate"),
+        }
+    }
+
     /// The minor release of etcd 3 that it is, or is compatible with.
     pub(super) fn minor(self) -> u32 {
         match self {
