@@ -11,10 +11,11 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_client::{Client, Config, Credentials, EtcdError};
-use quorate_cluster::audit::{AuditOptions, examine_for_monitoring};
+use quorate_cluster::audit::{AuditOptions, HashSchedule, examine_for_monitoring};
 use quorate_cluster::model::CollectorOptions;
 use quorate_connection::{EtcdctlVariables, Target, discover};
 use quorate_kubernetes::EncryptionConfig;
+use quorate_tui::actions::state_dir;
 use quorate_tui::app::{App, Mode, Settings, World};
 use quorate_tui::cli::{Flags, Output, generate};
 use quorate_tui::file_config::{self, FileConfig};
@@ -333,7 +334,11 @@ async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitC
         audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
     }
     let thresholds = &session.world.settings.thresholds;
-    let snapshot = examine_for_monitoring(session.options, &session.client, thresholds).await;
+    let hashing =
+        if flags.check { HashSchedule::Hourly(state_dir()) } else { HashSchedule::EveryRun };
+    let snapshot =
+        Box::pin(examine_for_monitoring(session.options, &session.client, thresholds, &hashing))
+            .await;
     let mut world = session.world;
     world.now = Timestamp::now();
     print(&once::state(world, snapshot), flags)

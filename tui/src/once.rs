@@ -15,6 +15,12 @@ use crate::{released, screens};
 /// Tall enough for the largest cluster with every finding expanded. Trailing blank lines are trimmed.
 const HEIGHT: u16 = 400;
 
+/// What was not checked is shortened to keep the `--check` line within 160 bytes, including its newline.
+const CHECK_BYTES_MAX: usize = 159;
+
+/// A cause that affects more rules is named instead of them.
+const RULES_NAMED_MAX: usize = 2;
+
 /// An app whose state holds only this snapshot.
 pub fn state(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
     let mut app = App::new(world);
@@ -73,9 +79,24 @@ pub fn check(world: &World) -> (String, u8) {
         line.extend(world.report.findings.first().map(|finding| format!(". {}", finding.advice)));
         return (line, world.report.exit_code(&world.cluster));
     }
-    for (rules, cause) in world.report.not_checked_by_cause() {
-        line +=
-            &format!("; not checked: {} ({}. {})", rules.join(", "), cause.reason, cause.remedy);
-    }
+    line += &not_checked(&world.report, CHECK_BYTES_MAX.saturating_sub(line.len()));
     (line, world.report.exit_code(&world.cluster))
+}
+
+/// The last field of the `--check` line, if any. It names the causes if they fit into `room` bytes.
+fn not_checked(report: &Report, room: usize) -> String {
+    let mut causes: Vec<String> = Vec::new();
+    for (rules, cause) in report.open_gaps() {
+        let text =
+            if rules.len() > RULES_NAMED_MAX { cause.reason.clone() } else { rules.join(", ") };
+        if !causes.contains(&text) {
+            causes.push(text);
+        }
+    }
+    let mut fields = (1..=causes.len()).rev().map(|n_named| {
+        let rest = if n_named < causes.len() { " and more" } else { "" };
+        format!("; not checked: {}{rest}", causes[..n_named].join(" / "))
+    });
+    let shortest = (!causes.is_empty()).then(|| "; not checked: see doctor".to_owned());
+    fields.find(|field| field.len() <= room).or(shortest).unwrap_or_default()
 }

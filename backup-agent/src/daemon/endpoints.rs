@@ -147,11 +147,16 @@ fn backup_metrics(status: &Status) -> [Metric; 6] {
     ]
 }
 
-fn health_metrics(status: &Status) -> [Metric; 7] {
+fn health_metrics(status: &Status) -> [Metric; 8] {
     let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
     let timeline = status.timeline.as_deref();
     [
         ("healthy", "1 while /health reports true.", flag(problem(status).is_none())),
+        (
+            "starting",
+            "1 until the agent has read its store and a backup exists, or something fails.",
+            flag(status.starting),
+        ),
         (
             "active",
             "1 while this agent does the work, 0 on a standby.",

@@ -82,6 +82,9 @@ pub struct Status {
     pub healthy: bool,
     /// The reason that `/health` gives.
     pub problem: Option<String>,
+    /// Whether the agent is still reading its store or taking the first backup, and nothing has failed.
+    #[serde(default)]
+    pub starting: bool,
     /// For a standby: the holder of the lease.
     pub active_agent: Option<String>,
     #[serde(skip)]
@@ -164,6 +167,18 @@ impl Status {
         let problem = problem.or(self.is_reading_store.then_some(STARTING));
         self.problem = problem.map(str::to_owned);
         self.healthy = self.problem.is_none();
+        self.starting = self.is_starting();
+    }
+
+    fn is_starting(&self) -> bool {
+        let is_due = self.state == DaemonState::Running
+            || self.next_run_at.is_none_or(|at| at <= Timestamp::now());
+        let awaits_first_backup =
+            self.role.is_working() && self.last_success_at.is_none() && is_due;
+        let is_in_trouble =
+            self.state == DaemonState::Stopped || self.is_failing() || self.overdue.is_some();
+        !is_in_trouble
+            && (self.role == Role::Starting || self.is_reading_store || awaits_first_backup)
     }
 
     pub(super) fn is_failing(&self) -> bool {
@@ -236,5 +251,19 @@ impl StatusFile {
 
     pub fn status(&self) -> Status {
         self.published.borrow().clone()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_agent_is_starting_until_its_first_backup_or_failure() {
+        let first_backup =
+            Status { role: Role::Active, state: DaemonState::Running, ..Status::default() };
+        assert!(Status::default().is_starting() && first_backup.is_starting());
+        assert!(!Status { n_failures: 1, ..first_backup.clone() }.is_starting());
+        assert!(!Status { last_success_at: Some(Timestamp::now()), ..first_backup }.is_starting());
     }
 }

@@ -40,7 +40,7 @@ const HEAD_START: Duration = Duration::from_millis(500);
 /// Sends requests to one member and to no other. If its connection breaks, every later request
 /// fails with [`ClientError::Connect`]. Created by [`Client::member`].
 #[derive(Clone)]
-pub struct MemberClient(Client);
+pub struct MemberClient(Client, u64);
 
 /// Why an endpoint cannot be used for a particular member.
 #[derive(Clone, Debug, thiserror::Error)]
@@ -84,7 +84,7 @@ impl Client {
             dialer.forbid_reconnecting();
             expect_member(id, endpoint, &status)?;
         }
-        Ok(MemberClient(client))
+        Ok(MemberClient(client, id))
     }
 
     /// Like [`Client::member`], but if `endpoint` leads to another member or is slow to respond,
@@ -160,7 +160,12 @@ fn expect_member(id: u64, endpoint: &str, status: &StatusResponse) -> Result<(),
 impl MemberClient {
     /// Returns a clone with a different timeout for unary RPCs. `None` disables it.
     pub fn with_timeout(&self, timeout: Option<Duration>) -> MemberClient {
-        MemberClient(self.0.with_timeout(timeout))
+        MemberClient(self.0.with_timeout(timeout), self.1)
+    }
+
+    /// The member's ID.
+    pub fn id(&self) -> u64 {
+        self.1
     }
 
     /// The member's Maintenance service.

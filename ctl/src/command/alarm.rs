@@ -4,6 +4,7 @@ use super::guard::{self, Guard};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
+use crate::terminal::print_line;
 use quorate_client::proto::etcdserverpb::AlarmResponse;
 use quorate_cluster::plan::{self, Operation};
 use std::ffi::OsString;
@@ -22,6 +23,10 @@ enum Action {
     /// With --guarded, NOSPACE is cleared only if every voter's database is below 90% of its quota,
     /// and CORRUPT only if all voters have the same data. Each etcd voter pauses while it hashes.
     Disarm {
+        /// First make room: discard the history of all keys, defragment the voters one at a time, and remove a full
+        /// etcd learner. Needs --guarded or --dry-run
+        #[arg(long)]
+        reclaim: bool,
         #[command(flatten)]
         guard: Guard,
         #[arg(hide = true)]
@@ -42,10 +47,18 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let response = maintenance.alarm_list().await?;
             session.printer.print(&Output::Alarm(response))
         }
-        Action::Disarm { guard, rest } => {
+        Action::Disarm { reclaim, guard, rest } => {
             no_arguments(&rest, "disarm")?;
             if guard.is_enabled() {
-                return disarm_guarded(guard, session).await;
+                let operation = if reclaim {
+                    Operation::RecoverNospace
+                } else {
+                    Operation::Disarm { member: None }
+                };
+                return disarm_guarded(guard, &operation, session).await;
+            }
+            if reclaim {
+                return Err(Failure::bad_args("--reclaim needs --guarded or --dry-run"));
             }
             // As in Go's client, the response lists the cleared alarms and has no header.
             let mut cleared = AlarmResponse::default();
@@ -57,15 +70,21 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-async fn disarm_guarded(guard: Guard, session: &Session) -> Outcome {
-    let disarm = Operation::Disarm { member: None };
-    let confirmed = guard.confirm(session, |cluster| plan::plan(cluster, &disarm)).await?;
+async fn disarm_guarded(guard: Guard, operation: &Operation, session: &Session) -> Outcome {
+    let confirmed = guard.confirm(session, |cluster| plan::plan(cluster, operation)).await?;
     let Some(confirmed) = confirmed else { return Ok(()) };
     let mut done = Vec::new();
-    let run = confirmed.run(&session.client, |step, _| done.push(step.what.clone()));
+    let run = confirmed.run(&session.client, |step, _| {
+        if !session.printer.is_structured() {
+            print_line(format!("Done: {}", step.what));
+        }
+        done.push(step.what.clone());
+    });
     run.await.map_err(guard::failure)?;
-    let lines = done.iter().map(|what| format!("Done: {what}")).collect();
-    session.printer.print(&Output::Plain { lines, fields: vec![("done", done.into())] })
+    if !session.printer.is_structured() {
+        return Ok(());
+    }
+    session.printer.print(&Output::Plain { lines: Vec::new(), fields: vec![("done", done.into())] })
 }
 
 fn no_arguments(rest: &[OsString], verb: &str) -> Outcome {

@@ -41,12 +41,7 @@ impl Guard {
         is_needed: impl FnOnce(&ClusterSnapshot) -> bool,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
-        let collector = start_polling(session);
-        let mut cluster = settle(&collector).await?;
-        if is_needed(&cluster) {
-            cluster = Arc::new(Box::pin(compare_voters(&session.client, &collector)).await);
-        }
-        drop(collector);
+        let cluster = inspect(session, is_needed).await?;
         let plan = plan(&cluster);
         self.print_warnings(&plan);
         self.confirm_plan(session, plan)
@@ -80,9 +75,17 @@ impl Guard {
     }
 }
 
-/// Takes a snapshot of the cluster to plan with.
-pub async fn inspect(session: &Session) -> Outcome<Arc<ClusterSnapshot>> {
-    settle(&start_polling(session)).await
+/// Takes a snapshot of the cluster to plan with, and compares the voters' data if `needs_comparison` says so.
+pub async fn inspect(
+    session: &Session,
+    needs_comparison: impl FnOnce(&ClusterSnapshot) -> bool,
+) -> Outcome<Arc<ClusterSnapshot>> {
+    let collector = start_polling(session);
+    let cluster = settle(&collector).await?;
+    match needs_comparison(&cluster) {
+        true => Ok(Arc::new(Box::pin(compare_voters(&session.client, &collector)).await)),
+        false => Ok(cluster),
+    }
 }
 
 fn start_polling(session: &Session) -> Collector {

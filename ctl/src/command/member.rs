@@ -9,7 +9,7 @@ use crate::print::{Format, Output};
 use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::model::{ClusterSnapshot, MemberId};
-use quorate_cluster::plan::{self, StepOutput};
+use quorate_cluster::plan::{self, Operation, StepOutput};
 use std::ffi::OsString;
 
 /// Adds, changes, removes and lists the members of the cluster
@@ -51,6 +51,8 @@ enum Action {
         /// The new peer URLs, comma-separated
         #[arg(long, default_value = "", hide_default_value = true)]
         peer_urls: String,
+        #[command(flatten)]
+        guard: Guard,
     },
     /// Lists the members
     List {
@@ -92,9 +94,15 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let response = cluster.member_remove(id).await?;
             session.printer.print(&Output::MemberRemove { id, response })
         }
-        Action::Update { id, peer_urls } => {
+        Action::Update { id, peer_urls, guard } => {
             let id = only_id(&id)?;
             let urls = split_urls(&peer_urls)?;
+            if guard.is_enabled() {
+                let update = Operation::UpdatePeerUrls { member: MemberId(id), peer_urls: urls };
+                let confirmed =
+                    guard.confirm(session, |cluster| plan::plan(cluster, &update)).await?;
+                return apply(confirmed, session, &[]).await;
+            }
             let response = cluster.member_update(id, urls).await?;
             session.printer.print(&Output::MemberUpdate { id, response })
         }
@@ -222,6 +230,9 @@ async fn apply(
             }
             (plan::Action::PromoteMember { id }, StepOutput::Promoted(response)) => {
                 session.printer.print(&Output::MemberPromote { id: id.0, response })?;
+            }
+            (plan::Action::UpdatePeerUrls { id, .. }, StepOutput::Updated(response)) => {
+                session.printer.print(&Output::MemberUpdate { id: id.0, response })?;
             }
             (_, StepOutput::Added(response)) => {
                 let [name, peer_urls] = added else { continue };

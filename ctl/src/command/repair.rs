@@ -34,6 +34,9 @@ pub struct Args {
     /// The replacement's name. Needed to resume with a learner that has never started [default: the member's name]
     #[arg(long)]
     name: Option<String>,
+    /// Replace a member that is down and has lost its data. Its hashes are not compared, and no alarm is disarmed
+    #[arg(long)]
+    lost: bool,
     #[command(flatten)]
     guard: Guard,
 }
@@ -45,9 +48,18 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
              --guarded to run it",
         ));
     }
-    let cluster = guard::inspect(session).await?;
+    let cluster = guard::inspect(session, |_| args.lost).await?;
     let member = find(&cluster, args.member.trim())?;
-    let operation = Operation::RepairMember { member, name: args.name, peer_urls: Vec::new() };
+    let (name, peer_urls) = (args.name, Vec::new());
+    let operation = match args.lost {
+        true if cluster.member(member).is_some_and(|found| found.state.is_reached()) => {
+            return Err(Failure::bad_args(
+                "--lost replaces only a member that is down, and this one responds",
+            ));
+        }
+        true => Operation::Replace { member, name, peer_urls },
+        false => Operation::RepairMember { member, name, peer_urls },
+    };
     let plan = plan::plan(&cluster, &operation);
     let Some(confirmed) = args.guard.confirm_plan(session, plan.clone())? else { return Ok(()) };
     // If stdout carries structured output, messages go to stderr, because the operator still has to

@@ -15,4 +15,6 @@ mod incident;
 mod lab;
 mod network;
 mod operator;
+mod paging;
+mod remedies;
 mod staging;

@@ -87,7 +87,10 @@ impl Lab {
             assert_eq!(diagnosis.exit_code, expected, "{}", diagnosis.summary());
             return Ok(());
         }
-        let output = self.tool("quorate-tui", &["--check"]).output().unwrap();
+        // Without a remembered result, `--check` compares the hashes too.
+        let state = tempfile::tempdir_in(self.dir()).unwrap();
+        let mut check = self.tool("quorate-tui", &["--check"]);
+        let output = check.env("XDG_STATE_HOME", state.path()).output().unwrap();
         match output.status.code() == Some(expected) {
             true => Ok(()),
             false => Err(format!(
@@ -97,7 +100,7 @@ impl Lab {
         }
     }
 
-    fn tool(&self, name: &str, arguments: &[&str]) -> Command {
+    pub fn tool(&self, name: &str, arguments: &[&str]) -> Command {
         let endpoints =
             if self.endpoints.is_empty() { &self.client_urls() } else { &self.endpoints };
         let mut command = self.command(&built(name));
@@ -136,27 +139,21 @@ impl Lab {
 
     /// Runs a remedy's commands in order, exactly as printed.
     pub fn follow(&mut self, commands: &[&str]) {
-        let mut awaits_new_member = false;
         for line in commands {
             println!("$ {line}");
-            if is_start_command(line) {
-                self.start_as_printed(line);
-                awaits_new_member = true;
-            } else if line.contains(" repair ") {
+            assert!(line.starts_with("quoratectl "), "{line}");
+            if line.contains(" repair ") {
                 self.repair(line);
-            } else if awaits_new_member {
-                // The instructions say to continue once the new member has caught up.
-                eventually(|| self.try_shell(line));
             } else {
-                self.shell_when_connected(line);
+                self.shell_when_allowed(line);
             }
         }
     }
 
-    /// A cluster rejects membership changes until its members have been connected for five seconds.
-    fn shell_when_connected(&self, line: &str) {
+    /// A busy host can block a plan for a moment.
+    fn shell_when_allowed(&self, line: &str) {
         eventually(|| match self.try_shell(line) {
-            Err(error) if !error.contains("unhealthy cluster") => panic!("{error}"),
+            Err(error) if !error.contains("Nothing was changed") => panic!("{error}"),
             outcome => outcome,
         });
     }
@@ -168,6 +165,9 @@ impl Lab {
         let mut lines = BufReader::new(child.stdout.take().unwrap()).lines().map(Result::unwrap);
         while let Some(line) = lines.next() {
             println!("{line}");
+            if line.starts_with("Waiting for the manual step: start ") {
+                self.start_as_printed(lines.next().unwrap().trim());
+            }
             let Some(step) = line.strip_prefix("Waiting for the manual step: make sure ") else {
                 continue;
             };
@@ -192,8 +192,4 @@ impl Lab {
         process.wait_ready(PATIENCE).unwrap();
         self.bystanders.push(process);
     }
-}
-
-fn is_start_command(line: &str) -> bool {
-    line.starts_with("etcd ") || line.starts_with("quorate-server ")
 }

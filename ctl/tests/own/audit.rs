@@ -67,7 +67,9 @@ fn check_until(endpoint: &str, fits: impl Fn(i32, &str) -> bool) {
     check.args(["--check", endpoint, "--timeout=30s"]);
     let mut lines = Vec::new();
     for _ in 0..10 {
-        let output = check.output().unwrap();
+        // A run that was too slow to compare must not be remembered.
+        let state = tempfile::tempdir().unwrap();
+        let output = check.env("XDG_STATE_HOME", state.path()).output().unwrap();
         let line = String::from_utf8(output.stdout).unwrap();
         if fits(output.status.code().unwrap(), &line) {
             return;

@@ -180,7 +180,8 @@ fn a_learner_is_removed_before_the_wrong_leader() {
     let added = when_connected(&[&all, "member", "add", "m4", "--learner", "--peer-urls", &peer]);
     let _m4 = start_m4(dir.path(), &peer, &added);
     let report = doctor_until(&[&all], says("findings", "fix this first: m4 is a learner"));
-    assert!(!report["findings"].to_string().contains("--guarded"), "{:#}", report["findings"]);
+    let repair = format!("repair {} --guarded", text(&report["members"][2]["id"]));
+    assert!(!report["findings"].to_string().contains(&repair), "{:#}", report["findings"]);
     let removal = format!("member remove {}", added.split_whitespace().nth(1).unwrap());
     first_remedy(&all, "consistency", &removal);
 

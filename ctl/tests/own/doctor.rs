@@ -72,7 +72,7 @@ fn healthy_tls_clusters_pass() {
         });
         let statement = entry(&report, "passed", "certificate").unwrap()["statement"].to_string();
         assert!(statement.contains("server, peer, client, CA"), "{statement}");
-        assert!(entry(&report, "not_checked", "backup").unwrap()["remedy"].is_string());
+        assert!(entry(&report, "not_applicable", "backup").is_some());
         let is_quorate = program == quorate_server();
         assert_eq!(entry(&report, "not_applicable", "release").is_some(), is_quorate);
         assert_eq!(entry(&report, "findings", "release").is_some(), !is_quorate);
@@ -274,7 +274,7 @@ async fn scanned_only_on_request(version: Version) {
     ctl_ok(&[&endpoint, "put", "/marked", "new"]);
     doctor_until(&[&endpoint], says("findings", "have been overwritten since"));
     let refusal = String::from_utf8(ctl(&[&endpoint, "repair", "m3", "--guarded"]).stderr).unwrap();
-    let (_, rest) = refusal.split_once("`etcdctl compact ").expect(&refusal);
+    let (_, rest) = refusal.split_once("`quoratectl compaction ").expect(&refusal);
     compact(&client, rest.split('`').next().unwrap().parse().unwrap()).await;
     doctor_until(&[&endpoint], says("passed", "by the last compaction"));
 }

@@ -44,18 +44,21 @@ pub struct Audit {
     by: String,
 }
 
+/// `$XDG_STATE_HOME/quorate`, falling back to `~/.local/state/quorate`.
+pub fn state_dir() -> Option<PathBuf> {
+    let of =
+        |name: &str| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
+    let state = of("XDG_STATE_HOME").or_else(|| Some(of(system::HOME)?.join(".local/state")));
+    state.map(|state| state.join("quorate"))
+}
+
 impl Audit {
-    /// Uses `$XDG_STATE_HOME/quorate/audit.jsonl`, falling back to `~/.local/state`.
+    /// Uses `audit.jsonl` in the [`state_dir`].
     pub fn of_environment() -> Self {
-        let of = |name: &str| {
-            std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from)
-        };
-        let state =
-            of("XDG_STATE_HOME").or_else(|| of(system::HOME).map(|home| home.join(".local/state")));
         let user = std::env::var("SUDO_USER").or_else(|_| std::env::var("USER"));
         let user = user.or_else(|_| std::env::var("USERNAME"));
         let by = format!("{}@{}", user.unwrap_or_else(|_| "unknown".into()), system::host_name());
-        Self { path: state.map(|state| state.join("quorate/audit.jsonl")), by }
+        Self { path: state_dir().map(|dir| dir.join("audit.jsonl")), by }
     }
 
     pub fn by(&self) -> &str {

@@ -8,7 +8,7 @@ mod job;
 mod journal;
 mod undo;
 
-pub use audit::{Audit, AuditLine};
+pub use audit::{Audit, AuditLine, state_dir};
 pub use draft::Draft;
 pub use intent::Intent;
 pub use job::{Job, JobStep, Jobs, StepState};

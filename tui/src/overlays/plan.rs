@@ -121,7 +121,19 @@ impl PlanDialog {
         }
         let commands: Vec<&str> =
             self.plan.steps.iter().map(|step| shown_command(step, world)).collect();
-        let text = script(&commands);
+        // The plan stops or waits at a step that changes nothing. Pasted commands would carry on.
+        let has_checkpoint =
+            commands.len() > 1 && self.plan.steps.iter().any(|step| !step.action.changes_cluster());
+        let text = match has_checkpoint {
+            false => script(&commands),
+            true => {
+                let steps = self.plan.steps.iter().zip(commands).zip(1..);
+                let steps = steps.map(|((step, command), number)| {
+                    format!("# {number}. {}\n#    {command}", step.what)
+                });
+                steps.collect::<Vec<_>>().join("\n")
+            }
+        };
         let Some(check) = self.plan.blocking() else { return text };
         let why = format!("BLOCKED: {}", check.found);
         let lines = why.lines().chain(text.lines());

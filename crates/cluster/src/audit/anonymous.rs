@@ -6,8 +6,9 @@ use futures::future::join_all;
 use quorate_client::{Client, Config, EtcdError, Obstacle, Patience, Tls, diagnose};
 use quorate_proto::etcdserverpb as pb;
 
+use super::handshake::handshake;
 use super::{AnonymousAccess, Gap};
-use crate::model::{ClusterSnapshot, MemberSnapshot, is_loopback, is_same};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_loopback, is_same, own_request};
 use crate::text::printable;
 
 pub(super) async fn probe(
@@ -17,9 +18,12 @@ pub(super) async fn probe(
 ) -> AnonymousAccess {
     let members: Vec<_> = cluster.members.iter().filter(|m| m.revision.known().is_some()).collect();
     let results = join_all(members.iter().map(|member| {
-        join_all(
-            urls(member).map(move |url| async move { (url, is_open(config, url, timeout).await) }),
-        )
+        let own = cluster.own_addresses(member);
+        join_all(urls(member).map(move |url| {
+            // Any other URL may be a load balancer.
+            let id = own.iter().any(|own| is_same(own, url)).then_some(member.id);
+            async move { (url, is_open(config, url, id, timeout).await) }
+        }))
     }));
     let mut access = AnonymousAccess::default();
     for (member, results) in members.iter().zip(results.await) {
@@ -52,7 +56,15 @@ fn urls(member: &MemberSnapshot) -> impl Iterator<Item = &String> {
 }
 
 /// Counts the keys named `health`, which transfers no data and needs no quorum.
-async fn is_open(config: &Config, endpoint: &str, timeout: Duration) -> Result<bool, String> {
+async fn is_open(
+    config: &Config,
+    endpoint: &str,
+    member: Option<MemberId>,
+    timeout: Duration,
+) -> Result<bool, String> {
+    if requires_certificate(config, endpoint, timeout).await {
+        return Ok(false);
+    }
     let config = Config {
         endpoints: vec![endpoint.to_owned()],
         credentials: None,
@@ -68,7 +80,7 @@ async fn is_open(config: &Config, endpoint: &str, timeout: Duration) -> Result<b
         ..Default::default()
     };
     let read = async { Client::connect(config.clone()).await?.kv().range(request).await };
-    let Err(error) = read.await else { return Ok(true) };
+    let Err(error) = own_request(member, "Range", read).await else { return Ok(true) };
     if matches!(error.etcd(), Some(EtcdError::UserNameIsEmpty | EtcdError::PermissionDenied)) {
         return Ok(false);
     }
@@ -77,4 +89,15 @@ async fn is_open(config: &Config, endpoint: &str, timeout: Duration) -> Result<b
         Some(Obstacle::OurCertificateRefused) => Ok(false),
         _ => Err(error.message()),
     }
+}
+
+/// etcd and Quorate ask for a client certificate only if they require one. Trying without one would make them log a warning.
+async fn requires_certificate(config: &Config, endpoint: &str, timeout: Duration) -> bool {
+    let Some(tls) = config.tls.as_ref().filter(|tls| tls.cert.is_some()) else { return false };
+    let url =
+        if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") };
+    url.starts_with("https://")
+        && handshake(&url, Some(tls), timeout)
+            .await
+            .is_ok_and(|found| found.wants_client_certificate)
 }

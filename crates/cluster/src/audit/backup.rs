@@ -10,7 +10,7 @@ use quorate_client::{Config, http_get};
 use serde::Deserialize;
 use tokio::process::Command;
 
-use super::{BackupStatus, Gap};
+use super::{BackupStatus, Gap, GapKind};
 use crate::model::{ClusterId, without_user};
 use crate::text::printable;
 
@@ -22,6 +22,9 @@ const PAGE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Where the packaged systemd unit writes the status, and the variable that overrides it.
 const STATUS_FILE: &str = "/run/quorate-backup-agent/status.json";
 const STATUS_FILE_VARIABLE: &str = "QUORATE_BACKUP_STATUS_FILE";
+
+/// Set in the agent's pod, which has no status file.
+const METRICS_ADDRESS_VARIABLE: &str = "QUORATE_BACKUP_METRICS_ADDRESS";
 
 /// A running agent rewrites its status file every 10 s.
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
@@ -78,7 +81,13 @@ impl BackupSource {
                 let (last_success, problem) = by_command(&command).await?;
                 // A store without problems does not prove that an agent is running.
                 let (source, is_agent_healthy) = (self.label(), problem.as_ref().map(|_| false));
-                let status = BackupStatus { source, last_success, is_agent_healthy, problem };
+                let status = BackupStatus {
+                    source,
+                    last_success,
+                    is_agent_healthy,
+                    problem,
+                    is_agent_starting: false,
+                };
                 Ok((status, None))
             }
         }
@@ -99,7 +108,9 @@ pub(super) async fn look_up(
     cluster: Option<ClusterId>,
 ) -> Result<BackupStatus, Gap> {
     let source = source.cloned().or_else(local_agent);
-    let source = source.ok_or_else(|| Gap::new("no backup agent on this host", NAME_THE_AGENT))?;
+    let source = source.ok_or_else(|| {
+        Gap::new("no backup agent on this host", NAME_THE_AGENT).with_kind(GapKind::NotApplicable)
+    })?;
     let (status, backed_up) = source.ask(cluster).await.map_err(|cause| {
         let cause = printable(cause.as_bytes());
         Gap::new(
@@ -121,7 +132,11 @@ fn local_agent() -> Option<BackupSource> {
     // If this user may not read the agent's directory, report the agent as unreadable, not as absent.
     let is_packaged = || !matches!(Path::new(STATUS_FILE).try_exists(), Ok(false));
     let path = named.map(PathBuf::from).or_else(|| is_packaged().then(|| STATUS_FILE.into()));
-    path.map(BackupSource::File)
+    path.map(BackupSource::File).or_else(|| {
+        let address = std::env::var(METRICS_ADDRESS_VARIABLE).ok()?;
+        let address = address.trim().parse::<std::net::SocketAddr>().ok()?;
+        Some(BackupSource::Page(format!("http://{address}")))
+    })
 }
 
 /// Derives another agent command for the same store from the profile's backup command: `AGENT backup now --store X …`
@@ -159,6 +174,8 @@ fn in_status(
         problem: Option<String>,
         timeline: Option<String>,
         updated_at: Option<Timestamp>,
+        #[serde(default)]
+        starting: bool,
     }
     let status: Status = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let stopped_at = status.updated_at.filter(|at| now.duration_since(*at) > STATUS_STALE_AFTER);
@@ -170,7 +187,11 @@ fn in_status(
     let cluster = status.timeline.as_deref().and_then(|name| name.split('.').next());
     let cluster = cluster.and_then(|id| u64::from_str_radix(id, 16).ok()).map(ClusterId);
     let (last_success, is_agent_healthy) = (status.last_success_at, Some(problem.is_none()));
-    Ok((BackupStatus { source, last_success, is_agent_healthy, problem }, cluster))
+    let is_agent_starting = status.starting && stopped_at.is_none();
+    Ok((
+        BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting },
+        cluster,
+    ))
 }
 
 fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
@@ -183,8 +204,9 @@ fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     let last_success = value("last_success_timestamp_seconds")
         .and_then(|seconds| Timestamp::from_second(seconds as i64).ok());
     let is_agent_healthy = value("healthy").map(|flag| flag > 0.0);
+    let is_agent_starting = value("starting").is_some_and(|flag| flag > 0.0);
     samples.next().ok_or("the page has no metrics of the backup agent")?;
-    Ok(BackupStatus { source, last_success, is_agent_healthy, problem: None })
+    Ok(BackupStatus { source, last_success, is_agent_healthy, problem: None, is_agent_starting })
 }
 
 /// Builds a command that does not interfere with the terminal. It has no stdin, and is killed when its future is
@@ -261,6 +283,10 @@ mod tests {
         let (empty, _) = in_status(String::new(), r#"{"last_success_at":null}"#, at).unwrap();
         assert_eq!(empty.last_success, None);
         assert!(in_status(String::new(), "{}", at).is_err());
+        let text =
+            r#"{"last_success_at":null,"updated_at":"2026-06-01T00:00:00Z","starting":true}"#;
+        let is_starting = |now| in_status(String::new(), text, now).unwrap().0.is_agent_starting;
+        assert!(is_starting(at) && !is_starting(at + Duration::from_secs(600)));
     }
 
     #[test]

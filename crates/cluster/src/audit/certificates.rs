@@ -12,11 +12,9 @@ use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use x509_parser::prelude::{FromDer, X509Certificate};
 
-use super::handshake::presented_chain;
-use super::{Certificate, CertificateRole as Role, Certificates, Gap};
-use crate::model::{
-    ClusterSnapshot, MemberSnapshot, MemberState, host_and_port, is_loopback, is_same,
-};
+use super::handshake::{Handshake, handshake};
+use super::{Certificate, CertificateRole as Role, Certificates, Gap, GapKind};
+use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, is_loopback, is_same};
 use crate::plan::Target;
 use crate::text::printable;
 
@@ -35,7 +33,8 @@ pub(super) async fn inspect(
         server.into_iter().chain(peers)
     });
     let listeners = listeners.filter(|(_, _, url)| url.starts_with("https://"));
-    let handshakes = listeners.map(|(member, role, url)| presented(member, role, url, timeout));
+    let handshakes =
+        listeners.map(|(member, role, url)| presented(config, member, role, url, timeout));
     let mut chains = join_all(handshakes).await;
     let Tls { ca, cert, .. } = config.tls.clone().unwrap_or_default();
     if let Some(path) = &cert {
@@ -135,6 +134,7 @@ fn behind_balancer(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
 }
 
 async fn presented(
+    config: &Config,
     member: &MemberSnapshot,
     role: Role,
     url: String,
@@ -147,13 +147,15 @@ async fn presented(
             format!("cannot read the {role} certificate of {name} at {source}: {cause}"),
             "Check again from a host that can reach this URL, while the member is running.",
         )
+        .with_kind(if member.term.known().is_some() {
+            GapKind::Open
+        } else {
+            GapKind::SilentMember
+        })
     };
-    let address = host_and_port(&url).and_then(|(host, port)| Some((host, port.parse().ok()?)));
-    let (host, port) = address.ok_or_else(|| unreadable("the URL has no port".into()))?;
-    let host = host.trim_matches(['[', ']']);
-    let chain = presented_chain(host, port, timeout).await;
-    let chain = chain.map_err(|error| unreadable(error.to_string()))?;
-    let mut chain = describe_chain(&chain, role, &source, Some(host)).map_err(unreadable)?;
+    let found = handshake(&url, config.tls.as_ref(), timeout).await;
+    let Handshake { host, chain, .. } = found.map_err(|error| unreadable(error.to_string()))?;
+    let mut chain = describe_chain(&chain, role, &source, Some(&host)).map_err(unreadable)?;
     if let Some(leaf) = chain.first_mut() {
         leaf.facts.member = Some(member.id);
     }

@@ -1,43 +1,115 @@
-//! Reads the certificate chain that a TLS server presents.
+//! Reads the certificate chain that a TLS server presents, and whether it asks for a client certificate.
 //!
-//! A server sends its chain before it checks the client's. The chain is therefore available even from a peer port, which
-//! then rejects the connection. No credentials and no requests are sent.
+//! etcd logs a warning for every handshake that fails, so this program's client certificate is offered. A server sends
+//! its chain before it checks the client's. The chain is therefore available even from a peer port that then rejects
+//! the connection. No requests are sent.
 
 use std::io;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use quorate_client::Tls;
 use quorate_host::ServerTrust;
+use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
-use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
+use rustls::crypto::CryptoProvider;
+use rustls::pki_types::pem::PemObject;
+use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
+use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::model::host_and_port;
+
+/// How long the server may take to close the connection.
+const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+
 type Chain = Vec<CertificateDer<'static>>;
 
-/// Returns the chain, leaf first, without verifying it.
-pub(super) async fn presented_chain(host: &str, port: u16, limit: Duration) -> io::Result<Chain> {
+pub(super) struct Handshake {
+    /// The host of the URL.
+    pub host: String,
+    /// Leaf first, and not verified.
+    pub chain: Chain,
+    pub wants_client_certificate: bool,
+}
+
+pub(super) async fn handshake(
+    url: &str,
+    tls: Option<&Tls>,
+    limit: Duration,
+) -> io::Result<Handshake> {
+    let address =
+        host_and_port(url).and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
+    let (host, port) = address.ok_or_else(|| io::Error::other("the URL has no port"))?;
+    let host = host.trim_matches(['[', ']']).to_owned();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let signatures = ServerTrust::insecure(Arc::clone(&provider));
     let capture = Arc::new(Capture { chain: OnceLock::new(), signatures });
+    let offer = Arc::new(Offer {
+        key: client_key(tls, &provider).await,
+        is_requested: AtomicBool::new(false),
+    });
     let config = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(io::Error::other)?
         .dangerous()
         .with_custom_certificate_verifier(capture.clone())
-        .with_no_client_auth();
-    let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-    let handshake = async {
-        let stream = TcpStream::connect((host, port)).await?;
+        .with_client_cert_resolver(offer.clone());
+    let name = ServerName::try_from(host.clone()).map_err(io::Error::other)?;
+    let connect = async {
+        let stream = TcpStream::connect((host.as_str(), port)).await?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     };
-    let outcome = tokio::time::timeout(limit, handshake).await;
-    match (capture.chain.get(), outcome) {
-        (Some(chain), _) => Ok(chain.clone()),
-        (None, Ok(Err(error))) => Err(error),
-        (None, Ok(Ok(_))) => Err(io::Error::other("the server presented no certificate")),
-        (None, Err(_)) => Err(io::Error::other("the TLS handshake timed out")),
+    let failure = match tokio::time::timeout(limit, connect).await {
+        Ok(Ok(mut stream)) => {
+            // Closing with unread data resets the connection, which can fail the server's side of the handshake.
+            let close = async {
+                stream.shutdown().await?;
+                tokio::io::copy(&mut (&mut stream).take(4096), &mut tokio::io::sink()).await
+            };
+            drop(tokio::time::timeout(CLOSE_TIMEOUT, close).await);
+            io::Error::other("the server presented no certificate")
+        }
+        Ok(Err(error)) => error,
+        Err(_) => io::Error::other("the TLS handshake timed out"),
+    };
+    let chain = capture.chain.get().cloned().ok_or(failure)?;
+    Ok(Handshake {
+        host,
+        chain,
+        wants_client_certificate: offer.is_requested.load(Ordering::Relaxed),
+    })
+}
+
+/// `None` if there is no usable client certificate. The probes report an unusable one.
+async fn client_key(tls: Option<&Tls>, provider: &CryptoProvider) -> Option<Arc<CertifiedKey>> {
+    let (cert, key) = tls.and_then(|tls| tls.cert.as_ref().zip(tls.key.as_ref()))?;
+    let (cert, key) = (tokio::fs::read(cert).await.ok()?, tokio::fs::read(key).await.ok()?);
+    let key = PrivateKeyDer::from_pem_slice(quorate_host::strip_bom(&key)).ok()?;
+    CertifiedKey::from_der(quorate_host::certificates(&cert).ok()?, key, provider)
+        .ok()
+        .map(Arc::new)
+}
+
+/// Offers the client certificate, and notes whether the server asked for one.
+#[derive(Debug)]
+struct Offer {
+    key: Option<Arc<CertifiedKey>>,
+    is_requested: AtomicBool,
+}
+
+impl ResolvesClientCert for Offer {
+    fn resolve(&self, _: &[&[u8]], _: &[SignatureScheme]) -> Option<Arc<CertifiedKey>> {
+        self.is_requested.store(true, Ordering::Relaxed);
+        self.key.clone()
+    }
+
+    fn has_certs(&self) -> bool {
+        self.key.is_some()
     }
 }
 

@@ -20,7 +20,7 @@ use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
 use super::{Comparison, Gap, MemberHash};
-use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot};
+use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, own_request};
 use crate::plan::{Target, is_quorate};
 use crate::text::short_duration;
 
@@ -180,7 +180,8 @@ async fn hash(
 ) -> Result<MemberHash, HashError> {
     let failed = |reason: String, remedy: &str| HashError::Failed(Gap::new(reason, remedy));
     let name = target.label();
-    let member = target.connect(client).await.map_err(|_| HashError::Failed(unconfirmed(name)))?;
+    let member =
+        target.connect_to_read(client).await.map_err(|_| HashError::Failed(unconfirmed(name)))?;
     let request = async {
         match source {
             Source::Data(revision) => hash_data(&member, revision).await,
@@ -212,7 +213,7 @@ pub(crate) async fn hash_data(
         count_only: true,
         ..Default::default()
     };
-    match member.kv().range(just_before).await {
+    match own_request(Some(MemberId(member.id())), "Range", member.kv().range(just_before)).await {
         Ok(_) => request_hash(member, revision).await,
         Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
             let latest = request_hash(member, LATEST).await?;

@@ -8,6 +8,7 @@ use quorate_client::proto::etcdserverpb::LeaseTimeToLiveResponse;
 use quorate_client::{Client, ClientError};
 
 use super::{Gap, LeaseCount};
+use crate::model::own_request;
 
 const SAMPLE_SIZE: usize = 40;
 
@@ -32,7 +33,8 @@ async fn list_and_sample(client: &Client) -> Result<LeaseCount, ClientError> {
         return Ok(LeaseCount { total, ..LeaseCount::default() });
     }
     let sample = all.iter().step_by(all.len() / SAMPLE_SIZE);
-    let sample = try_join_all(sample.map(|it| lease.time_to_live(it.id, true))).await?;
+    let look_up = |id| own_request(None, "LeaseTimeToLive", lease.time_to_live(id, true));
+    let sample = try_join_all(sample.map(|listed| look_up(listed.id))).await?;
     let empty = sample.iter().filter(|it| it.ttl > 0 && it.keys.is_empty());
     let n_overdue = empty.clone().filter(|it| is_overdue(it)).count();
     let ttls: Vec<u64> = empty.map(|it| it.granted_ttl.unsigned_abs()).collect();

@@ -22,10 +22,10 @@ pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
 pub use method::Method;
-pub use monitoring::examine_for_monitoring;
+pub use monitoring::{HashSchedule, examine_for_monitoring};
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
-    Dated, Gap, LeaseCount, MemberHash, MemberRevision,
+    Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,
 };
 pub(crate) use revisions::simultaneous_revisions;
 pub(crate) use schedule::Auditor;

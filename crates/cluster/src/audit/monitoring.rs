@@ -1,41 +1,104 @@
-//! Examines a cluster for a program that monitoring starts every minute, and that remembers nothing between runs.
+//! Examines a cluster for a program that monitoring starts every minute.
 
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use quorate_client::Client;
+use quorate_files::OwnerOnly as _;
 use tokio::time::{Instant, timeout_at};
 
+use super::hashes::{differs, voters};
 use super::method::is_small;
+use super::schedule::supersedes;
 use super::{Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method};
 use crate::findings::Thresholds;
 use crate::model::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
 use crate::plan::is_quorate;
 
-/// Like [`Collector::examine`], and within the same time limit. Above 64 MiB, only Quorate's hashes are compared.
+/// How long a comparison that found no mismatch is reused.
+const REUSE_FOR: Duration = Duration::from_hours(1);
+
+const RUN_DOCTOR: &str = "Run `quoratectl doctor`.";
+
+/// How often the members are made to hash their data.
+#[derive(Debug, Clone)]
+pub enum HashSchedule {
+    EveryRun,
+    /// Once an hour, and on every run while the hashes differ. This directory keeps the last result. Without a writable
+    /// one, nothing is hashed.
+    Hourly(Option<PathBuf>),
+}
+
+/// Like [`Collector::examine`], followed by a comparison of hashes. Above 64 MiB, only Quorate's are compared.
 pub async fn examine_for_monitoring(
     mut options: CollectorOptions,
     client: &Client,
     thresholds: &Thresholds,
+    schedule: &HashSchedule,
 ) -> Arc<ClusterSnapshot> {
-    options.audit.get_or_insert_default().hashing = Hashing::IfSmall;
+    options.audit.get_or_insert_default().hashing = Hashing::Never;
     let collector = Collector::start(options);
     let deadline = Instant::now() + collector.examine_limit();
     let mut cluster = collector.examine().await;
-    let is_compared = cluster.audit.data.as_ref().is_some_and(|it| !it.result.hashes.is_empty());
-    if is_compared || is_small(&cluster) {
-        return cluster;
-    }
-    // As in `doctor`, a long scan comes last, because it would distort the latencies.
-    let comparison = Box::pin(compare_large(client, &collector, &cluster, thresholds));
-    let result = timeout_at(deadline, comparison).await.unwrap_or_else(|_| {
-        let reason = "the hashes were not compared within the time limit of a one-shot check";
-        Gap::new(reason, "Run `quoratectl doctor`.").into()
-    });
-    Arc::make_mut(&mut cluster).audit.data = Some(Dated { at: cluster.at, result });
+    // As in `doctor`, hashing comes last, because it would distort the latencies.
+    let comparison = async {
+        let deadline = deadline.max(Instant::now() + HASH_TIMEOUT);
+        let comparison = Box::pin(compare(client, &collector, &cluster, thresholds));
+        let result = timeout_at(deadline, comparison).await.unwrap_or_else(|_| {
+            let reason = "the hashes were not compared within the time limit of a one-shot check";
+            Gap::new(reason, RUN_DOCTOR).into()
+        });
+        Dated { at: cluster.at, result }
+    };
+    let data = match schedule {
+        // A single voter is not hashed.
+        HashSchedule::Hourly(dir) if voters(&cluster).count() > 1 => {
+            hourly(dir.as_deref(), &cluster, comparison).await
+        }
+        HashSchedule::Hourly(_) | HashSchedule::EveryRun => comparison.await,
+    };
+    Arc::make_mut(&mut cluster).audit.data = Some(data);
     cluster
 }
 
-async fn compare_large(
+async fn hourly(
+    dir: Option<&Path>,
+    cluster: &ClusterSnapshot,
+    comparison: impl Future<Output = Dated<Comparison>>,
+) -> Dated<Comparison> {
+    let skipped =
+        |reason: &str| Dated { at: cluster.at, result: Gap::new(reason, RUN_DOCTOR).into() };
+    let unwritable = "hashes were not compared, because the state directory is not writable";
+    let Some((dir, id)) = dir.zip(cluster.cluster_id.last()) else { return skipped(unwritable) };
+    let file = dir.join(format!("hashes-{id}.json"));
+    let saved = tokio::fs::read(&file).await.unwrap_or_default();
+    let last = serde_json::from_slice::<Dated<Comparison>>(&saved).ok();
+    let mismatch = match last {
+        Some(last) if differs(&last.result) => Some(last),
+        Some(last) if cluster.at.duration_since(last.at).unsigned_abs() < REUSE_FOR => return last,
+        _ => None,
+    };
+    // Saved first, so that a run that monitoring kills is not repeated every minute. A known mismatch stays.
+    let unfinished = skipped("the last comparison of hashes has not finished");
+    if save(dir, &file, mismatch.as_ref().unwrap_or(&unfinished)).await.is_err() {
+        return skipped(unwritable);
+    }
+    let mut found = comparison.await;
+    if let Some(last) = mismatch.filter(|last| !supersedes(&found.result, &last.result, cluster)) {
+        found = last;
+    }
+    drop(save(dir, &file, &found).await);
+    found
+}
+
+async fn save(dir: &Path, file: &Path, data: &Dated<Comparison>) -> std::io::Result<()> {
+    // The dashboard keeps its audit log in the same directory.
+    std::fs::DirBuilder::new().recursive(true).owner_only().create(dir)?;
+    tokio::fs::write(file, serde_json::to_vec(data)?).await
+}
+
+async fn compare(
     client: &Client,
     collector: &Collector,
     cluster: &ClusterSnapshot,
@@ -44,9 +107,9 @@ async fn compare_large(
     // Only asking shows whether an etcd member has stored its last compaction's hash. If it has not, it scans its
     // database, and would pause on every run until the next compaction.
     let is_etcd = |member: &MemberSnapshot| member.program.last().is_some() && !is_quorate(member);
-    if cluster.members.iter().any(is_etcd) {
+    if !is_small(cluster) && cluster.members.iter().any(is_etcd) {
         let reason = "hashes were not compared, because above 64 MiB that could pause an etcd member on every run";
-        return Gap::new(reason, "Run `quoratectl doctor`.").into();
+        return Gap::new(reason, RUN_DOCTOR).into();
     }
     match Method::choose(cluster, thresholds) {
         Ok(method) => method.compare(client, &collector.snapshots(), HASH_TIMEOUT).await,

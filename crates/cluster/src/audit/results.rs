@@ -46,11 +46,38 @@ pub struct Gap {
     pub reason: String,
     /// What makes the check possible, in full sentences.
     pub remedy: String,
+    #[serde(default, skip_serializing_if = "GapKind::is_open")]
+    pub kind: GapKind,
 }
 
 impl Gap {
     pub fn new(reason: impl Into<String>, remedy: impl Into<String>) -> Self {
-        Self { reason: reason.into(), remedy: remedy.into() }
+        Self { reason: reason.into(), remedy: remedy.into(), kind: GapKind::Open }
+    }
+
+    pub(crate) fn with_kind(self, kind: GapKind) -> Self {
+        Self { kind, ..self }
+    }
+}
+
+/// What a gap means for the verdict.
+#[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum GapKind {
+    /// It could hide a warning.
+    #[default]
+    Open,
+    /// It could hide a warning, and follows from a member that does not respond.
+    SilentMember,
+    /// It cannot change the verdict.
+    Harmless,
+    /// There is nothing to check.
+    NotApplicable,
+}
+
+impl GapKind {
+    fn is_open(&self) -> bool {
+        *self == Self::Open
     }
 }
 
@@ -176,4 +203,7 @@ pub struct BackupStatus {
     pub is_agent_healthy: Option<bool>,
     /// Why the agent is not healthy, if the source gives a reason.
     pub problem: Option<String>,
+    /// Whether the agent has not had the time yet to read its store or to take its first backup.
+    #[serde(default)]
+    pub is_agent_starting: bool,
 }

@@ -6,13 +6,13 @@
 
 use std::time::Duration;
 
-use futures::future::{join_all, try_join_all};
+use futures::future::join_all;
 use quorate_client::{Client, ClientError, MemberClient};
 use tokio::time::timeout;
 
 use super::hashes::{unconfirmed, voters};
 use super::{Gap, MemberRevision};
-use crate::model::ClusterSnapshot;
+use crate::model::{ClusterSnapshot, MemberId, own_request};
 use crate::plan::Target;
 use crate::text::short_duration;
 
@@ -28,7 +28,7 @@ pub(super) async fn compare(
     }
     let connections = voters(cluster).map(|voter| async move {
         let target = Target::of(cluster, voter);
-        (voter, timeout(limit, target.connect(client)).await.ok().and_then(Result::ok))
+        (voter, timeout(limit, target.connect_to_read(client)).await.ok().and_then(Result::ok))
     });
     for (voter, connection) in join_all(connections).await {
         match connection {
@@ -61,14 +61,18 @@ pub(super) async fn compare(
 pub(crate) async fn simultaneous_revisions(
     members: &[MemberClient],
 ) -> Result<Vec<i64>, ClientError> {
-    let round = || {
-        try_join_all(members.iter().map(|member| async move {
-            let response = member.kv().get("health").await?;
-            Ok::<_, ClientError>(response.header.unwrap_or_default().revision)
-        }))
-    };
-    let (first, second) = (round().await?, round().await?);
+    let (first, second) = (read_revisions(members).await?, read_revisions(members).await?);
     Ok(align(&first, &second))
+}
+
+/// A failure does not cancel the other reads, because the members would count that as an error.
+async fn read_revisions(members: &[MemberClient]) -> Result<Vec<i64>, ClientError> {
+    let reads = members.iter().map(|member| async move {
+        let response =
+            own_request(Some(MemberId(member.id())), "Range", member.kv().get("health")).await?;
+        Ok(response.header.unwrap_or_default().revision)
+    });
+    join_all(reads).await.into_iter().collect()
 }
 
 /// Finds the revision that lies in the most members' ranges, and returns it for each of those members. For any other

@@ -38,8 +38,6 @@ pub enum Hashing {
     /// Whenever [`Method::choose`] finds a safe way.
     #[default]
     IfSafe,
-    /// Only for a small database. The caller decides about a large one.
-    IfSmall,
     Never,
 }
 
@@ -224,10 +222,7 @@ impl Task {
 
     async fn choose_method(&self) -> Result<Method, Gap> {
         let mut snapshots = self.snapshots.clone();
-        let hashing = self.options.hashing;
-        if hashing == Hashing::Never
-            || (hashing == Hashing::IfSmall && !is_small(&snapshots.borrow()))
-        {
+        if self.options.hashing == Hashing::Never {
             return Err(Gap::new("hashes were not compared", "Run `quoratectl doctor`."));
         }
         drop(timeout(self.timeout * 2, snapshots.wait_for(|it| can_choose(it))).await);
@@ -237,7 +232,7 @@ impl Task {
 }
 
 /// A mismatch between current members stands until a comparison of all current data disproves it.
-fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> bool {
+pub(super) fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> bool {
     let mut old = old.clone();
     old.hashes.retain(|hash| cluster.member(hash.member).is_some());
     let is_complete = new.stored_at.is_none()

@@ -11,6 +11,7 @@ use crate::model::{
 use crate::plan::{self, Operation};
 
 const DISARM: &str = "alarm disarm --guarded";
+const REMOVE_4: &str = "member remove 4 --guarded";
 
 fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
     report(change).findings.into_iter().find(|it| it.rule == rule).unwrap()
@@ -49,7 +50,7 @@ fn every_learner_is_removed_before_voters_that_differ() {
                 (4..=5).for_each(|n| add_learner(s, n));
             });
             let offered = offered(&finding);
-            assert_eq!(offered[..2], ["member remove 4", "member remove 5"], "{finding:#?}");
+            assert_eq!(offered[..2], [REMOVE_4, "member remove 5 --guarded"], "{finding:#?}");
             assert!(offered[2].starts_with(then), "{finding:#?}");
         }
     }
@@ -61,7 +62,7 @@ fn a_learner_is_not_kept_for_promotion_while_the_voters_differ() {
         s.audit.data.as_mut().unwrap().result.hashes[0].hash = 5;
         add_learner(s, 4);
     });
-    assert_eq!(offered(&finding), ["member remove 4"]);
+    assert_eq!(offered(&finding), [REMOVE_4]);
 }
 
 #[test]
@@ -118,8 +119,8 @@ fn a_learner_may_be_the_cause_of_a_corrupt_alarm() {
         let mut cluster = samples::healthy();
         corrupt(&mut cluster, named);
         add_learner(&mut cluster, 4);
-        assert_eq!(offered(&finding_in(&cluster, "alarm")), ["member remove 4", disarm]);
-        assert_eq!(offered(&finding_in(&cluster, "learner")), ["member remove 4"]);
+        assert_eq!(offered(&finding_in(&cluster, "alarm")), [REMOVE_4, disarm]);
+        assert_eq!(offered(&finding_in(&cluster, "learner")), [REMOVE_4]);
         assert!(plan::member_promote(&cluster, MemberId(4)).is_blocked());
         let disarm = plan::plan(&cluster, &Operation::Disarm { member: None });
         let check = disarm.checks.iter().find(|check| check.found.contains("member remove 4"));
@@ -143,7 +144,7 @@ fn only_a_learner_with_room_is_promoted() {
     let mut cluster = samples::one_down();
     add_learner(&mut cluster, 4);
     let replace = |cluster: &_| finding_in(cluster, "member-up").remedies[1].title.clone();
-    assert_eq!(offered(&finding_in(&cluster, "learner")), ["member promote 4"]);
+    assert_eq!(offered(&finding_in(&cluster, "learner")), ["member promote 4 --guarded"]);
     assert!(replace(&cluster).contains("learner: promote or remove it first"));
     cluster.members[3].db_size = cluster.members[3].db_quota.clone();
     let learner = finding_in(&cluster, "learner");
@@ -182,7 +183,7 @@ fn a_defragmented_file_at_the_limit_is_not_defragmented_again() {
     let finding = no_space(7_557_120, 7_540_736);
     assert!(finding.advice.contains("Delete keys or raise the quota"), "{finding:#?}");
     assert!(finding.remedies.iter().all(|remedy| remedy.commands.is_empty()));
-    assert_eq!(offered(&no_space(8_400_000, 7_540_736))[0], "defrag");
+    assert_eq!(offered(&no_space(8_400_000, 7_540_736))[0], "alarm disarm --reclaim --guarded");
     assert!(no_space(8_400_000, 7_900_000).advice.contains("If this frees too little"));
 }
 

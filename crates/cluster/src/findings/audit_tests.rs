@@ -208,9 +208,9 @@ fn elections_before_the_session_count() {
 fn latency_names_its_true_window() {
     let recent = report(|s| {
         s.members[0].fsync_p99 = Value::Known(Duration::from_millis(700));
-        s.members[0].latency_window = Duration::from_secs(2);
+        s.members[0].latency_window = Duration::from_secs(6);
     });
-    assert!(recent.findings[0].evidence.starts_with("p99 over the last 2 s: n1 700 ms"));
+    assert!(recent.findings[0].evidence.starts_with("p99 over the last 6 s: n1 700 ms"));
     let idle = |total| {
         report(|s| {
             s.members[0].fsync_p99 = Value::unknown("no recent writes");
@@ -431,8 +431,13 @@ fn anonymous_access_matters_beyond_loopback() {
 fn age_of_the_last_backup() {
     let with = |hours: Option<u64>, is_agent_healthy| {
         let last_success = hours.map(|hours| samples::moment() - Duration::from_hours(hours));
-        let status =
-            BackupStatus { source: "a".into(), last_success, is_agent_healthy, problem: None };
+        let status = BackupStatus {
+            source: "a".into(),
+            last_success,
+            is_agent_healthy,
+            problem: None,
+            is_agent_starting: false,
+        };
         found(|s| s.audit.backup.as_mut().unwrap().result = Ok(status))
     };
     assert!(with(Some(25), None).is_empty());

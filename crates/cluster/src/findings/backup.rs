@@ -4,7 +4,7 @@ use jiff::SignedDuration;
 
 use super::coverage::not_audited;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::audit::{BackupStatus, Gap};
+use crate::audit::{BackupStatus, Gap, GapKind};
 use crate::model::ClusterSnapshot;
 use crate::text::short_duration;
 
@@ -13,10 +13,14 @@ const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
 pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     let status = match cluster.audit.backup.as_ref().map(|audit| &audit.result) {
         None => return Verdict::Blocked(not_audited(cluster)),
+        Some(Err(gap)) if gap.kind == GapKind::NotApplicable => {
+            return Verdict::NotApplicable(gap.reason.clone());
+        }
         Some(Err(gap)) => return Verdict::Blocked(gap.clone()),
         Some(Ok(status)) => status,
     };
-    let BackupStatus { source, last_success, is_agent_healthy, problem } = status;
+    let BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting } =
+        status;
     if last_success.is_some_and(|at| at.duration_since(cluster.at) > CLOCK_TOLERANCE) {
         let reason = format!("according to {source}, the last backup is in the future");
         return Verdict::Blocked(Gap::new(
@@ -25,9 +29,13 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         ));
     }
     let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
+    if *is_agent_starting && age.is_none_or(|age| age <= thresholds.backup_age) {
+        let gap = Gap::new("the backup agent is starting", "Check again in a moment.");
+        return Verdict::Blocked(gap.with_kind(GapKind::Harmless));
+    }
     let fact = match age {
         Some(age) => format!("the last backup is {} old", short_duration(age)),
-        // An agent that has just started, or cannot read its store, reports none either.
+        // An agent that cannot read its store reports none either.
         None if is_agent_healthy.is_some() => "the backup agent knows of no backup".to_owned(),
         None => "there is no backup".to_owned(),
     };
@@ -45,9 +53,6 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     let finding = Finding::new("backup", severity, title)
         .evidence(format!("last valid backup according to {source}: {when}{problem}"))
         .advice("A restore loses the writes since the last backup or delta. Check the agent's log and its --schedule.")
-        .remedy(Remedy::manual(
-            "read the packaged agent's log, on its host",
-            &["journalctl --unit quorate-backup-agent --lines 50 --no-pager"],
-        ));
+        .remedy(Remedy::manual("show the cause, on the agent's host", &["sudo quorate-backup-agent status"]));
     Verdict::Checked(vec![finding])
 }

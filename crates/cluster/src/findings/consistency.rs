@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use super::coverage::{names, not_audited};
 use super::learners::{UNHASHED, remove_first, remove_learner};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
-use crate::audit::{Comparison, Dated, Gap};
+use crate::audit::{Comparison, Dated, Gap, GapKind};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::plan::command::Etcdctl;
 use crate::plan::{Operation, Target};
@@ -98,6 +98,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
             ),
             "Check again once it has been promoted.",
         )
+        .with_kind(GapKind::Harmless)
     }));
     if !splits.is_empty() {
         return Verdict::Partly(findings(cluster, &splits), gaps);
@@ -116,10 +117,11 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     }
     let left_out = names(responding().filter(|member| !is_hashed(cluster, member)));
     if !left_out.is_empty() {
+        let kind = if voters(responding()) < 2 { GapKind::SilentMember } else { GapKind::Open };
         return Verdict::Blocked(Gap::new(
             format!("the hash of {left_out} has not been compared with another member's"),
             "Once two voters respond, run `quoratectl doctor`, or type :compare in the dashboard.",
-        ));
+        ).with_kind(kind));
     }
     same_data(cluster, voters(cluster.members.iter().filter(|member| is_hashed(cluster, member))))
         .map_or_else(|| Verdict::NotKnown("no voter responds".into()), Verdict::Passed)
@@ -290,7 +292,7 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let down = names(down.filter(|it| it.id != member.id));
     if !down.is_empty() {
         advice += &format!(
-            "Before the repair, restart {down}, or run `etcdctl member remove` for any whose disk is lost. "
+            "Before the repair, restart {down}, or run `quoratectl member remove` for any whose disk is lost. "
         );
     }
     advice += &format!(
@@ -345,8 +347,8 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     finding.remedy(compare).advice(format!(
         "{stop} Start any voter that is down and still has its data, and check again. If there is still no majority, \
          stop the clients and save every member's data with the commands below. Decide which member is right, from the \
-         keys that differ, a backup or the members' logs. Make it the leader with `etcdctl move-leader ID`. With \
-         `etcdctl member remove ID`, remove the voters that are down, and then those that differ from it. Run \
+         keys that differ, a backup or the members' logs. Make it the leader with `quoratectl move-leader ID`. With \
+         `quoratectl member remove ID`, remove the voters that are down, and then those that differ from it. Run \
          `quoratectl doctor` again, and only then add new members. If no member is right, restore a backup."
     ))
 }
@@ -358,7 +360,10 @@ fn snapshot_file(member: &MemberSnapshot) -> String {
 fn save_snapshots(cluster: &ClusterSnapshot, title: &str, members: &[&MemberSnapshot]) -> Remedy {
     let etcdctl = Etcdctl::of(cluster);
     let save = |member: &&MemberSnapshot| {
-        etcdctl.at(&[Target::of(cluster, member)], &["snapshot", "save", &snapshot_file(member)])
+        etcdctl.quoratectl_at(
+            &[Target::of(cluster, member)],
+            &["snapshot", "save", &snapshot_file(member)],
+        )
     };
     Remedy { commands: members.iter().map(save).collect(), ..Remedy::manual(title, &[]) }
 }

@@ -3,13 +3,15 @@
 use std::time::Duration;
 
 use super::rules::Input;
-use crate::audit::Gap;
+use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, Value};
 
 pub(super) const PASS_METRICS_URLS: &str =
     "Pass --metrics-urls with each member's --listen-metrics-urls or --listen-client-http-urls.";
 
 pub(super) const FIX_FINDINGS: &str = "Fix the findings first.";
+
+const REACH_EVERY_MEMBER: &str = "Check again from a host that reaches every member.";
 
 const CHECK_AGAIN: &str = "Check again in a moment.";
 
@@ -20,6 +22,9 @@ pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
     match (is_working, is_blind) {
         // The rule's own reason, such as a missing leader, would be a guess.
         _ if cluster.members.is_empty() => not_audited(cluster),
+        _ if cluster.leader_member().is_some_and(|leader| leader.term.known().is_none()) => {
+            Gap::new(reason, REACH_EVERY_MEMBER).with_kind(GapKind::SilentMember)
+        }
         (false, _) => Gap::new(reason, FIX_FINDINGS),
         (true, true) => no_metrics(&cluster.members.iter().collect::<Vec<_>>()),
         (true, false) => Gap::new(reason, CHECK_AGAIN),
@@ -47,10 +52,13 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
         let is_out_of_reach =
             |it: &&MemberSnapshot| matches!(it.state, MemberState::Unreachable { .. });
         let remedy = match silent.iter().all(is_out_of_reach) {
-            true => "Check again from a host that reaches every member.",
+            true => REACH_EVERY_MEMBER,
             false => FIX_FINDINGS,
         };
-        gaps.push(Gap::new(format!("no status from {}", names(silent)), remedy));
+        gaps.push(
+            Gap::new(format!("no status from {}", names(silent)), remedy)
+                .with_kind(GapKind::SilentMember),
+        );
     }
     if !blind.is_empty() {
         gaps.push(no_metrics(&blind));

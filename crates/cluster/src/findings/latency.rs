@@ -4,8 +4,29 @@ use std::time::Duration;
 
 use super::coverage::{failed_reads, names};
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
-use crate::audit::Gap;
+use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Totals, Value};
+
+/// A shorter sample gives no warning.
+const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);
+
+/// A shorter sample gives no note. The p99 since the member started is used instead.
+const NOTE_WINDOW_MIN: Duration = Duration::from_secs(30);
+
+/// Whether a member looks slow, but has not been watched for long enough to warn.
+pub(super) fn is_latency_undecided(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
+    cluster.members.iter().any(|member| {
+        let has_slow_disk = member.fsync_p99.known() > Some(&thresholds.fsync_warning)
+            || member.commit_p99.known() > Some(&thresholds.commit_warning);
+        let has_slow_reads = member.linearizable_read.known() > Some(&thresholds.linearizable_read);
+        (has_slow_disk && member.latency_window < WARNING_WINDOW_MIN)
+            || (has_slow_reads && is_session_new(cluster))
+    })
+}
+
+fn is_session_new(cluster: &ClusterSnapshot) -> bool {
+    cluster.leader_changes.window < WARNING_WINDOW_MIN
+}
 
 struct Limits {
     good: Duration,
@@ -42,7 +63,13 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         advice: &advice,
         chart: Measure::Fsync,
     };
-    percentile(snapshot, &rule, &limits, |m| &m.fsync_p99, |totals| &totals.fsync_p99)
+    percentile(
+        snapshot,
+        &rule,
+        &limits,
+        |m| (&m.fsync_p99, m.recurring.fsync),
+        |totals| &totals.fsync_p99,
+    )
 }
 
 pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -58,15 +85,21 @@ pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ver
         advice: "The disk is slow or busy. Large values and many keys per commit make it worse.",
         chart: Measure::Commit,
     };
-    percentile(snapshot, &rule, &limits, |m| &m.commit_p99, |totals| &totals.commit_p99)
+    percentile(
+        snapshot,
+        &rule,
+        &limits,
+        |m| (&m.commit_p99, m.recurring.commit),
+        |totals| &totals.commit_p99,
+    )
 }
 
-/// Judges each member by its recent writes. An idle member is judged by all writes since it started.
+/// Judges each member by its recent writes. If those are too few, it is judged by all writes since it started.
 fn percentile(
     snapshot: &ClusterSnapshot,
     rule: &LatencyRule<'_>,
     limits: &Limits,
-    recent: fn(&MemberSnapshot) -> &Value<Duration>,
+    recent: fn(&MemberSnapshot) -> (&Value<Duration>, Duration),
     total: fn(&Totals) -> &Value<Duration>,
 ) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.metrics_url)) {
@@ -75,29 +108,44 @@ fn percentile(
     let (mut slow, mut idle) = (Vec::new(), Vec::new());
     for member in &snapshot.members {
         let Some(totals) = member.since_start.known() else { continue };
-        let (took, severity, measure) = match (recent(member).known(), total(totals).known()) {
-            // A disk that stalls now and then looks fast in most short windows.
-            (Some(&now), Some(&p99)) if now <= limits.good && p99 > limits.warning => {
-                (p99, Some(Severity::Info), "p99 since start".to_owned())
-            }
-            (Some(&p99), _) => {
-                let seconds = member.latency_window.as_secs_f64().max(1.0);
-                (p99, limits.severity(p99), format!("p99 over the last {seconds:.0} s"))
-            }
-            // The cause may be long gone, so this is only a hint.
-            (None, Some(&p99)) => {
-                (p99, limits.severity(p99).map(|_| Severity::Info), "p99 since start".to_owned())
-            }
-            (None, None) => {
-                idle.push(member);
-                continue;
+        let (p99, recurring) = recent(member);
+        let severity_of = |p99: Duration| {
+            let hint = (p99 > limits.warning).then_some(Severity::Info);
+            limits.severity(p99.min(recurring)).or(hint)
+        };
+        let is_sampled_enough = |p99: &&Duration| match severity_of(**p99) {
+            None => true,
+            Some(Severity::Info) => member.latency_window >= NOTE_WINDOW_MIN,
+            Some(Severity::Warning | Severity::Critical) => {
+                member.latency_window >= WARNING_WINDOW_MIN
             }
         };
+        let (took, severity, measure) =
+            match (p99.known().filter(is_sampled_enough), total(totals).known()) {
+                // A disk that stalls now and then looks fast in most short windows.
+                (Some(&now), Some(&p99)) if severity_of(now).is_none() && p99 > limits.warning => {
+                    (p99, Some(Severity::Info), "p99 since start".to_owned())
+                }
+                (Some(&p99), _) => {
+                    let seconds = member.latency_window.as_secs_f64().max(1.0);
+                    (p99, severity_of(p99), format!("p99 over the last {seconds:.0} s"))
+                }
+                // The cause may be long gone, so this is only a hint.
+                (None, Some(&p99)) => (
+                    p99,
+                    limits.severity(p99).map(|_| Severity::Info),
+                    "p99 since start".to_owned(),
+                ),
+                (None, None) => {
+                    idle.push(member);
+                    continue;
+                }
+            };
         slow.extend(severity.map(|severity| Slow { severity, member, took, measure }));
     }
     let gap = (!idle.is_empty()).then(|| {
         let reason = format!("too few writes to measure the disk of {}", names(idle));
-        Gap::new(reason, "Check again while clients are writing.")
+        Gap::new(reason, "Check again while clients are writing.").with_kind(GapKind::Harmless)
     });
     Verdict::Partly(together(&slow, rule), gap.into_iter().collect())
 }
@@ -158,7 +206,12 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
     let slow = snapshot.members.iter().filter_map(|member| {
         let took = *member.linearizable_read.known()?;
         let measure = "latest read".to_owned();
-        (took > limit).then_some(Slow { severity: Severity::Warning, member, took, measure })
+        (took.min(member.recurring.read) > limit && !is_session_new(snapshot)).then_some(Slow {
+            severity: Severity::Warning,
+            member,
+            took,
+            measure,
+        })
     });
     let latency_rule = LatencyRule {
         rule: "read-latency",

@@ -1,5 +1,7 @@
 //! Rules about the leader: one exists, all members agree on it, it is stable, and it serves reads.
 
+use std::time::Duration;
+
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
 use crate::model::{
@@ -103,7 +105,8 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         return Verdict::NotKnown("member list unknown".into());
     }
     let seen = snapshot.leader_changes;
-    let observed = (seen.count >= thresholds.leader_changes).then(|| {
+    let unexplained = u64::from(seen.count).saturating_sub(restarts_within(snapshot, seen.window));
+    let observed = (unexplained >= u64::from(thresholds.leader_changes)).then(|| {
         let window = short_duration(seen.window);
         (Severity::Warning, format!("{} changes in the last {window}", seen.count))
     });
@@ -125,11 +128,17 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
     });
     let finding = Finding::new("leader-changes", severity, title)
         .evidence(evidence)
-        .advice("Restarts and leadership transfers count too. Otherwise, a slow disk or network makes followers time out. \
+        .advice("Leadership transfers count too. Otherwise, a slow disk or network makes followers time out. \
          Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
     Verdict::Partly(vec![finding], when.into_iter().collect())
+}
+
+/// How many members have started within `span`. Each explains one leader change, as in a rolling restart.
+fn restarts_within(snapshot: &ClusterSnapshot, span: Duration) -> u64 {
+    let uptimes = snapshot.members.iter().filter_map(|member| member.uptime(snapshot.at));
+    uptimes.filter(|uptime| *uptime < span).count() as u64
 }
 
 /// Judges the changes that a member has counted since it started, which covers the time before this session.
@@ -143,13 +152,14 @@ fn counted(
     let uptime = member.uptime(snapshot.at)?;
     let limit = u64::from(thresholds.leader_changes);
     // Once this session has observed a whole window, the changes that it saw are more precise than the counter.
-    if count < limit || snapshot.leader_changes.window >= LEADER_CHANGE_WINDOW {
+    let unexplained = count.saturating_sub(restarts_within(snapshot, uptime));
+    if unexplained < limit || snapshot.leader_changes.window >= LEADER_CHANGE_WINDOW {
         return None;
     }
     let evidence =
         format!("{count} changes since {} started {} ago", member.label(), short_duration(uptime));
     let windows = uptime.as_secs_f64() / LEADER_CHANGE_WINDOW.as_secs_f64();
-    Some(match count as f64 >= limit as f64 * windows {
+    Some(match unexplained as f64 >= limit as f64 * windows {
         true => (Severity::Warning, evidence),
         false => (Severity::Info, format!("{evidence}; the members do not record when")),
     })

@@ -44,4 +44,6 @@ mod alarm_tests;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
+mod noise_tests;
+#[cfg(test)]
 mod tests;

@@ -5,7 +5,7 @@ use serde::{Deserialize, Serialize};
 
 use super::rules::{RULES, Rule};
 use super::{Location, Remedy, Thresholds, coverage, load};
-use crate::audit::Gap;
+use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -110,6 +110,13 @@ impl Finding {
         self.location(Location::Chart { measure, member })
     }
 
+    /// Whether it warns about one member that does not respond, which explains why that member was not checked.
+    pub fn reports_silent_member(&self) -> bool {
+        matches!(self.rule, "member-up" | "member-access")
+            && self.severity < Severity::Info
+            && self.members.len() == 1
+    }
+
     /// Whether both describe the same problem, possibly with different measurements.
     pub fn is_same(&self, other: &Self) -> bool {
         self.rule == other.rule && self.subject == other.subject
@@ -190,6 +197,8 @@ pub struct NotChecked {
     pub reason: String,
     /// What makes the check possible, in full sentences.
     pub remedy: String,
+    #[serde(skip)]
+    pub kind: GapKind,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -219,14 +228,18 @@ impl Report {
 
     /// [`Report::not_checked`] by cause: the rules, and the first entry with their common reason and remedy.
     pub fn not_checked_by_cause(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
-        let mut causes: Vec<(Vec<&'static str>, &NotChecked)> = Vec::new();
-        for entry in &self.not_checked {
-            match causes.iter_mut().find(|(_, first)| first.reason == entry.reason) {
-                Some((rules, _)) => rules.push(entry.rule),
-                None => causes.push((vec![entry.rule], entry)),
-            }
-        }
-        causes
+        by_cause(self.not_checked.iter())
+    }
+
+    /// Like [`Report::not_checked_by_cause`], but only what could change the verdict and no warning explains.
+    pub fn open_gaps(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
+        let worst = self.findings.iter().map(|finding| finding.severity).min();
+        by_cause(self.not_checked.iter().filter(|entry| match entry.kind {
+            _ if worst == Some(Severity::Critical) => false,
+            GapKind::Open => true,
+            GapKind::SilentMember => !self.findings.iter().any(Finding::reports_silent_member),
+            GapKind::Harmless | GapKind::NotApplicable => false,
+        }))
     }
 
     fn add(&mut self, rule: &Rule, verdict: Verdict, cluster: &ClusterSnapshot) {
@@ -261,9 +274,31 @@ impl Report {
             self.passed.push(Passed { rule: rule.name, statement });
         }
         self.findings.extend(findings.unwrap_or_default());
-        let entry = |Gap { reason, remedy }| NotChecked { rule: rule.name, reason, remedy };
+        let entry = |Gap { reason, remedy, kind }| {
+            let kind = if rule.can_warn { kind } else { GapKind::Harmless };
+            NotChecked { rule: rule.name, reason, remedy, kind }
+        };
         self.not_checked.extend(gaps.into_iter().map(entry));
     }
+}
+
+/// Members that do not respond are one cause. Its entry is the first, which names them.
+fn by_cause<'a>(
+    entries: impl Iterator<Item = &'a NotChecked>,
+) -> Vec<(Vec<&'static str>, &'a NotChecked)> {
+    let mut causes: Vec<(Vec<&'static str>, &NotChecked)> = Vec::new();
+    for entry in entries {
+        let is_silence = |gap: &NotChecked| gap.kind == GapKind::SilentMember;
+        let is_same = |first: &NotChecked| {
+            first.reason == entry.reason || (is_silence(first) && is_silence(entry))
+        };
+        match causes.iter_mut().find(|(_, first)| is_same(first)) {
+            Some((rules, _)) if rules.contains(&entry.rule) => {}
+            Some((rules, _)) => rules.push(entry.rule),
+            None => causes.push((vec![entry.rule], entry)),
+        }
+    }
+    causes
 }
 
 /// The outcome of one rule.

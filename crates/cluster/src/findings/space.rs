@@ -96,16 +96,13 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     if !down.is_empty() {
         return voters_down(snapshot, finding, &down);
     }
-    let learner = match snapshot
-        .members
-        .iter()
-        .any(|member| member.is_learner && !is_quorate(member))
-    {
-        true => {
-            " A running learner cannot be defragmented. If it is full, remove it before you disarm."
-        }
-        false => "",
-    };
+    let learner =
+        match snapshot.members.iter().any(|member| member.is_learner && !is_quorate(member)) {
+            true => {
+                " A running learner cannot be defragmented. If it is full, the recovery removes it."
+            }
+            false => "",
+        };
     let doubt = match reclaimable_space(snapshot).verdict {
         crate::plan::Verdict::Holds => "",
         _ => {
@@ -114,8 +111,8 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
     };
     finding
         .advice(format!(
-            "Compact to a recent revision, defragment every member, then run etcdctl alarm disarm. Raising the quota \
-             alone does not clear the alarm.{doubt}{learner}"
+            "Discard the history, defragment every member, and disarm the alarm. Each member needs free disk space for a \
+             copy of its live data. Raising the quota alone does not clear the alarm.{doubt}{learner}"
         ))
         .remedy(raise_the_quota(", then disarm the alarm"))
 }
@@ -136,8 +133,8 @@ fn voters_down(
         format!("Bring {who} back with the existing data, as the other findings describe,")
     };
     let mut advice = format!(
-        "{bring_back} while the alarm is still active, and run `quoratectl doctor` again for the commands that \
-         reclaim the space."
+        "{bring_back} while the alarm is still active, and run `quoratectl doctor` again for the command that \
+         reclaims the space."
     );
     let Some(commands) = reclaim_without_down_voters(snapshot) else {
         return finding.advice(advice);
@@ -198,7 +195,7 @@ impl LiveData {
             Self::NothingElse => finding.advice(format!(
                 "Live data fills the quota, so compaction and defragmentation will not help. Delete keys or raise the \
                  quota{then}. Deleting frees no space by itself: right after it, run `quoratectl doctor` again for the \
-                 commands that reclaim the space."
+                 command that reclaims the space."
             )),
             Self::Left(what) => finding
                 .advice(format!(
@@ -212,6 +209,11 @@ impl LiveData {
 
 /// No database is close to its quota. Suppressed while a NOSPACE alarm is active, which has its own finding.
 pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let mut responding =
+        snapshot.members.iter().filter(|member| member.term.known().is_some()).peekable();
+    if responding.peek().is_some() && responding.all(MemberSnapshot::has_no_quota) {
+        return Verdict::NotApplicable("the quota is disabled".into());
+    }
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_quota)) {
         return Verdict::NotKnown(reason);
     }

@@ -249,7 +249,8 @@ fn lag_and_learner() {
 fn learner_in_sync() {
     let report = report(|s| s.members[1].is_learner = true);
     assert!(
-        report.findings[0].remedies[0].commands[0].ends_with("member promote 91bc3c398fb3c146")
+        report.findings[0].remedies[0].commands[0]
+            .ends_with("member promote 91bc3c398fb3c146 --guarded")
     );
 }
 

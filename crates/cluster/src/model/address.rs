@@ -41,15 +41,6 @@ impl ClusterSnapshot {
         addresses(member).filter(|url| !claimed.iter().any(|other| is_same(url, other))).collect()
     }
 
-    /// Whether two members advertise the same URL, such as a load balancer's or `localhost`.
-    pub(crate) fn has_shared_client_url(&self) -> bool {
-        self.members.iter().any(|member| {
-            let others = self.members.iter().filter(|other| other.id != member.id);
-            let mut claimed = others.flat_map(|other| &other.client_urls);
-            claimed.any(|url| member.client_urls.iter().any(|own| is_same(own, url)))
-        })
-    }
-
     /// Whether other members respond at the member's endpoint too.
     pub(crate) fn is_behind_balancer(&self, member: &MemberSnapshot) -> bool {
         let shares = |other: &MemberSnapshot| {

@@ -9,6 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use super::recurring::REPEATS;
 use super::value::NO_RESPONSE_YET;
 
 const SAMPLES_MAX: usize = 8;
@@ -32,6 +33,12 @@ impl ConsensusTimer {
 
     pub(super) fn note_status(&mut self, took: Duration) {
         push(&mut self.statuses, took);
+    }
+
+    /// The fastest of the latest reads.
+    pub(super) fn recurring_read(&self) -> Duration {
+        let latest = self.reads.iter().rev().take(REPEATS).min();
+        latest.copied().filter(|_| self.reads.len() >= REPEATS).unwrap_or_default()
     }
 
     /// # Errors

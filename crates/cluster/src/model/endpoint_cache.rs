@@ -165,7 +165,6 @@ impl EndpointCache {
     }
 
     pub(super) fn note(&mut self, observation: Observation) {
-        self.load.note_probe(&observation);
         let Observation { at, question, result, .. } = observation;
         match (question, result) {
             (_, Ok(ProbeResponse::Status(answer, took))) => self.note_status(at, answer, took),

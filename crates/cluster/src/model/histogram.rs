@@ -8,6 +8,8 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
+use super::recurring::REPEATS;
+
 /// One sample of a histogram as (upper bound, cumulative count) pairs. Bounds ascend, and the last is infinite.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(Option<f64>, f64)>", into = "Vec<(Option<f64>, f64)>")]
@@ -102,6 +104,16 @@ impl HistogramWindow {
         ends.map_or(Duration::ZERO, |((from, _), (to, _))| to.saturating_sub(*from))
     }
 
+    /// The estimated value of the third-slowest observation in the window, or zero if there are fewer.
+    pub fn recurring(&self) -> Duration {
+        let ends = self.readings.front().zip(self.readings.back());
+        let count = ends.map_or(0.0, |((_, first), (_, last))| last.count() - first.count());
+        let rank = count - REPEATS as f64 + 1.0;
+        // The quantile aims just below the rank, so that rounding cannot select the next observation.
+        let quantile = (rank >= 1.0).then(|| self.quantile((rank - 0.01) / count).ok());
+        quantile.flatten().unwrap_or_default()
+    }
+
     /// The quantile over the window.
     ///
     /// # Errors
@@ -141,6 +153,18 @@ mod tests {
     #[test]
     fn quantile_above_the_last_bound_is_that_bound() {
         assert_eq!(reading([0.0, 0.0, 0.0, 9.0]).quantile(0.99), Some(0.004));
+    }
+
+    #[test]
+    fn a_latency_recurs_from_the_third_observation() {
+        let with = |fast: f64, slow: f64| {
+            let (mut window, keep) = (HistogramWindow::default(), Duration::from_secs(60));
+            window.push(Duration::ZERO, reading([0.0; 4]), keep);
+            window.push(keep, reading([fast, fast, fast + slow, fast + slow]), keep);
+            window.recurring() > Duration::from_millis(2)
+        };
+        assert!(!with(0.0, 2.0) && !with(8.0, 2.0));
+        assert!(with(0.0, 3.0) && with(8.0, 3.0));
     }
 
     /// An idle member has no percentile, which is not the same as 0.

@@ -49,9 +49,7 @@ pub(super) fn member_snapshot(
         db_size: status.clone().map(|status| status.db_size),
         db_in_use: newer(&status, "size in use", "3.4", |status| status.db_in_use),
         db_quota: quota(asked, &status, frame),
-        live_size: asked
-            .live_size
-            .map_or_else(|| Value::unknown("no defragmentation observed"), Value::Known),
+        live_size: live_size(asked),
         alarms: frame.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
         fsync_p99: measured(asked.fsync.quantile(0.99)),
         commit_p99: measured(asked.commit.quantile(0.99)),
@@ -69,6 +67,7 @@ pub(super) fn member_snapshot(
         is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
         latency_window: asked.fsync.span(),
+        recurring: super::Recurring::of(asked),
         metrics_url: metrics.clone().map(|it| it.url.as_ref().unwrap_or(&asked.endpoint).clone()),
         progress: status.map(|_| asked.progress.progress(trackers)),
         since_start: metrics.clone().map(Totals::of),
@@ -78,6 +77,10 @@ pub(super) fn member_snapshot(
         linearizable_read: asked.read.value(frame.moment).map(|took| *took),
         consensus_delay: asked.read.value(frame.moment).try_map(|_| asked.consensus.delay()),
     }
+}
+
+fn live_size(endpoint: &EndpointCache) -> Value<u64> {
+    endpoint.live_size.map_or_else(|| Value::unknown("no defragmentation observed"), Value::Known)
 }
 
 fn alarms_of(id: MemberId, alarms: &[Alarm]) -> Vec<AlarmKind> {
@@ -136,6 +139,15 @@ fn lag(status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
     Value::Known(leader.saturating_sub(status.applied_index.unwrap_or(status.commit_index)))
 }
 
+/// Why a member with a negative `--quota-backend-bytes` reports none.
+const NO_QUOTA: &str = "the quota is disabled";
+
+impl MemberSnapshot {
+    pub(crate) fn has_no_quota(&self) -> bool {
+        self.db_quota.reason() == Some(NO_QUOTA)
+    }
+}
+
 /// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
 fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
     let by_status = newer(status, "quota", "3.6", |status| status.db_quota);
@@ -143,14 +155,13 @@ fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'
         let by_metrics =
             endpoint.metrics.value(frame.moment).try_map(|scrape| match scrape.quota {
                 Some(bytes) if bytes > 0.0 => Ok(bytes as u64),
-                Some(_) => Err("the member has no quota".into()),
+                Some(_) => Err(NO_QUOTA.into()),
                 None => Err("not reported by Status or in the metrics".to_owned()),
             });
         match (status.last(), by_metrics) {
-            (Some(status), Value::Unknown(reason)) => Value::unknown(format!(
-                "{}; metrics: {reason}",
-                not_reported("quota", "3.6", status)
-            )),
+            (Some(_), Value::Unknown(reason)) if reason != NO_QUOTA => {
+                Value::unknown(format!("no quota in its status; metrics: {reason}"))
+            }
             (_, by_metrics) => by_metrics,
         }
     })

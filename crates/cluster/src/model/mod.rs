@@ -29,6 +29,7 @@ mod pinned;
 mod probe;
 mod progress;
 mod recording;
+mod recurring;
 mod replay;
 #[cfg(any(test, feature = "samples"))]
 pub mod samples;
@@ -52,6 +53,7 @@ pub use once::ONCE_INTERVAL;
 pub use probe::diagnose_rejection;
 pub use progress::Progress;
 pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
+pub use recurring::Recurring;
 pub use replay::{Played, Replay, ReplayError};
 pub use series::{Measure, Point, Series};
 pub use snapshot::{
@@ -67,6 +69,7 @@ pub use value::Value;
 pub(crate) use access::without_user;
 pub(crate) use address::{host_and_port, is_same};
 use histogram::{Histogram, HistogramWindow};
+pub(crate) use load::own_request;
 use metrics::Scrape;
 pub(crate) use quorate_host::is_loopback;
 pub(crate) use snapshot::span;

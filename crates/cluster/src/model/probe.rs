@@ -4,6 +4,7 @@
 
 use std::future;
 use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use futures::StreamExt;
@@ -20,7 +21,7 @@ use super::observation::{ProbeError, ProbeKind, ProbeResponse};
 use super::pinned::{self, PinnedConnection};
 use super::scraper::{ScrapeError, Scraper};
 use super::value::NO_RESPONSE_YET;
-use super::{Failure, MemberId, Refusal};
+use super::{Failure, MemberId, Refusal, own_request};
 
 /// The key used for the health read, the same as etcdctl's.
 const HEALTH_KEY: &[u8] = b"health";
@@ -46,6 +47,10 @@ pub(super) struct Probe {
     /// The member ID in the last Status response. The outer `None` means that no attempt has finished.
     member: watch::Sender<Option<Option<MemberId>>>,
     found: Mutex<Option<(Instant, String, Obstacle)>>,
+    /// Whether the user may not read [`HEALTH_KEY`].
+    is_key_denied: AtomicBool,
+    /// etcd 3.4 ignores the request for one.
+    has_linearizable_member_list: AtomicBool,
 }
 
 impl Probe {
@@ -69,6 +74,8 @@ impl Probe {
             config,
             timeout,
             found: Mutex::new(None),
+            is_key_denied: AtomicBool::new(false),
+            has_linearizable_member_list: AtomicBool::new(false),
         }
     }
 
@@ -151,13 +158,15 @@ impl Probe {
                 ProbeKind::Status => {
                     let start = Instant::now();
                     let status = maintenance.status().await?;
+                    let is_newer = !status.version.starts_with("3.4.");
+                    self.has_linearizable_member_list.store(is_newer, Ordering::Relaxed);
                     Ok(ProbeResponse::Status(status.into(), start.elapsed()))
                 }
                 ProbeKind::Members => {
                     Ok(ProbeResponse::Members(cluster.member_list_local().await?.into()))
                 }
                 ProbeKind::Metrics => self.scrape().await,
-                ProbeKind::Read => read(kv).await,
+                ProbeKind::Read => self.read(kv, cluster).await,
             }
         };
         match tokio::time::timeout(self.timeout, answer).await {
@@ -166,6 +175,39 @@ impl Probe {
             Ok(Err(RequestError::Page(error))) => Err(error),
             Err(_) => Err(self.classify_timeout(question).await),
         }
+    }
+
+    /// A linearizable read. "Permission denied" counts as success, because it comes after the read index was confirmed.
+    ///
+    /// The member counts each denial as an error. Later probes therefore read the member list, which needs no permission.
+    async fn read(
+        &self,
+        kv: KvClient,
+        cluster: ClusterClient,
+    ) -> Result<ProbeResponse, RequestError> {
+        let start = Instant::now();
+        if self.is_key_denied.load(Ordering::Relaxed)
+            && self.has_linearizable_member_list.load(Ordering::Relaxed)
+        {
+            cluster.member_list().await?;
+            return Ok(ProbeResponse::Read(start.elapsed()));
+        }
+        let request = pb::RangeRequest {
+            key: HEALTH_KEY.into(),
+            limit: 1,
+            keys_only: true,
+            ..Default::default()
+        };
+        let pinned_to = self.pinned.as_ref().map(|pinned| pinned.member);
+        let member = pinned_to.or(self.member.borrow().flatten());
+        match own_request(member, "Range", kv.range(request)).await {
+            Ok(_) => {}
+            Err(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {
+                self.is_key_denied.store(true, Ordering::Relaxed);
+            }
+            Err(error) => return Err(error.into()),
+        }
+        Ok(ProbeResponse::Read(start.elapsed()))
     }
 
     /// Waits until the first Status probe has finished.
@@ -253,24 +295,6 @@ enum RequestError {
 impl From<ClientError> for RequestError {
     fn from(error: ClientError) -> Self {
         Self::Call(error)
-    }
-}
-
-/// A linearizable read. "Permission denied" counts as success, because it comes after the read index was confirmed.
-async fn read(kv: KvClient) -> Result<ProbeResponse, RequestError> {
-    let request = pb::RangeRequest {
-        key: HEALTH_KEY.into(),
-        limit: 1,
-        keys_only: true,
-        ..Default::default()
-    };
-    let start = Instant::now();
-    match kv.range(request).await {
-        Ok(_) => Ok(ProbeResponse::Read(start.elapsed())),
-        Err(error) if error.etcd() == Some(EtcdError::PermissionDenied) => {
-            Ok(ProbeResponse::Read(start.elapsed()))
-        }
-        Err(error) => Err(error.into()),
     }
 }
 

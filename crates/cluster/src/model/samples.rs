@@ -76,6 +76,7 @@ fn audit() -> Audit {
             last_success: Some(moment() - Duration::from_secs(720)),
             is_agent_healthy: Some(true),
             problem: None,
+            is_agent_starting: false,
         })),
     }
 }
@@ -152,6 +153,7 @@ pub fn member(at: usize) -> MemberSnapshot {
         linearizable_read: Value::Known(Duration::from_micros(1_300)),
         consensus_delay: Value::Known(Duration::from_micros(if at == 0 { 400 } else { 800 })),
         latency_window: Duration::from_secs(60),
+        recurring: super::Recurring::default(),
         metrics_url: Value::Known(format!("http://127.0.0.1:{port}")),
         progress: Value::Known(Progress::default()),
         since_start: Value::Known(Totals {

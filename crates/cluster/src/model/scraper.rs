@@ -12,7 +12,7 @@ use jiff::Timestamp;
 use jiff::fmt::rfc2822;
 use quorate_client::{Client, ClientError, HttpEndpoint};
 
-use super::load::LoadCounters;
+use super::load::{CountsBefore, LoadCounters};
 use super::{MemberId, Scrape, Top};
 
 /// How many connections through a load balancer are tried before giving up on reaching the member.
@@ -117,13 +117,14 @@ impl Scraper {
     }
 
     async fn fetch(&self, source: &Source) -> Result<Scrape, ScrapeError> {
-        let start = Instant::now();
+        let (start, own) = (Instant::now(), CountsBefore::now());
         let page = source.http.get("/metrics", self.timeout).await.map_err(ScrapeError::Request)?;
         if page.status != 200 {
             return Err(ScrapeError::Page(format!("GET /metrics returned HTTP {}", page.status)));
         }
         let text = page.text();
         let (mut scrape, mut load) = (Scrape::parse(&text), LoadCounters::parse(&text));
+        load.own = own.bounds(scrape.member_id);
         if source.url == self.endpoint {
             scrape.certificate_ends = page.certificate_ends;
         } else {

@@ -245,6 +245,8 @@ pub struct MemberSnapshot {
     /// The time that the percentiles cover: about a minute, or less early in a session and after a restart.
     #[serde(default, rename = "latency_window_seconds", with = "span")]
     pub latency_window: Duration,
+    #[serde(skip)]
+    pub recurring: super::Recurring,
     /// Where its metrics are read, or why they cannot be.
     #[serde(default = "not_recorded")]
     pub metrics_url: Value<String>,

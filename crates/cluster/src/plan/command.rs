@@ -1,4 +1,4 @@
-//! Builds the `etcdctl` command equivalent to each step, quoted so that it is safe to paste into a shell.
+//! Builds the `quoratectl` command of a fix and the `etcdctl` equivalent of a step, quoted so that it is safe to paste into a shell.
 
 use std::fmt::Write as _;
 
@@ -11,7 +11,12 @@ pub(crate) struct Etcdctl<'a> {
     access: &'a Access,
     /// The endpoint for requests that any member can handle.
     anywhere: String,
+    /// Where the members' metrics are read, unless that is their client port.
+    metrics_urls: Vec<&'a str>,
 }
+
+/// For requests that take longer than the default of 5 s on a large database.
+const LONG_TIMEOUT: &str = "--command-timeout=1h";
 
 impl<'a> Etcdctl<'a> {
     /// Targets the leader, otherwise a responding voter, otherwise the configured endpoints.
@@ -31,29 +36,66 @@ impl<'a> Etcdctl<'a> {
             false => Some(Target::of(cluster, member).url().to_owned()),
         });
         let anywhere = endpoint.unwrap_or_else(|| cluster.access.endpoints.join(","));
-        Self { access: &cluster.access, anywhere }
+        let metrics_url = |member: &'a MemberSnapshot| {
+            member.metrics_url.last().filter(|url| Some(*url) != member.endpoint.as_ref())
+        };
+        let metrics_urls =
+            cluster.members.iter().filter_map(metrics_url).map(String::as_str).collect();
+        Self { access: &cluster.access, anywhere, metrics_urls }
     }
 
     /// A command for any member. Arguments are quoted as needed.
     pub(crate) fn line(&self, words: &[&str]) -> String {
-        self.build("etcdctl", &self.anywhere, words)
+        self.build("etcdctl", &self.anywhere, None, words)
     }
 
-    /// A command that only `quoratectl` has. It takes the same flags and variables.
-    pub(crate) fn quoratectl(&self, words: &[&str]) -> String {
-        self.build("quoratectl", &self.anywhere, words)
+    /// Like [`Etcdctl::line`], for a request that can take long.
+    pub(super) fn slow_line(&self, words: &[&str]) -> String {
+        self.build("etcdctl", &self.anywhere, Some(LONG_TIMEOUT), words)
     }
 
     /// A command for these members, each at its own URL.
     pub(crate) fn at(&self, targets: &[Target], words: &[&str]) -> String {
-        let urls: Vec<&str> = targets.iter().map(Target::url).collect();
-        self.build("etcdctl", &urls.join(","), words)
+        self.build("etcdctl", &urls(targets), None, words)
     }
 
-    fn build(&self, program: &str, endpoint: &str, words: &[&str]) -> String {
+    /// Like [`Etcdctl::at`], for a request that can take long.
+    pub(super) fn slow_at(&self, targets: &[Target], words: &[&str]) -> String {
+        self.build("etcdctl", &urls(targets), Some(LONG_TIMEOUT), words)
+    }
+
+    /// A `quoratectl` command with the operator's own endpoints, which are known to work from this host.
+    pub(crate) fn quoratectl(&self, words: &[&str]) -> String {
+        self.quoratectl_with(&self.access.endpoints.join(","), words)
+    }
+
+    /// A `quoratectl` command for these members, each at its own URL.
+    pub(crate) fn quoratectl_at(&self, targets: &[Target], words: &[&str]) -> String {
+        self.quoratectl_with(&urls(targets), words)
+    }
+
+    /// An unguarded `quoratectl defrag`.
+    pub(super) fn quoratectl_defrag(&self, target: &Target) -> String {
+        self.build("quoratectl", target.url(), Some(LONG_TIMEOUT), &["defrag"])
+    }
+
+    fn quoratectl_with(&self, endpoints: &str, words: &[&str]) -> String {
+        let is_needed = words.contains(&"--guarded") && !self.metrics_urls.is_empty();
+        let metrics = is_needed.then(|| format!("--metrics-urls={}", self.metrics_urls.join(",")));
+        self.build("quoratectl", endpoints, metrics.as_deref(), words)
+    }
+
+    fn build(
+        &self,
+        program: &str,
+        endpoint: &str,
+        extra_flag: Option<&str>,
+        words: &[&str],
+    ) -> String {
         let endpoints = (!endpoint.is_empty()).then(|| format!("--endpoints={endpoint}"));
         let (mut before, mut after) = (String::new(), String::new());
-        for flag in endpoints.iter().chain(&self.access.flags) {
+        for flag in endpoints.iter().chain(&self.access.flags).map(String::as_str).chain(extra_flag)
+        {
             match self.assignment(flag) {
                 Some(assignment) => before.push_str(&format!("{assignment} ")),
                 None => after.push_str(&format!(" {}", quote(flag))),
@@ -79,48 +121,15 @@ impl<'a> Etcdctl<'a> {
         let lines = [compare, "", request, "", ""].map(quote).join(" ");
         format!("printf '%s\\n' {lines} | {}", self.line(&["txn"]))
     }
-
-    /// A shell expression that looks up a new member's ID by peer URL. The ID is only known once it has been added.
-    pub(crate) fn id_of_added(&self, peer_url: &str) -> String {
-        let list = self.line(&["member", "list"]);
-        format!("\"$({list} | grep -F {} | cut -d, -f1)\"", quote(peer_url))
-    }
 }
 
-/// Prompts once for the password that each `etcdctl` would ask for. The password stays inside the subshell.
-const ASK_PASSWORD: &str = "printf 'Password: ' >&2; stty -echo; read -r ETCDCTL_PASSWORD; stty echo; echo >&2; export ETCDCTL_PASSWORD";
+fn urls(targets: &[Target]) -> String {
+    targets.iter().map(Target::url).collect::<Vec<_>>().join(",")
+}
 
-/// Joins commands so that the shell reads all of them before running the first. Otherwise a password prompt would
-/// consume the next pasted line, and a prompt inside `$(…)` would be invisible.
+/// Joins commands for pasting. They stop at the first failure, and a password prompt cannot consume the next one.
 pub fn script(commands: &[impl AsRef<str>]) -> String {
-    let lines: Vec<&str> = commands.iter().map(AsRef::as_ref).collect();
-    let starts = |line: &&str| line.starts_with("etcd ") || line.starts_with("quorate-server ");
-    if let Some(at) = lines.iter().position(starts).filter(|_| lines.len() > 1) {
-        return elsewhere(&lines[..at], lines[at], &lines[at + 1..]);
-    }
-    let asks = lines.iter().any(|line| line.contains(" --user=") || line.contains("ETCDCTL_USER="));
-    // In a pipeline, `etcdctl` would read the first input line as the password, and its prompt would be piped to the
-    // next command instead of being shown.
-    let is_hidden = |line: &&str| line.contains("$(") || line.contains(" | ");
-    let is_simple = lines.len() < 2 && !lines.iter().any(is_hidden);
-    // Stop at the first failure: a command may be saving what the next one deletes.
-    let all = lines.join(" &&\n");
-    if !asks || is_simple { all } else { format!("({ASK_PASSWORD}\n{all})") }
-}
-
-/// Formats a plan that starts a server on another host. The start command is commented out, so that pasting the text
-/// does not start the server on this host. So are the commands after it, which need the server to be running.
-fn elsewhere(before: &[&str], start: &str, after: &[&str]) -> String {
-    let quiet =
-        |lines: &[&str]| lines.iter().map(|line| format!("\n#   {line}")).collect::<String>();
-    let mut text = script(before);
-    text.push_str("\n# On the new member's host:");
-    text.push_str(&quiet(&[start]));
-    if !after.is_empty() {
-        text.push_str("\n# Once it is running:");
-        text.push_str(&quiet(after));
-    }
-    text.trim_start().to_owned()
+    commands.iter().map(AsRef::as_ref).collect::<Vec<_>>().join(" &&\n")
 }
 
 /// Quotes a word for a POSIX shell.
@@ -181,8 +190,7 @@ pub(crate) fn go_quote(bytes: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::io::Write as _;
-    use std::process::{Command, Stdio};
+    use std::process::Command;
 
     /// Every quoted word survives a round trip through the shell.
     #[test]
@@ -218,34 +226,13 @@ mod tests {
         assert_eq!(Command::new("bash").args(["-c", &script]).output().unwrap().stdout, bytes);
     }
 
-    /// Pasted commands prompt for the password once, up front, and stop at the first failure.
-    #[test]
-    fn pasted_commands_prompt_once() {
-        let lines =
-            ["echo --user=root 1$ETCDCTL_PASSWORD", "echo 2$ETCDCTL_PASSWORD", "false", "echo 3"];
-        let script = format!("stty() {{ :; }}\n{}", script(&lines));
-        let mut shell = Command::new("sh");
-        let shell = shell.args(["-c", &script]);
-        let mut child = shell.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-        child.stdin.take().unwrap().write_all(b"word\n").unwrap();
-        let child_output = child.wait_with_output().unwrap();
-        assert_eq!(String::from_utf8_lossy(&child_output.stdout), "--user=root 1word\n2word\n");
-        assert_eq!(super::script(&["a --user=x"]), "a --user=x");
-        assert!(super::script(&["printf x | a --user=x"]).starts_with("(printf 'Password"));
-        assert_eq!(super::script(&["a", "b"]), "a &&\nb");
-        let expected =
-            "a\n# On the new member's host:\n#   quorate-server b\n# Once it is running:\n#   c";
-        assert_eq!(super::script(&["a", "quorate-server b", "c"]), expected);
-        assert_eq!(super::script(&["etcd b"]), "etcd b");
-    }
-
     /// A command overrides variables that are set, because `etcdctl` rejects a flag that duplicates one.
     #[test]
     fn set_variables_are_overridden() {
         let flags = vec!["--cacert=/a b/ca.pem".to_owned(), "--user=root".to_owned()];
         let variables = vec!["ETCDCTL_ENDPOINTS".to_owned(), "ETCDCTL_CACERT".to_owned()];
         let access = Access { endpoints: vec!["a:1".into()], flags, variables };
-        let etcdctl = Etcdctl { access: &access, anywhere: "a:1".into() };
+        let etcdctl = Etcdctl { access: &access, anywhere: "a:1".into(), metrics_urls: Vec::new() };
         let expected =
             "ETCDCTL_ENDPOINTS=a:1 ETCDCTL_CACERT='/a b/ca.pem' etcdctl --user=root get x";
         assert_eq!(etcdctl.line(&["get", "x"]), expected);

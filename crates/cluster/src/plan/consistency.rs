@@ -162,7 +162,7 @@ impl<'a> Comparison<'a> {
                 "all voters have the same data at revision {revision}, so none needs replacing. If `doctor` reports \
                  different hashes from the last compaction, the keys that differed have since been overwritten or \
                  deleted, and only reads of older revisions can still differ. A compaction to revision {revision} or \
-                 later ends that: wait for it, or run `etcdctl compact {revision}`. Then check the member's disk, and \
+                 later ends that: wait for it, or run `quoratectl compaction {revision}`. Then check the member's disk, and \
                  disarm any CORRUPT alarm with `quoratectl alarm disarm --guarded`"
             ));
         };

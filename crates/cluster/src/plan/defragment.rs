@@ -69,7 +69,7 @@ pub(super) fn steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> V
             what.push_str(&format!(", {:.0}% free space", free * 100.0));
         }
         let target = Target::of(cluster, member);
-        let command = Etcdctl::of(cluster).at(std::slice::from_ref(&target), &["defrag"]);
+        let command = Etcdctl::of(cluster).slow_at(std::slice::from_ref(&target), &["defrag"]);
         steps.extend(handover);
         steps.push(Step { what, command, action: Action::Defragment { target, may_lead } });
     }
@@ -187,7 +187,7 @@ mod tests {
         cluster.members[2].role = Value::Known(Role::Learner);
         let plan = defragment(&cluster, Some(&chosen));
         assert_eq!(plan.steps.len(), 1);
-        assert_eq!(plan.steps[0].command, "etcdctl --endpoints=http://127.0.0.1:23800 defrag");
+        assert!(plan.steps[0].command.starts_with("etcdctl --endpoints=http://127.0.0.1:23800 "));
         assert!(plan.checks.iter().any(|check| check.verdict == Verdict::Warns));
     }
 }

@@ -1,10 +1,10 @@
 //! Executes one step of a plan and summarises the result.
 
-use quorate_client::{Client, ClientError, prefix_end};
+use quorate_client::{Client, ClientError, Code, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
 use super::operation::{AccountChange, KeyScope, Permission};
-use super::{Action, Runner, Target, consistency, files};
+use super::{Action, Runner, Target, compaction, consistency, files};
 use crate::membership::{self, Attempt};
 use crate::model::AlarmKind;
 
@@ -17,6 +17,7 @@ pub enum StepOutput {
     Added(pb::MemberAddResponse),
     Removed(pb::MemberRemoveResponse),
     Promoted(pb::MemberPromoteResponse),
+    Updated(pb::MemberUpdateResponse),
     Written {
         /// A human-readable summary.
         text: String,
@@ -54,6 +55,7 @@ impl std::fmt::Display for StepOutput {
             }
             Self::Removed(_) => out.write_str("removed"),
             Self::Promoted(_) => out.write_str("promoted"),
+            Self::Updated(_) => out.write_str("peer URLs updated"),
             Self::Written { text, .. } | Self::Other(text) => out.write_str(text),
         }
     }
@@ -108,12 +110,10 @@ pub(super) async fn execute(
             }
         }
         Action::UpdatePeerUrls { id, peer_urls } => {
-            cluster.member_update(id.0, peer_urls.clone()).await?;
-            other("peer URLs updated")
+            Ok(StepOutput::Updated(cluster.member_update(id.0, peer_urls.clone()).await?))
         }
-        Action::Compact { revision } => {
-            let request = pb::CompactionRequest { revision: *revision, physical: true };
-            client.with_timeout(None).kv().compact(request).await?;
+        Action::Compact { revision, wait_for } => {
+            compaction::compact(runner, *revision, wait_for).await?;
             other("compacted")
         }
         Action::Disarm { member, alarm } => disarm(client, member.0, alarm).await,
@@ -172,7 +172,23 @@ async fn defragment(
         )));
     }
     // No timeout: the member responds when it has finished.
-    member.with_timeout(None).maintenance().defragment().await?;
+    match member.with_timeout(None).maintenance().defragment().await {
+        Ok(_) => {}
+        // The member has tried and failed. etcd has no error code for a full disk, which is the usual cause.
+        Err(error)
+            if matches!(error.code(), Code::Unknown | Code::ResourceExhausted)
+                && !error.is_outcome_unknown() =>
+        {
+            return Err(StepError::Refused(format!(
+                "{}. Defragmenting writes a copy of the data, so {} needs up to {} of free disk space. If its disk is \
+                 full, free space outside the data directory or grow the volume, and try again",
+                error.message(),
+                target.label(),
+                crate::text::bytes(before.db_size_in_use.unsigned_abs())
+            )));
+        }
+        Err(error) => return Err(error.into()),
+    }
     let after = member.maintenance().status().await.ok();
     Ok(StepOutput::Defragmented(Some(before.db_size), after.map(|status| status.db_size)))
 }

@@ -84,7 +84,7 @@ pub(super) fn delete(
                 _ => format!("{} with prefix {name}", several(n_keys, "key")),
             };
             let what = format!("delete {keys}, if unchanged since revision {read_at}");
-            (what, delete_unchanged(&etcdctl, &text, read_at))
+            (what, etcdctl.line(&["del", "--prefix", "--", &text]))
         }
     };
     steps.push(Step {
@@ -118,19 +118,6 @@ pub(super) fn delete(
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
-}
-
-/// A command that deletes a prefix unless one of its keys has changed. `etcdctl` can only compare single keys, so the
-/// command reads the newest key first.
-fn delete_unchanged(etcdctl: &Etcdctl<'_>, prefix: &str, read_at: i64) -> String {
-    let newest = ["--sort-by=MODIFY", "--order=DESCEND", "--limit=1", "--keys-only", "-w", "json"];
-    let newest = [&["get", "--prefix"][..], &newest, &["--", prefix]].concat();
-    let awk_script = format!(
-        "/\"mod_revision\":/ {{ n++; if ($NF + 0 > {read_at}) newer++ }} \
-         END {{ if (newer) print \"a key is newer than {read_at}: nothing was deleted\"; exit !n || newer }}"
-    );
-    let delete = etcdctl.line(&["del", "--prefix", "--", prefix]);
-    format!("{} | awk -v RS=, -F: '{awk_script}' && {delete}", etcdctl.line(&newest))
 }
 
 pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -> Plan {

@@ -37,7 +37,7 @@ fn is_visible(cluster: &ClusterSnapshot, action: &Action) -> bool {
         Action::UpdatePeerUrls { id, peer_urls } => {
             cluster.member(*id).is_some_and(|member| member.peer_urls == *peer_urls)
         }
-        Action::Compact { revision } => {
+        Action::Compact { revision, .. } => {
             let mut compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known());
             compacted.any(|compacted| compacted >= revision)
         }

@@ -1,12 +1,13 @@
 //! Plans for membership and leadership changes. Each considers quorum before, during and after the change.
 
 use super::checks::{
-    all_healthy, can_lead, confirmed_down, keeps_the_majority, known, leads, majority_without,
-    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data, serving,
-    unverified_majority, voters, without,
+    all_healthy, can_lead, confirmed_down, is_quorate, keeps_the_majority, known, leads,
+    majority_without, new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data,
+    serving, unverified_majority, voters, without,
 };
 use super::command::Etcdctl;
-use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
+use super::operation::command;
+use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum, Role};
 
 /// Adds a voter or learner called `name`.
@@ -123,6 +124,31 @@ pub(super) fn remove_step(cluster: &ClusterSnapshot, id: MemberId) -> Step {
     }
 }
 
+/// The command for advice to remove a member.
+pub(super) fn remove_command(cluster: &ClusterSnapshot, member: MemberId) -> String {
+    command(cluster, &Operation::Remove { member }).unwrap_or_default()
+}
+
+/// Older releases forget that an updated member is a learner (etcd-io/etcd#21694). It is then listed as a voter, but has
+/// no vote. Every member applies the update to its own list, so each one needs the fix.
+pub(super) fn stays_a_learner(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
+    cluster.member(id).filter(|member| member.is_learner)?;
+    let has_bug = |version: &&String| {
+        let numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());
+        matches!(
+            numbers.collect::<Vec<_>>()[..],
+            [3, ..=4, ..] | [3, 5, ..31, ..] | [3, 6, ..12, ..]
+        )
+    };
+    let etcd = cluster.members.iter().filter(|member| !is_quorate(member));
+    let version = etcd.filter_map(|member| member.version.last()).find(has_bug)?;
+    let found = format!(
+        "etcd {version} would list the learner as a voter afterwards, although it has no vote (fixed in 3.5.31 and \
+         3.6.12). Remove the learner, and add it again with the new peer URLs"
+    );
+    Some(Check::new("member stays a learner", found, false, Verdict::Blocks))
+}
+
 pub(super) fn update_peer_urls(
     cluster: &ClusterSnapshot,
     id: MemberId,
@@ -135,7 +161,7 @@ pub(super) fn update_peer_urls(
     let taken_by = taken
         .map(|m| format!("{} already uses one of the peer URLs", m.label()))
         .unwrap_or_default();
-    let checks = vec![
+    let mut checks = vec![
         serving(cluster),
         known(member, id),
         Check::new("peer URLs are not in use", taken_by, taken.is_none(), Verdict::Blocks),
@@ -146,6 +172,7 @@ pub(super) fn update_peer_urls(
             Verdict::Warns,
         ),
     ];
+    checks.extend(stays_a_learner(cluster, id));
     let urls = peer_urls.join(",");
     let old = member.map(|member| member.peer_urls.join(",")).unwrap_or_default();
     let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
@@ -335,6 +362,24 @@ pub(super) mod tests {
             found(&plan, Verdict::Blocks),
             ["quorum would be lost: 1 of 2 voters will be up, 2 needed; not counted: n3 (dead)"]
         );
+    }
+
+    #[test]
+    fn a_learner_is_updated_only_on_releases_that_keep_it_a_learner() {
+        let is_blocked = |version: &str, is_learner| {
+            let mut cluster = samples::healthy();
+            cluster.members[0].version = Value::Known(version.into());
+            cluster.members[2].is_learner = is_learner;
+            let plan =
+                update_peer_urls(&cluster, cluster.members[2].id, &["http://new:2380".into()]);
+            assert_eq!(blocking(&plan.steps[0].action, &cluster).is_some(), plan.is_blocked());
+            plan.is_blocked()
+        };
+        assert!(
+            ["3.4.45", "3.5.30", "3.6.11", "3.6.0-rc.1"].iter().all(|old| is_blocked(old, true))
+        );
+        assert!(["3.5.31", "3.6.12", "3.7.0"].iter().all(|fixed| !is_blocked(fixed, true)));
+        assert!(!is_blocked("3.5.30", false));
     }
 
     /// The target must be a responding voter, and the request goes to the leader.

@@ -11,6 +11,7 @@
 mod auth;
 mod checks;
 pub(crate) mod command;
+mod compaction;
 mod consistency;
 mod defragment;
 mod execute;

@@ -4,15 +4,13 @@ use super::checks::{
     QUOTA_HEADROOM_LIMIT, all_healthy, is_quorate, none_defragmenting, serving, voters,
 };
 use super::command::Etcdctl;
-use super::members::remove_step;
+use super::members::{remove_command, remove_step};
+use super::operation::command;
 use super::preconditions::has_started;
 use super::space::{compact_step, disarm_steps, set};
-use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict, defragment};
+use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict, defragment};
 use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState};
 use crate::text::bytes;
-
-/// The quota of a member without `--quota-backend-bytes`.
-const DEFAULT_QUOTA: u64 = 2 << 30;
 
 /// How to shrink a learner's database, in lower case. A learner rejects defragmentation requests.
 pub(crate) const SHRINK_A_LEARNER: &str = "compact the history, stop the learner, run `quoratectl defrag --data-dir DIR` \
@@ -43,7 +41,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
     // writes until the alarm is disarmed.
     steps.push(Step {
         what: "verify that every voter's database is below 90% of its quota".into(),
-        command: size_check_command(cluster, &etcdctl),
+        command: etcdctl.at(&targets(cluster, &members), &["endpoint", "status", "-w", "table"]),
         action: Action::VerifyBelowQuota,
     });
     steps.extend(blocking.iter().map(|learner| remove_step(cluster, learner.id)));
@@ -78,7 +76,8 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
 /// Compacts, then defragments `members` in order.
 fn reclaim_steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Step> {
     let revision = cluster.revision.last().copied().unwrap_or_default();
-    let compact = (history(cluster) != Some(0)).then(|| compact_step(cluster, revision));
+    let compact = (history(cluster) != Some(0))
+        .then(|| compact_step(cluster, revision, targets(cluster, members)));
     compact.into_iter().chain(defragment::steps(cluster, members)).collect()
 }
 
@@ -89,7 +88,18 @@ pub(crate) fn reclaim_without_down_voters(cluster: &ClusterSnapshot) -> Option<V
     running.members.retain(|member| !is_down(cluster, member));
     let steps =
         reclaim_steps(&running, &defragment::rolling_order(running.members.iter().collect()));
-    (!recover(&running).is_blocked()).then(|| steps.into_iter().map(|step| step.command).collect())
+    let tool = Etcdctl::of(cluster);
+    let unguarded = |step: Step| match step.action {
+        Action::Compact { revision, .. } => {
+            command(cluster, &Operation::Compact { revision: Some(revision) })
+        }
+        Action::MoveLeader { leader, to } => {
+            Some(tool.quoratectl_at(&[leader], &["move-leader", &to.to_string()]))
+        }
+        Action::Defragment { target, .. } => Some(tool.quoratectl_defrag(&target)),
+        _ => None,
+    };
+    (!recover(&running).is_blocked()).then(|| steps.into_iter().filter_map(unguarded).collect())
 }
 
 /// Whether the member misses a compaction: it has failed, or is cut off from a cluster that serves without it.
@@ -131,33 +141,15 @@ pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
 }
 
 fn write_step(etcdctl: &Etcdctl<'_>) -> Step {
-    let (grant, revoke) =
-        (etcdctl.line(&["lease", "grant", "10"]), etcdctl.line(&["lease", "revoke"]));
     Step {
         what: "verify that writes succeed: grant and revoke a lease (no key is changed)".into(),
-        command: format!("{revoke} \"$({grant} | awk '/granted/ {{print $2}}')\""),
+        command: etcdctl.line(&["lease", "grant", "10"]),
         action: Action::VerifyWrite,
     }
 }
 
-/// A command that fails and prints why if any voter's database is too close to its quota, so that the commands pasted
-/// after it do not run. The limit is hard-coded, because only etcd 3.6 and newer report the quota with the size.
-fn size_check_command(cluster: &ClusterSnapshot, etcdctl: &Etcdctl<'_>) -> String {
-    let quotas = voters(cluster).filter_map(|member| member.db_quota.last().copied());
-    let limit = quotas.min().unwrap_or(DEFAULT_QUOTA) as f64 * QUOTA_HEADROOM_LIMIT;
-    let targets: Vec<Target> = voters(cluster).map(|voter| Target::of(cluster, voter)).collect();
-    let status = etcdctl.at(&targets, &["endpoint", "status", "-w", "json"]);
-    let n_voters = targets.len();
-    let unread = "Error: cannot read the database size of every voter, so no alarm was disarmed. \
-                  Run quoratectl doctor again.";
-    let full = "Error: a database is still at 90% of its quota or more, so no alarm was disarmed. Live data probably \
-                fills it: delete keys, or restart each member with a larger --quota-backend-bytes. Then run \
-                quoratectl doctor again.";
-    let awk_script = format!(
-        "/\"dbSize\":/ {{ n++; if ($NF + 0 >= {limit:.0}) full++ }} \
-         END {{ if (full) print \"{full}\"; else if (n < {n_voters}) print \"{unread}\"; exit full || n < {n_voters} }}"
-    );
-    format!("{status} | awk -v RS=, -F: '{awk_script}'")
+fn targets(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Target> {
+    members.iter().map(|member| Target::of(cluster, member)).collect()
 }
 
 /// How many revisions a compaction would discard, if the members report it.
@@ -290,7 +282,7 @@ pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
         "learner {} is close to its quota, and would raise the alarm again on the next write: remove it with `{}`, then \
          disarm the alarm",
         learner.label(),
-        remove_step(cluster, learner.id).command
+        remove_command(cluster, learner.id)
     );
     Check::new(wanted, found, false, Verdict::Blocks)
 }

@@ -7,7 +7,8 @@ use serde::{Serialize, Serializer};
 
 use super::command::Etcdctl;
 use super::{
-    Plan, auth, defragment, keys, members, nospace, promote, repair, replace, snapshot_file, space,
+    Plan, Target, auth, defragment, keys, members, nospace, promote, repair, replace,
+    snapshot_file, space,
 };
 use crate::model::{ClusterSnapshot, MemberId};
 
@@ -182,28 +183,53 @@ pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, 
     serializer.serialize_str(&String::from_utf8_lossy(bytes))
 }
 
-/// The shell commands that carry out an action.
+/// The `quoratectl` command that carries out an action. Empty for an action that only the dashboard can run.
 ///
 /// # Errors
-/// The check that blocks the plan. Pasted commands run no checks, so they would fail halfway or do harm.
+/// The check that blocks the plan.
 pub fn commands(cluster: &ClusterSnapshot, act: &Operation) -> Result<Vec<String>, String> {
-    let plan = plan(cluster, act);
-    if let Some(check) = plan.blocking() {
-        return Err(check.found.clone());
+    match plan(cluster, act).blocking() {
+        Some(check) => Err(check.found.clone()),
+        None => Ok(command(cluster, act).into_iter().collect()),
     }
-    // `etcdctl` cannot check what justifies these actions: that a member differs from the majority, or that an alarm's
-    // cause is gone.
-    let guarded = |words: &[&str]| vec![Etcdctl::of(cluster).quoratectl(words)];
-    let mut lines = match act {
-        Operation::RepairMember { member, name: None, peer_urls } if peer_urls.is_empty() => {
-            guarded(&["repair", &member.to_string(), "--guarded"])
+}
+
+pub(super) fn command(cluster: &ClusterSnapshot, act: &Operation) -> Option<String> {
+    let tool = Etcdctl::of(cluster);
+    let guarded = |words: &[&str]| tool.quoratectl(&[words, &["--guarded"]].concat());
+    Some(match act {
+        Operation::Defragment { members } => {
+            let chosen: Vec<_> = members.iter().filter_map(|id| cluster.member(*id)).collect();
+            let targets: Vec<_> = chosen.iter().map(|member| Target::of(cluster, member)).collect();
+            // A member behind a load balancer has no URL that selects it.
+            match chosen.is_empty()
+                || chosen.iter().any(|member| cluster.is_behind_balancer(member))
+            {
+                true => guarded(&["defrag", "--cluster"]),
+                false => tool.quoratectl_at(&targets, &["defrag", "--guarded"]),
+            }
         }
-        Operation::Disarm { member: None } => guarded(&["alarm", "disarm", "--guarded"]),
-        _ => plan.steps.into_iter().map(|step| step.command).collect(),
-    };
-    // One `etcdctl alarm disarm` carries out the steps for all alarms.
-    lines.dedup();
-    Ok(lines)
+        Operation::Compact { revision } => {
+            let revision = revision.or(cluster.revision.last().copied())?;
+            tool.quoratectl(&["compaction", &revision.to_string(), "--physical"])
+        }
+        Operation::RecoverNospace => guarded(&["alarm", "disarm", "--reclaim"]),
+        Operation::Disarm { member: None } => guarded(&["alarm", "disarm"]),
+        Operation::RepairMember { member, name: None, peer_urls } if peer_urls.is_empty() => {
+            guarded(&["repair", &member.to_string()])
+        }
+        Operation::Replace { member, name: None, peer_urls } if peer_urls.is_empty() => {
+            guarded(&["repair", &member.to_string(), "--lost"])
+        }
+        Operation::MoveLeader { to } => guarded(&["move-leader", &to.to_string()]),
+        Operation::Promote { member } => guarded(&["member", "promote", &member.to_string()]),
+        Operation::Remove { member } => guarded(&["member", "remove", &member.to_string()]),
+        Operation::UpdatePeerUrls { member, peer_urls } => {
+            let urls = format!("--peer-urls={}", peer_urls.join(","));
+            guarded(&["member", "update", &member.to_string(), &urls])
+        }
+        _ => return None,
+    })
 }
 
 /// Plans an action against a snapshot. Sends no requests and changes nothing.

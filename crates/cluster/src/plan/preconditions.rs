@@ -36,7 +36,8 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             found
         }
         Action::UpdatePeerUrls { id, .. } => {
-            vec![checks::serving(cluster), checks::known(cluster.member(*id), id)]
+            let found = [checks::serving(cluster), checks::known(cluster.member(*id), id)];
+            found.into_iter().chain(members::stays_a_learner(cluster, *id)).collect()
         }
         Action::Disarm { alarm: AlarmKind::Nospace, .. } => vec![
             checks::serving(cluster),

@@ -93,8 +93,7 @@ fn checks(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check;
         }
     };
     let responds = member.is_none_or(|member| member.state.is_reached());
-    let silent =
-        "the member is not responding, so its data cannot be compared: replace it as a dead member";
+    let silent = "the member is not responding, so its data cannot be compared: if its data is lost, pass --lost to `quoratectl repair`";
     let blocks = Verdict::Blocks;
     [
         Check::new("enough voters to identify the divergent member", enough, n_voters >= 3, blocks),

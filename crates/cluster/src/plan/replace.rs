@@ -152,8 +152,6 @@ fn join_steps(new: &NewMember<'_>) -> Vec<Step> {
     let NewMember { cluster, replaces, name, peer_urls } = *new;
     let etcdctl = Etcdctl::without(cluster, replaces);
     let urls = peer_urls.to_vec();
-    let first = peer_urls.first().map_or("", String::as_str);
-    let id = etcdctl.id_of_added(first);
     // A removed member exits automatically, but may need a moment to release its port.
     let old = replaces.and_then(|id| cluster.member(id)).filter(|old| old.state.is_running());
     let first_stop = old.map_or_else(String::new, |old| {
@@ -183,7 +181,7 @@ fn join_steps(new: &NewMember<'_>) -> Vec<Step> {
         },
         Step {
             what: format!("promote {name}"),
-            command: format!("{} {id}", etcdctl.line(&["member", "promote"])),
+            command: etcdctl.line(&["member", "promote", "ID_OF_NEW_MEMBER"]),
             action: Action::PromoteAdded { peer_urls: urls },
         },
     ]

@@ -1,8 +1,8 @@
 //! Plans for compaction and for disarming alarms.
 
 use super::checks::{is_quorate, serving, voters};
-use super::command::{Etcdctl, quote};
-use super::members::{remove_step, single_step_plan};
+use super::command::Etcdctl;
+use super::members::{remove_command, single_step_plan};
 use super::nospace::{below_quota, no_blocking_learner, returning_members};
 use super::{Action, Check, Confirmation, Plan, Step, Target, Verdict};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, MemberState};
@@ -31,15 +31,19 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     ];
     let effect = "Every key keeps its current value. Older revisions are discarded, and watches that start from one of them fail.";
     let undo = "Compacted history can only be restored from a backup.";
-    single_step_plan(cluster, compact_step(cluster, to), checks, &[effect], undo)
+    single_step_plan(cluster, compact_step(cluster, to, Vec::new()), checks, &[effect], undo)
 }
 
-pub(super) fn compact_step(cluster: &ClusterSnapshot, revision: i64) -> Step {
+pub(super) fn compact_step(
+    cluster: &ClusterSnapshot,
+    revision: i64,
+    wait_for: Vec<Target>,
+) -> Step {
     let words = ["compact", &revision.to_string(), "--physical"];
     Step {
         what: format!("compact to revision {revision}, keeping current values"),
-        command: Etcdctl::of(cluster).line(&words),
-        action: Action::Compact { revision },
+        command: Etcdctl::of(cluster).slow_line(&words),
+        action: Action::Compact { revision, wait_for },
     }
 }
 
@@ -96,7 +100,7 @@ pub(super) fn learners_not_corrupt(cluster: &ClusterSnapshot) -> impl Iterator<I
             true => ("is named by a CORRUPT alarm", Verdict::Blocks),
             false => ("may hold the wrong data", Verdict::Warns),
         };
-        let (label, remove) = (learner.label(), remove_step(cluster, learner.id).command);
+        let (label, remove) = (learner.label(), remove_command(cluster, learner.id));
         let found =
             format!("learner {label} {problem}, and cannot be hashed: remove it with `{remove}`");
         Check::new("no learner may hold wrong data", found, false, verdict)
@@ -173,57 +177,12 @@ pub(super) fn compare_step(
         ),
         None => "compare hashes: verify that all voters agree".to_owned(),
     };
-    let agreeing: Vec<_> = voters(cluster).filter(|voter| Some(voter.id) != except).collect();
-    let words = ["endpoint", "hashkv", "-w", "json"];
     let etcdctl = Etcdctl::without(cluster, gone.or(except));
-    let suspect = except.and_then(|id| cluster.member(id)).map(|it| Target::of(cluster, it));
-    let hashes = match gone {
-        // `--cluster` would hash one member several times, and find the hashes equal.
-        Some(gone) if cluster.has_shared_client_url() => {
-            let staying = agreeing.iter().filter(|voter| voter.id != gone);
-            let targets = staying.map(|voter| Target::of(cluster, voter));
-            etcdctl.at(&targets.chain([Target::new_member()]).collect::<Vec<_>>(), &words)
-        }
-        // The replacement's URL is only known once it has started.
-        Some(_) => etcdctl.line(&[&words[..], &["--cluster"]].concat()),
-        None => {
-            let targets = agreeing.iter().map(|voter| Target::of(cluster, voter));
-            etcdctl.at(&targets.chain(suspect.clone()).collect::<Vec<_>>(), &words)
-        }
-    };
-    // A learner that a repair is about to promote is a voter by the time of this step.
-    let is_promoted = gone.and_then(|id| cluster.member(id)).is_some_and(|it| it.is_learner);
-    let n_agreeing = agreeing.len() + usize::from(is_promoted);
-    let verify = verify_hashes(n_agreeing, suspect.as_ref());
-    // The revision is looked up when the command runs, because a compaction may have discarded the plan's by then.
-    let status = etcdctl.line(&["endpoint", "status", "-w", "fields"]);
-    let now = format!(r#""$({status} | sed -n 's/^"Revision" : //p')""#);
-    let command = match suspect {
-        Some(_) => format!("{hashes} --rev {now} 2>&1 | {verify}"),
-        // If the current revision is that of a compaction, only 0 works: each member then hashes its latest revision.
-        // That can make equal data look different, so it cannot convict a suspect.
-        None => format!(
-            r#"(for rev in {now} 0; do {hashes} --rev "$rev" 2>&1 | {verify} && exit; done; false)"#
-        ),
-    };
+    let staying = voters(cluster).filter(|voter| Some(voter.id) != gone);
+    let mut targets: Vec<Target> = staying.map(|voter| Target::of(cluster, voter)).collect();
+    // The replacement's URL is only known once it has started.
+    targets.extend(gone.map(|_| Target::new_member()));
+    let revision = format!("--rev={}", cluster.revision.last().copied().unwrap_or_default());
+    let command = etcdctl.slow_at(&targets, &["endpoint", "hashkv", &revision]);
     Step { what, command, action: Action::CompareContents { except } }
-}
-
-/// A filter for the JSON output of `endpoint hashkv`. It fails unless the hashes are as expected, so that the commands
-/// pasted after it do not run. Hashes with different compact revisions are not comparable, and fail too.
-fn verify_hashes(n_agreeing: usize, suspect: Option<&Target>) -> String {
-    let awk = r#"awk -F'"Endpoint":"'"#;
-    // This leaves the hash in `f[1]` and the compact revision in `f[3]`.
-    let each = r#"for (i = 2; i <= NF; i++) { s = $i; sub(/.*"hash":/, "", s); split(s, f, /[:,}]/); ranges += !seen[f[3]]++;"#;
-    let (count, fails) = ("n[hash = f[1]]++", format!("ranges != 1 || n[hash] != {n_agreeing}"));
-    let Some(suspect) = suspect else {
-        return format!("{awk} '{{ print; {each} {count} }} }} END {{ exit {fails} }}'");
-    };
-    // A suspect that has lost writes returns an error instead of a hash.
-    format!(
-        "{awk} -v suspect={} '{{ print; {each} if (index($i, suspect \"\\\"\") == 1) odd = f[1]; else {count} }} }} \
-         index($0, suspect \" (\") && /future revision/ {{ odd = \"none\" }} \
-         END {{ exit {fails} || odd == \"\" || odd == hash }}'",
-        quote(suspect.url())
-    )
 }

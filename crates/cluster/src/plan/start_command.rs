@@ -192,7 +192,7 @@ mod tests {
         };
         let start = last_with("--initial-cluster-state");
         assert!(start.contains(&format!("--listen-client-urls={BALANCER_TARGET}")), "{start}");
-        let own = "=http://10.0.0.1:2379,http://10.0.0.2:2379,URL_OF_NEW_MEMBER endpoint hashkv";
+        let own = "=http://10.0.0.1:2379,http://10.0.0.2:2379,URL_OF_NEW_MEMBER ";
         assert!(last_with("hashkv").contains(own), "{}", last_with("hashkv"));
     }
 

@@ -118,7 +118,7 @@ impl Verdict {
 pub struct Step {
     /// A lower-case description.
     pub what: String,
-    /// The equivalent `etcdctl` command. For a manual step, the command that the operator has to run.
+    /// The equivalent `etcdctl` command, without the step's checks. For a manual step, the command that the operator has to run.
     pub command: String,
     #[serde(flatten)]
     pub action: Action,
@@ -164,7 +164,12 @@ pub enum Action {
     /// Waits until a newly added member has caught up with the leader.
     WaitForLog { peer_urls: Vec<String> },
     /// KV.Compact, waiting until the space is physically freed.
-    Compact { revision: i64 },
+    Compact {
+        revision: i64,
+        /// The members that must have finished too. The request itself waits only for the member that receives it.
+        #[serde(skip)]
+        wait_for: Vec<Target>,
+    },
     /// Waits until every voter's database is below 90% of its quota.
     #[serde(rename = "expect_room")]
     VerifyBelowQuota,

@@ -11,6 +11,8 @@ use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 /// How long one address may take to identify itself.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
+const FIRST_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
+
 /// One member as the destination of a request. A step can only reach it through [`Target::connect`], so a load balancer
 /// cannot redirect the step to another member.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize)]
@@ -72,6 +74,19 @@ impl Target {
     /// The URL for printed commands.
     pub(crate) fn url(&self) -> &str {
         &self.endpoint
+    }
+
+    /// Like [`Target::connect`], for the audit's reads. If the first address leads to the member, this saves most of
+    /// the Status requests, which only rule out a gRPC proxy.
+    pub(crate) async fn connect_to_read(&self, client: &Client) -> Result<MemberClient, StepError> {
+        if self.routes.first() != Some(&self.endpoint) {
+            return self.connect(client).await;
+        }
+        let impatient = client.with_timeout(Some(FIRST_ADDRESS_TIMEOUT));
+        match impatient.member(self.member.0, &self.endpoint).await {
+            Ok(member) => Ok(member.with_timeout(client.config().request_timeout)),
+            Err(_) => self.connect(client).await,
+        }
     }
 
     /// Connects to the first address at which this member confirms its ID.

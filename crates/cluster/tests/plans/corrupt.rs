@@ -88,10 +88,8 @@ async fn corrupt_member_is_replaced() {
         assert_eq!(impact.contains("pauses each etcd voter"), *server != quorate(), "{impact}");
         let (record, refused) = run(&client, &cure(innocent)).await;
         assert!(refused.is_err() && record.steps.len() == 1, "{record:#?}");
-        // The printed command reaches the same verdicts.
-        let first_command = |member| plan(&snapshot, &cure(member)).steps[0].command.clone();
-        shell(&first_command(odd));
-        shell(&format!("! {}", first_command(innocent)));
+        // The step's `etcdctl` equivalent prints each voter's hash.
+        assert_eq!(shell(&plan(&snapshot, &cure(odd)).steps[0].command).lines().count(), 3);
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
         // The disarm is the last step, and each member reports the alarm until it has applied that step.
         let snapshot = until(&client, |it| it.alarms.known().is_some_and(Vec::is_empty)).await;
@@ -153,8 +151,7 @@ async fn repair_needs_a_majority_and_handles_the_leader() {
     }
 }
 
-/// The repair was interrupted after it had added the learner. Before that, its printed first step must not pass on a
-/// member that has the same data.
+/// The repair was interrupted after it had added the learner.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_repair_is_resumed() {
     for server in both() {
@@ -168,7 +165,6 @@ async fn interrupted_repair_is_resumed() {
             name: name.map(str::to_owned),
             peer_urls: Vec::new(),
         };
-        shell(&format!("! {}", plan(&snapshot, &repair(old, None)).steps[0].command));
         done(&client, &Operation::Remove { member: old }).await;
         let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
         add_learner(&cluster, &peer);
@@ -180,20 +176,6 @@ async fn interrupted_repair_is_resumed() {
         let resume = repair(learner, Some("n4"));
         run_with_start(&mut cluster, &client, &server, &resume).await;
         assert!(!settled(&client).await.member(learner).expect("the same member").is_learner);
-        let steps = plan(&snapshot, &resume).steps;
-        let comparison = &steps[steps.len() - 2].command;
-        shell(comparison);
-        // It still works after a compaction, with and without a write since.
-        let revision = put(&client, "later", vec![1]).await.expect("a write");
-        shell(&format!(
-            "etcdctl --endpoints={} compact {revision} --physical",
-            cluster.endpoint(0)
-        ));
-        settled(&client).await;
-        shell(comparison);
-        put(&client, "later", vec![2]).await.expect("a write");
-        caught_up(&client).await;
-        assert_eq!(shell(comparison).matches("\"hash\":").count(), 3, "one round of hashes");
     }
 }
 
@@ -254,7 +236,6 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
     assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
-    shell(&format!("! {}", plan(&snapshot, &repair(learner)).steps[0].command));
 }
 
 /// Overwrites the marked value in place, as a failing disk would. etcd sees the change through its memory map.
@@ -295,21 +276,4 @@ async fn the_hash_of_a_compaction_is_not_taken_for_the_current_data() {
         let found = compare_hashes(&client, &watch::channel(snapshot.into()).1, HASH_TIMEOUT).await;
         assert!(found.hashes.iter().any(|it| it.hash != found.hashes[0].hash), "{found:?}");
     }
-}
-
-/// For the revision of a compaction, a restarted member returns a hash of another range than the others' stored ones.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_printed_comparison_rejects_different_compact_revisions() {
-    let mut cluster = start(&reference(Version::V3_7_4, "etcd"), 3, &[]);
-    let client = client(&cluster).await;
-    put(&client, "key", vec![1]).await.expect("a write");
-    let revision = put(&client, "key", vec![2]).await.expect("a write");
-    shell(&format!("etcdctl --endpoints={} compact {revision} --physical", cluster.endpoint(2)));
-    cluster.stop(2);
-    cluster.restart(2);
-    let snapshot = settled(&client).await;
-    let first = &plan(&snapshot, &repair(snapshot.members[2].id)).steps[0];
-    let output = shell(&format!("! {}", first.command));
-    let ranges = [-1, revision].map(|it| format!("\"compact_revision\":{it}"));
-    assert!(ranges.iter().all(|it| output.contains(it)), "{output}");
 }

@@ -162,9 +162,7 @@ async fn full_voter_and_learner(server: &Path) -> (Cluster, Client, Arc<ClusterS
 async fn nospace_with_a_full_learner() {
     for server in thorough(both().to_vec(), all().to_vec()) {
         let (_cluster, client, _) = full_voter_and_learner(&server).await;
-        let mut record = done(&client, &Operation::RecoverNospace).await;
-        // The size check's command contains the advice for its own failure.
-        record.steps.iter_mut().for_each(|step| step.line.clear());
+        let record = done(&client, &Operation::RecoverNospace).await;
         let record = format!("{record:#?}");
         assert!(record.contains("learner n2 is close to its quota"), "{record}");
         assert!(!record.to_lowercase().contains("delete keys"), "{record}");
@@ -296,30 +294,5 @@ async fn leadership() {
             &plan(&*settled(&client).await, &Operation::MoveLeader { to: back }).steps[0].command,
         );
         assert_eq!(settled(&client).await.leader.known(), Some(&Some(back)));
-    }
-}
-
-/// The pasted size check stops the recovery, and prints why and what to do.
-#[tokio::test(flavor = "multi_thread")]
-async fn the_printed_size_check_explains_its_failure() {
-    for server in both() {
-        let mut cluster = start(&server, 1, &["--quota-backend-bytes=8388608"]);
-        let client = client(&cluster).await;
-        let steps = plan(&*settled(&client).await, &Operation::RecoverNospace).steps;
-        let check = &steps.iter().find(|it| it.what.contains("90%")).expect("the check").command;
-        assert_eq!(shell(check), "");
-        let mut n = 0;
-        while client.kv().txn(many(n)).await.is_ok() {
-            n += 1;
-        }
-        // The reported size can lag behind the writes.
-        let output =
-            shell(&format!("for _ in $(seq 300); do {check} || exit 0; sleep 0.1; done; false"));
-        assert!(
-            output.contains("delete keys") && output.contains("--quota-backend-bytes"),
-            "{output}"
-        );
-        cluster.stop(0);
-        assert!(shell(&format!("! {check}")).contains("cannot read the database size"));
     }
 }

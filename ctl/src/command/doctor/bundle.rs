@@ -50,7 +50,7 @@ impl Bundle {
         let json = serde_json::to_string_pretty(&diagnosis);
         let json = json.map_err(|error| failure(&self.path, &error.into()))?;
         let mut files = vec![
-            ("report.txt".to_owned(), text::render(&diagnosis, text::WIDTH_MAX) + "\n"),
+            ("report.txt".to_owned(), text::render(&diagnosis, text::WIDTH_MAX, true) + "\n"),
             ("report.json".to_owned(), json),
             ("version.txt".to_owned(), format!("quoratectl {}\n", env!("CARGO_PKG_VERSION"))),
         ];

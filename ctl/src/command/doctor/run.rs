@@ -33,6 +33,9 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(2);
 /// exit code. Use -w json for scripts.
 #[derive(clap::Args, Debug)]
 pub struct Args {
+    /// Also list the members, the details of notes, and every check
+    #[arg(short, long)]
+    verbose: bool,
     /// Also write a support archive (.tar.gz) to this new file. It contains no keys, values or secrets
     #[arg(long, value_name = "FILE")]
     bundle: Option<PathBuf>,
@@ -113,7 +116,7 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     terminal::print_line(match format {
         Format::Json => serde_json::to_string(&diagnosis)
             .map_err(|error| Failure::new(UNKNOWN, format!("cannot encode the report: {error}")))?,
-        _ => text::render(&diagnosis, text::width()),
+        _ => text::render(&diagnosis, text::width(), args.verbose),
     });
     if let Some(bundle) = bundle {
         let path = bundle.write(&cluster, &thresholds, session.client.config()).await?;

@@ -1,10 +1,11 @@
-//! Formats a diagnosis for people: the verdict, the findings, what was not checked, and what passed.
+//! Formats a diagnosis for people: the verdict, the problems, and one line for each note or open question. `-v` adds the
+//! details and every check.
 
 use super::run::Diagnosis;
-use quorate_cluster::findings::{Finding, Remedy, Severity};
+use quorate_cluster::findings::{Finding, Remedy, Report, Severity};
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
-use quorate_cluster::plan::script;
-use quorate_cluster::text::is_drawn;
+use quorate_cluster::plan::{is_quorate, script};
+use quorate_cluster::text::{bytes, is_drawn};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use unicode_width::UnicodeWidthStr;
@@ -12,64 +13,77 @@ use unicode_width::UnicodeWidthStr;
 /// Longer lines are hard to read, even in a wide terminal.
 pub(super) const WIDTH_MAX: usize = 100;
 
+/// The most lines for a healthy cluster.
+const HEALTHY_LINES_MAX: usize = 12;
+
+/// A cause that affects more rules does not name them.
+const RULES_NAMED_MAX: usize = 2;
+
 /// The line width for stdout.
 pub(super) fn width() -> usize {
     let columns = crossterm::terminal::size().ok().filter(|_| std::io::stdout().is_terminal());
     columns.map_or(WIDTH_MAX, |(columns, _)| usize::from(columns).clamp(40, WIDTH_MAX))
 }
 
-pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize) -> String {
-    let (report, mut page) =
-        (&diagnosis.report, Page { lines: Vec::new(), width, printed: Vec::new() });
-    page.paragraph(&format!("{}: ", diagnosis.verdict.to_uppercase()), &summary(diagnosis));
-    if let Some(description) = describe(diagnosis.cluster) {
+pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize, is_verbose: bool) -> String {
+    let (report, cluster) = (&diagnosis.report, diagnosis.cluster);
+    let mut page = Page { lines: Vec::new(), width, is_verbose, printed: Vec::new() };
+    page.paragraph(&format!("{}  ", diagnosis.verdict.to_uppercase()), &headline(cluster));
+    if !cluster.members.is_empty() {
+        page.paragraph("", &tally(report, is_verbose));
+    }
+    if let Some(description) = describe(cluster).filter(|_| is_verbose) {
         page.paragraph("", &description);
     }
-    for finding in &report.findings {
-        page.finding(finding);
-    }
-    if !report.not_checked.is_empty() {
-        page.heading("Not checked");
-    }
-    if diagnosis.cluster.members.is_empty() {
-        page.paragraph("  ? ", "everything else, because the member list could not be read");
-        return page.lines.join("\n");
-    }
-    for (rules, cause) in report.not_checked_by_cause() {
-        page.paragraph("  ? ", &format!("{}: {}", rules.join(", "), cause.reason));
-        page.paragraph("    ", &cause.remedy);
-    }
-    if !report.passed.is_empty() {
-        page.heading("Passed");
-    }
-    for passed in &report.passed {
-        page.paragraph("  ✓ ", &passed.statement);
-    }
-    if !report.not_applicable.is_empty() {
-        page.heading("Not applicable");
-    }
-    for entry in &report.not_applicable {
-        page.paragraph("  - ", &format!("{}: {}", entry.rule, entry.reason));
+    let is_shown = |finding: &&Finding| is_verbose || finding.severity < Severity::Info;
+    report.findings.iter().filter(is_shown).for_each(|finding| page.finding(finding, cluster));
+    match (cluster.members.is_empty(), is_verbose) {
+        (true, _) => {}
+        (false, true) => page.every_check(report),
+        (false, false) => page.remarks(report, diagnosis.exit_code == 0),
     }
     page.lines.join("\n")
 }
 
-fn summary(diagnosis: &Diagnosis<'_>) -> String {
-    let report = &diagnosis.report;
-    let count = |severity| report.findings.iter().filter(|it| it.severity == severity).count();
-    let incomplete: BTreeSet<&str> = report.not_checked.iter().map(|entry| entry.rule).collect();
-    if diagnosis.cluster.members.is_empty() {
+/// The members, the release and the size of the database.
+fn headline(cluster: &ClusterSnapshot) -> String {
+    let Some(quorum) = cluster.quorum.last() else {
         return "the cluster could not be checked".into();
+    };
+    let margin = match cluster.fault_tolerance() {
+        // Without a leader, there is no quorum to lose.
+        Some(margin) if cluster.leader.known() != Some(&None) => format!("can lose {margin}"),
+        _ => format!("{} needed", quorum.needed()),
+    };
+    let mut parts =
+        vec![format!("{} of {} {}, {margin}", quorum.up, quorum.voters, cluster.votes_word())];
+    let members = || cluster.members.iter();
+    let versions: BTreeSet<&str> =
+        members().filter_map(|member| Some(member.version.last()?.as_str())).collect();
+    if members().any(is_quorate) {
+        parts.push("Quorate".into());
+    } else if !versions.is_empty() {
+        parts.push(format!("etcd {}", Vec::from_iter(versions).join(", ")));
     }
+    let quota = members().filter_map(|member| member.db_quota.last()).min();
+    let of_quota = quota.map_or_else(String::new, |quota| format!(" of {}", bytes(*quota)));
+    let size = members().filter_map(|member| member.db_size.last()).max();
+    parts.extend(size.map(|size| bytes(*size) + &of_quota));
+    parts.join(" · ")
+}
+
+fn tally(report: &Report, is_verbose: bool) -> String {
+    let count =
+        |severity| report.findings.iter().filter(|finding| finding.severity == severity).count();
     let parts = [
         (count(Severity::Critical), "critical problem", ""),
         (count(Severity::Warning), "warning", ""),
         (count(Severity::Info), "note", ""),
         (report.passed.len(), "check", " passed"),
-        (incomplete.len(), "check", " incomplete"),
     ];
     let parts = parts.into_iter().filter(|(n, ..)| *n > 0);
-    parts.map(|(n, noun, rest)| counted(n, noun) + rest).collect::<Vec<_>>().join(", ")
+    let tally = parts.map(|(n, noun, rest)| counted(n, noun) + rest).collect::<Vec<_>>().join(", ");
+    if is_verbose { tally } else { tally + "; -v shows the details." }
 }
 
 fn counted(n: usize, noun: &str) -> String {
@@ -90,6 +104,7 @@ fn describe(cluster: &ClusterSnapshot) -> Option<String> {
 struct Page {
     lines: Vec<String>,
     width: usize,
+    is_verbose: bool,
     /// Several findings can share a fix. Its commands are printed once, so that nobody runs them twice.
     printed: Vec<Remedy>,
 }
@@ -99,31 +114,84 @@ impl Page {
         self.lines.extend([String::new(), text.to_owned()]);
     }
 
-    fn finding(&mut self, finding: &Finding) {
+    /// What could change the verdict, and the titles of the notes. For a healthy cluster, only as many as fit.
+    fn remarks(&mut self, report: &Report, is_healthy: bool) {
+        let gaps = report.open_gaps().into_iter().map(|(rules, cause)| match rules.len() {
+            ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
+            n_rules => format!("{}: {}", counted(n_rules, "check"), cause.reason),
+        });
+        let notes = report.findings.iter().filter(|finding| finding.severity == Severity::Info);
+        let notes = notes.map(|note| ("NOTE      ", note.title.clone()));
+        let remarks: Vec<_> = gaps.map(|gap| ("UNKNOWN   ", gap)).chain(notes).collect();
+        if !remarks.is_empty() {
+            self.lines.push(String::new());
+        }
+        for (at, (label, text)) in remarks.iter().enumerate() {
+            let (before, n_left) = (self.lines.len(), remarks.len() - at);
+            self.paragraph(label, text);
+            if is_healthy && self.lines.len() + usize::from(n_left > 1) > HEALTHY_LINES_MAX {
+                self.lines.truncate(before);
+                return self.lines.push(format!("and {n_left} more"));
+            }
+        }
+    }
+
+    fn every_check(&mut self, report: &Report) {
+        if !report.not_checked.is_empty() {
+            self.heading("Not checked");
+        }
+        for (rules, cause) in report.not_checked_by_cause() {
+            self.paragraph("  ? ", &format!("{}: {}", rules.join(", "), cause.reason));
+            self.paragraph("    ", &cause.remedy);
+        }
+        if !report.passed.is_empty() {
+            self.heading("Passed");
+        }
+        for passed in &report.passed {
+            self.paragraph("  ✓ ", &passed.statement);
+        }
+        if !report.not_applicable.is_empty() {
+            self.heading("Not applicable");
+        }
+        for entry in &report.not_applicable {
+            self.paragraph("  - ", &format!("{}: {}", entry.rule, entry.reason));
+        }
+    }
+
+    fn finding(&mut self, finding: &Finding, cluster: &ClusterSnapshot) {
         let label = match finding.severity {
             Severity::Critical => "CRITICAL  ",
             Severity::Warning => "WARNING   ",
             Severity::Info => "NOTE      ",
         };
+        let rule = if self.is_verbose { format!(" [{}]", finding.rule) } else { String::new() };
         self.lines.push(String::new());
-        self.paragraph(label, &format!("{} [{}]", finding.title, finding.rule));
-        self.paragraph("  Evidence: ", &finding.evidence);
-        self.paragraph("  Fix:      ", &finding.advice);
-        for remedy in &finding.remedies {
-            if remedy.commands.is_empty() {
-                if remedy.act.is_some() {
-                    self.paragraph("  Blocked:  ", &remedy.title);
-                }
-                continue;
+        self.paragraph(label, &format!("{}{rule}", finding.title));
+        self.paragraph("  ", &finding.evidence);
+        let mut members = finding.members.iter().filter_map(|id| cluster.member(*id));
+        if finding.reports_silent_member() && members.all(|member| member.term.known().is_none()) {
+            self.paragraph("  ", "Its disk, certificates and data could not be fully checked.");
+        }
+        self.paragraph("  Fix: ", &finding.advice);
+        finding.remedies.iter().for_each(|remedy| self.remedy(remedy));
+    }
+
+    fn remedy(&mut self, remedy: &Remedy) {
+        match (remedy.commands.is_empty(), &remedy.act) {
+            (true, Some(_)) => self.paragraph("  Blocked: ", &remedy.title),
+            // The advice covers a manual remedy.
+            (true, None) if !self.is_verbose => {}
+            (true, None) => self.paragraph("  - ", &remedy.title),
+            (false, _) if self.printed.contains(remedy) => {
+                self.paragraph("  As above: ", &remedy.title)
             }
-            if self.printed.contains(remedy) {
-                self.paragraph("  As above: ", &remedy.title);
-                continue;
+            (false, _) => {
+                self.printed.push(remedy.clone());
+                self.paragraph("  - ", &format!("{}:", remedy.title));
+                // Commands are never wrapped, so that they can be pasted.
+                self.lines
+                    .extend(script(&remedy.commands).lines().map(|line| format!("      {line}")));
             }
-            self.printed.push(remedy.clone());
-            self.paragraph("  Commands: ", &remedy.title);
-            // Commands are never wrapped, so that they can be pasted.
-            self.lines.extend(script(&remedy.commands).lines().map(|line| format!("      {line}")));
         }
     }
 

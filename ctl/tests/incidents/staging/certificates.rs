@@ -36,7 +36,7 @@ impl Lab {
         }
     }
 
-    fn lay_out_with_tls(&mut self) {
+    pub fn lay_out_with_tls(&mut self) {
         self.create_pki();
         self.lay_out(3, "https", &[]);
         self.issue_for_all("", Leaf::default().names);

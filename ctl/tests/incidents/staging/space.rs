@@ -8,13 +8,13 @@ use crate::lab::{Lab, Server, eventually, free_url, put_request};
 const SMALL_QUOTA: u64 = 16 << 20;
 
 /// Flags for a quota of [`SMALL_QUOTA`]. Quorate would otherwise disarm the alarm by itself.
-fn small_quota(lab: &Lab) -> Vec<&'static str> {
+pub fn small_quota(lab: &Lab) -> Vec<&'static str> {
     let keep_alarm = (lab.server == Server::Quorate).then_some("--nospace-disarm-after=0");
     ["--quota-backend-bytes=16777216"].into_iter().chain(keep_alarm).collect()
 }
 
 /// Writes large values until the quota is exceeded.
-fn fill(lab: &Lab, key: impl Fn(usize) -> String) {
+pub fn fill(lab: &Lab, key: impl Fn(usize) -> String) {
     let error = (0..1000).find_map(|n| lab.put(&key(n), vec![7; 100_000]).err()).unwrap();
     assert_eq!(error.etcd(), Some(EtcdError::NoSpace), "{error}");
 }

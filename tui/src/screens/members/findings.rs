@@ -176,7 +176,7 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
         let start = [Span::raw("   "), Span::styled(format!("{sign} "), style)];
         hanging(&start, text, text_width(width), theme.text)
     };
-    let groups = world.report.not_checked_by_cause();
+    let groups = world.report.open_gaps();
     let mut lines = match (world.report.findings.is_empty(), groups.is_empty()) {
         (false, _) => Vec::new(),
         (true, true) => remark(symbols.good, theme.good, "no problems found"),

@@ -64,9 +64,9 @@ impl Culprit {
         }
         if let Some(client @ Source { port: Some(port), .. }) = &self.client {
             let host = printable(client.address.as_bytes());
-            let title = format!("find the process: on {host}, look up its latest connection");
-            let command = format!("ss -tnp 'sport = :{port}'");
-            finding.remedies.insert(0, Remedy::manual(&title, &[&command]));
+            let title =
+                format!("find the process: on {host}, `ss -tnp` shows which one uses port {port}");
+            finding.remedies.insert(0, Remedy::manual(&title, &[]));
         }
         finding.location(Location::Load)
     }

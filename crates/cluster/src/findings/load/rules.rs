@@ -6,6 +6,7 @@ use std::time::Duration;
 use super::LoadLimits;
 use super::culprit::Culprit;
 use crate::audit::{Gap, LeaseCount};
+use crate::findings::latency::is_latency_undecided;
 use crate::findings::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{ClusterSnapshot, LeaseLoad, Measure, MemberLoad, MemberSnapshot};
 use crate::plan::Etcdctl;
@@ -17,8 +18,11 @@ pub(super) const WRITE_STORM: &str = "write-storm";
 const READ_METHODS: [&str; 3] = ["Range", "RangeStream", "Txn"];
 const WRITE_METHODS: [&str; 3] = ["Put", "Txn", "DeleteRange"];
 
-/// The measured number of reads can be one too high, so it takes three to prove that a large read was repeated.
+/// Fewer large reads may be a single job, such as a controller that starts.
 const REPEATED_READS: f64 = 3.0;
+
+/// Errors in a shorter time may be a burst, such as the reconnects after a restart.
+const ERROR_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// How long a one-shot check keeps polling to confirm a possible finding.
 const OBSERVATION_MAX: Duration = Duration::from_secs(7);
@@ -66,7 +70,11 @@ pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Threshol
         let is_single = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
         load.window < OBSERVATION_MAX && (is_new || is_single)
     };
-    cluster.members.iter().any(is_warming_up) || loads(cluster).any(|(_, load)| is_undecided(load))
+    let has_new_errors = |finding: &Finding| !is_observed_for(cluster, finding, ERROR_WINDOW_MIN);
+    cluster.members.iter().any(is_warming_up)
+        || is_latency_undecided(cluster, thresholds)
+        || failing_methods(cluster, limits).iter().any(has_new_errors)
+        || loads(cluster).any(|(_, load)| is_undecided(load))
 }
 
 /// The reads of one member in the window.
@@ -135,8 +143,8 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
             .advice("Stop the client, or make it read in pages and watch for changes. The member builds each response in memory, which slows all other requests.");
         if load.top.is_none() {
             finding = finding.remedy(Remedy::manual(
-                "find the client: etcd logs slow reads with their key and address; for a systemd unit, run this on the member's host",
-                &["journalctl -u etcd --since=-5min | grep -E 'request stats|took too long'"],
+                "find the client: search the member's log for \"request stats\", which names the key and the address",
+                &[],
             ));
         }
         let culprit = Culprit::of([load].into_iter(), &READ_METHODS, |row| row.response_bytes);
@@ -319,8 +327,8 @@ pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         match worst {
             Some(_) => culprit.name_in(finding),
             None => culprit.name_in(finding.remedy(Remedy::manual(
-                "find the client: on the member's host, look for a connection with a large Send-Q",
-                &["ss -tn state established | sort -k2,2 -n -r | head"],
+                "find the client: on the member's host, `ss -tn` shows its connection with a large Send-Q",
+                &[],
             ))),
         }
     });
@@ -328,6 +336,20 @@ pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
 }
 
 pub fn error_rate(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
+    let findings = failing_methods(cluster, &thresholds.load).into_iter();
+    if_load_is_known(
+        cluster,
+        findings.filter(|finding| is_observed_for(cluster, finding, ERROR_WINDOW_MIN)),
+    )
+}
+
+/// Whether the rates of one of the finding's members cover `window`.
+fn is_observed_for(cluster: &ClusterSnapshot, finding: &Finding, window: Duration) -> bool {
+    loads(cluster)
+        .any(|(member, load)| finding.members.contains(&member.id) && load.window >= window)
+}
+
+fn failing_methods(cluster: &ClusterSnapshot, limits: &LoadLimits) -> Vec<Finding> {
     let mut methods = BTreeMap::<&str, (f64, BTreeMap<&str, f64>)>::new();
     for (name, method) in loads(cluster).flat_map(|(_, load)| &load.methods) {
         let (requests, errors) = methods.entry(name.as_str()).or_default();
@@ -338,7 +360,6 @@ pub fn error_rate(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
             }
         }
     }
-    let limits = &thresholds.load;
     let findings = methods.into_iter().filter_map(|(name, (requests, errors))| {
         let failed: f64 = errors.values().sum();
         if failed < limits.errors_per_second || failed < requests * limits.error_share {
@@ -359,7 +380,7 @@ pub fn error_rate(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
             .advice(error_advice(code));
         Some(Culprit::of(failing.map(|(_, load)| load), &[name], |row| row.errors).name_in(finding))
     });
-    if_load_is_known(cluster, findings)
+    findings.collect()
 }
 
 /// Whether another finding already reports why requests fail with this code.

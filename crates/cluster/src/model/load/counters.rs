@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use super::Top;
+use super::own::OwnRequests;
 use crate::model::Histogram;
 use crate::model::metrics::{bound, label, lines, value};
 
@@ -14,6 +15,8 @@ use crate::model::metrics::{bound, label, lines, value};
 pub struct LoadCounters {
     /// The gRPC methods that were called since the start.
     pub methods: BTreeMap<String, MethodCounters>,
+    /// This process's share of them.
+    pub own: BTreeMap<String, OwnRequests>,
     /// The chunks of database snapshots that were sent to clients.
     pub snapshot_chunks: f64,
     pub client_sent: Option<f64>,

@@ -6,6 +6,7 @@
 //! ```
 
 mod counters;
+mod own;
 mod rates;
 #[cfg(any(test, feature = "samples"))]
 pub(super) mod sample;
@@ -17,6 +18,9 @@ mod window;
 pub use rates::{LeaseLoad, MemberLoad, MethodLoad, PeerRoundTrip};
 pub use top::{SlowRequest, SlowWatcher, Source, Top, Usage};
 
+pub(crate) use own::own_request;
+
 pub(super) use counters::LoadCounters;
+pub(super) use own::CountsBefore;
 pub(super) use rates::not_recorded;
 pub(super) use window::LoadWindow;

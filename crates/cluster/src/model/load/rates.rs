@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use super::Top;
 use crate::model::{MemberId, Value, span};
 
-/// The load on one member. The per-method rates exclude this process's own polling requests.
+/// The load on one member. The per-method rates exclude this process's own requests, and the methods that only inspect.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct MemberLoad {

@@ -2,9 +2,10 @@
 
 use std::time::Duration;
 
-use super::{LoadCounters, LoadWindow, MemberLoad};
-use crate::model::Scrape;
-use crate::model::observation::{Observation, ProbeKind, ProbeResponse};
+use quorate_client::ClientError;
+
+use super::{CountsBefore, LoadCounters, LoadWindow, MemberLoad, own_request};
+use crate::model::{MemberId, Scrape};
 
 fn handled(method: &str, code: &str, count: u32) -> String {
     format!(
@@ -56,22 +57,32 @@ fn a_restart_clears_the_window() {
     assert_eq!(note(&mut window, 6000, &page(103, 60)).unwrap().requests_per_second(), 5.0);
 }
 
-#[test]
-fn own_probes_are_not_load() {
-    let after_ten_probes = |page: &str| {
+#[tokio::test]
+async fn own_requests_are_neither_load_nor_errors() {
+    let member = Some(MemberId(0x0bad_cafe));
+    let send = async |result| drop(own_request::<()>(member, "Range", async { result }).await);
+    for _ in 0..6 {
+        send(Ok(())).await;
+    }
+    // These overlap the scrape.
+    let before = CountsBefore::now();
+    for _ in 0..4 {
+        send(Err(ClientError::Config(String::new()))).await;
+    }
+    let rates = |ok, denied| {
         let mut window = LoadWindow::default();
         note(&mut window, 0, "").unwrap_err();
-        let (endpoint, at) = (String::new(), Duration::ZERO);
-        let result = Ok(ProbeResponse::Read(at));
-        let probe = Observation { endpoint, round: 1, question: ProbeKind::Read, at, result };
-        (0..10).for_each(|_| window.note_probe(&probe));
-        let load = note(&mut window, 2000, page).unwrap();
+        let page = handled("Range", "OK", ok)
+            + &handled("Range", "PermissionDenied", denied)
+            + &handled("Status", "OK", 190);
+        let counters = LoadCounters { own: before.bounds(member), ..LoadCounters::parse(&page) };
+        let scrape = Scrape { load: Some(counters.into()), ..Scrape::default() };
+        window.note_scrape(Duration::from_secs(2), &scrape);
+        let load = window.load(&scrape).unwrap();
         (load.requests_per_second(), load.errors_per_second())
     };
-    assert_eq!(after_ten_probes(&handled("Range", "OK", 11)), (0.0, 0.0), "one was in flight");
-    assert_eq!(after_ten_probes(&handled("Range", "OK", 30)), (10.0, 0.0));
-    let denied = handled("Range", "OK", 20) + &handled("Range", "PermissionDenied", 10);
-    assert_eq!(after_ten_probes(&denied), (10.0, 0.0));
+    assert_eq!([rates(6, 0), rates(6, 4)], [(0.0, 0.0); 2]);
+    assert_eq!([rates(26, 4), rates(6, 24)], [(10.0, 0.0), (10.0, 10.0)]);
 }
 
 #[test]

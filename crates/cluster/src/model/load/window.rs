@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use super::counters::MethodCounters;
+use super::own::INSPECTION_METHODS;
 use super::{LeaseLoad, LoadCounters, MemberLoad, MethodLoad, PeerRoundTrip, not_recorded};
-use crate::model::observation::{Observation, ProbeKind};
-use crate::model::{Failure, MemberId, Scrape, Value};
+use crate::model::{MemberId, Scrape, Value};
 
 /// Long enough to include a large read that is repeated every few seconds.
 const WINDOW: Duration = Duration::from_secs(10);
@@ -29,8 +29,6 @@ const WAITING: &str = "waiting for a second sample";
 #[derive(Debug, Default)]
 pub struct LoadWindow {
     samples: VecDeque<Sample>,
-    /// The requests that this process has sent to the endpoint, by method.
-    own: BTreeMap<&'static str, OwnRequests>,
     round_trips: BTreeMap<MemberId, f64>,
     /// The byte rates of the last minute.
     peaks: VecDeque<(Duration, f64)>,
@@ -44,38 +42,15 @@ struct Sample {
     at: Duration,
     process_start: Option<f64>,
     counters: LoadCounters,
-    own: BTreeMap<&'static str, OwnRequests>,
-}
-
-#[derive(Debug, Clone, Copy, Default)]
-struct OwnRequests {
-    sent: f64,
-    failed: f64,
 }
 
 impl LoadWindow {
-    /// Counts a probe, so that it is not reported as load.
-    pub(in crate::model) fn note_probe(&mut self, observation: &Observation) {
-        let method = match observation.question {
-            ProbeKind::Status => "Status",
-            ProbeKind::Members => "MemberList",
-            ProbeKind::Read => "Range",
-            ProbeKind::Metrics => return,
-        };
-        let failure = observation.result.as_ref().err().map(|error| error.failure);
-        if !matches!(failure, Some(Failure::ConnectionRefused | Failure::NoConnection)) {
-            let own = self.own.entry(method).or_default();
-            own.sent += 1.0;
-            own.failed += f64::from(u8::from(failure.is_some()));
-        }
-    }
-
     /// Adds a sample. A restart of the member clears the window.
     pub(in crate::model) fn note_scrape(&mut self, at: Duration, scrape: &Scrape) {
         let Some(counters) = scrape.load.as_deref().cloned() else { return };
-        let sample = Sample { at, process_start: scrape.started, counters, own: self.own.clone() };
+        let sample = Sample { at, process_start: scrape.started, counters };
         if self.samples.back().is_some_and(|last| is_reset(last, &sample)) {
-            *self = Self { own: self.own.clone(), ..Self::default() };
+            *self = Self::default();
         }
         self.note_round_trips(&sample.counters);
         let has_slow_watchers = sample.counters.slow_watchers.is_some_and(|count| count > 0.0);
@@ -218,7 +193,8 @@ impl Interval<'_> {
     }
 
     fn methods(&self) -> BTreeMap<String, MethodLoad> {
-        let called = self.last.counters.methods.iter();
+        let all = self.last.counters.methods.iter();
+        let called = all.filter(|(name, _)| !INSPECTION_METHODS.contains(&name.as_str()));
         called.filter_map(|(name, now)| Some((name.clone(), self.method(name, now)?))).collect()
     }
 
@@ -226,16 +202,14 @@ impl Interval<'_> {
     fn method(&self, name: &str, now: &MethodCounters) -> Option<MethodLoad> {
         let never_called = MethodCounters::default();
         let before = self.first.counters.methods.get(name).unwrap_or(&never_called);
-        let own = |sample: &Sample| sample.own.get(name).copied().unwrap_or_default();
-        let own_sent = own(self.last).sent - own(self.first).sent;
-        let own_failed = own(self.last).failed - own(self.first).failed;
+        let own = |sample: &Sample| sample.counters.own.get(name).copied().unwrap_or_default();
+        let (first, last) = (own(self.first), own(self.last));
+        // These are upper bounds, so that an own request never remains.
+        let own_sent = last.max.saturating_sub(first.min) as f64;
+        let own_failed = last.failed_max.saturating_sub(first.failed_min) as f64;
         let requests = without_own(now.requests - before.requests, own_sent)?;
         let errors = now.errors.iter().filter_map(|(code, count)| {
-            let count = count - before.errors.get(code).unwrap_or(&0.0);
-            // Our health probe records "permission denied" as a success, so `own_failed` does not include it. The
-            // server counts it as an error.
-            let may_be_ours = code == "PermissionDenied" && count >= own_sent - 1.0;
-            let count = without_own(count, if may_be_ours { own_sent } else { own_failed })?;
+            let count = without_own(count - before.errors.get(code).unwrap_or(&0.0), own_failed)?;
             Some((code.clone(), count.min(requests) / self.seconds))
         });
         let latency = now.latency.as_ref().and_then(|now| match &before.latency {
@@ -254,9 +228,7 @@ impl Interval<'_> {
     }
 }
 
-/// What is left of `count` without our own requests, if anything. A probe runs at the same time as the scrape, so the
-/// server may count it in this sample or in the next. A remainder of one request is therefore ignored.
+/// What is left of `count` without our own requests, if anything.
 fn without_own(count: f64, own: f64) -> Option<f64> {
-    let uncertainty = if own > 0.0 { 1.0 } else { 0.0 };
-    Some(count - own).filter(|rest| *rest > uncertainty)
+    Some(count - own).filter(|rest| *rest > 0.0)
 }
