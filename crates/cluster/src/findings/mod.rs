@@ -45,4 +45,6 @@ mod alarm_tests;
 #[cfg(test)]
 mod audit_tests;
 #[cfg(test)]
+mod noise_tests;
+#[cfg(test)]
 mod tests;
