@@ -10,11 +10,13 @@
 )]
 
 mod catalogue;
+mod generated;
 mod healthy;
 mod incident;
 mod lab;
 mod network;
 mod operator;
 mod paging;
+mod reachability;
 mod remedies;
 mod staging;

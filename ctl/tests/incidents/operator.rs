@@ -30,7 +30,7 @@ impl Diagnosis {
     fn expected_exit_code(&self) -> i32 {
         let has = |severity: &str| self.findings().iter().any(|it| it["severity"] == severity);
         match (self.json["cluster_id"].get("value"), has("critical"), has("warning")) {
-            (None, ..) => 3,
+            (None, ..) if self.json["state"] == "out_of_sight" => 3,
             (_, true, _) => 2,
             (_, _, has_warning) => has_warning.into(),
         }

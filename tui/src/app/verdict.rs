@@ -45,11 +45,5 @@ pub fn verdict(world: &World) -> Verdict {
 
 /// Describes how many voters are alive and how many more can fail. `None` while that is unknown.
 pub fn votes(cluster: &ClusterSnapshot) -> Option<String> {
-    let quorum = cluster.quorum.last()?;
-    let up = format!("{} of {} {}", quorum.up, quorum.voters, cluster.votes_word());
-    Some(match cluster.fault_tolerance() {
-        // Without a leader, there is no quorum to lose.
-        Some(margin) if cluster.leader.known() != Some(&None) => format!("{up}, can lose {margin}"),
-        _ => format!("{up}, {} needed", quorum.needed()),
-    })
+    cluster.reachability().headline()
 }

@@ -177,7 +177,7 @@ impl World {
         let Some(cluster) = cluster.cluster_id.last().map(ToString::to_string) else { return };
         let interrupted = self.interrupted.iter().filter(|act| act.head.cluster == cluster);
         self.report.findings.extend(interrupted.map(Interrupted::finding));
-        self.report.findings.sort_by_key(|finding| finding.severity);
+        self.report.sort();
     }
 
     /// Updates the time of the last backup. A backup that we have seen is kept even if the source does not report it.

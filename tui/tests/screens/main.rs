@@ -181,7 +181,7 @@ fn all_sessions(theme: ThemeName) -> impl Iterator<Item = Session> {
         samples::nobody(),
     ];
     clusters.into_iter().flat_map(move |cluster| {
-        BY_KEYS.map(|(_, keys)| {
+        BY_KEYS.into_iter().map(move |(_, keys)| {
             let mut session = Session::new(cluster.clone(), 120, 40);
             session.app.world.look = appearance(theme, true);
             session.press(keys)

@@ -11,6 +11,7 @@ mod hashes;
 mod leases;
 mod method;
 mod monitoring;
+mod ports;
 mod results;
 mod revisions;
 mod schedule;
@@ -23,6 +24,8 @@ pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
 pub use method::Method;
 pub use monitoring::{HashSchedule, examine_for_monitoring};
+pub(crate) use ports::follow as follow_ports;
+pub use ports::{LocalMember, Port, PortedMember, Ports};
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
     Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,

@@ -14,6 +14,7 @@ pub struct Audit {
     pub revisions: Option<Dated<Vec<MemberRevision>>>,
     /// Why responding voters are missing from `revisions`.
     pub revision_gaps: Vec<Gap>,
+    pub ports: super::Ports,
     pub certificates: Option<Dated<Certificates>>,
     pub anonymous_access: Option<Dated<AnonymousAccess>>,
     pub leases: Option<Dated<Result<LeaseCount, Gap>>>,

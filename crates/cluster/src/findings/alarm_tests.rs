@@ -219,9 +219,11 @@ fn nospace_can_be_recovered_without_a_partitioned_voter() {
 
 #[test]
 fn a_cluster_without_a_leader_is_not_said_to_have_quorum() {
-    let finding = finding("quorum", |s| {
-        *s = samples::one_down();
-        (s.leader, s.is_serving) = (Value::Known(None), Value::Known(false));
-    });
-    assert!(finding.title.starts_with("no quorum"), "{finding:#?}");
+    let mut cluster = samples::one_down();
+    (cluster.leader, cluster.is_serving) = (Value::Known(None), Value::Known(false));
+    assert_eq!(
+        super::tests::found(|s| *s = cluster.clone()),
+        ["warning member-up", "critical leader"]
+    );
+    assert_eq!(cluster.reachability().headline().unwrap(), "2 of 3 alive, 2 needed");
 }

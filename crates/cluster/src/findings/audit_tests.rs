@@ -230,7 +230,7 @@ fn stalled_members() {
     let pending = Progress { proposals_stalled: Duration::from_secs(4), ..Progress::default() };
     let with = |at: usize, progress| found(|s| s.members[at].progress = Value::Known(progress));
     assert!(with(1, apply(2)).is_empty());
-    assert_eq!(with(1, apply(4)), ["warning quorum", "warning stall"]);
+    assert_eq!(with(1, apply(4)), ["warning stall", "warning quorum"]);
     assert_eq!(with(0, apply(4)), ["critical stall", "warning quorum"]);
     assert!(with(0, pending).is_empty(), "a proposal that was lost in an election");
     let blocked = found(|s| {
@@ -241,17 +241,17 @@ fn stalled_members() {
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
     assert_eq!(
         with(1, Progress { is_disk_stalled: true, ..apply(0) }),
-        ["warning quorum", "warning stall"]
+        ["warning stall", "warning quorum"]
     );
     let deposed = found(|s| {
         s.members[1].progress = Value::Known(apply(4));
         s.members[1].leader = Value::Known(Some(IDS[1]));
     });
-    assert_eq!(deposed, ["warning quorum", "warning stall"], "not a partition");
+    assert_eq!(deposed, ["warning stall", "warning quorum"], "not a partition");
     let fault = Fault::ReadsFail { reason: "no response".into() };
     assert_eq!(
         found(|s| s.members[1].state = MemberState::Impaired { fault }),
-        ["warning quorum", "warning serving"]
+        ["warning serving", "warning quorum"]
     );
 }
 

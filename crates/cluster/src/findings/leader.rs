@@ -32,6 +32,9 @@ pub(super) fn has_leader(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict 
 /// Linearizable reads succeed while there is a leader.
 pub(super) fn serving(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     match (snapshot.is_serving.known(), snapshot.leader.known()) {
+        (Some(false), Some(Some(_))) if snapshot.is_quorum_lost() => {
+            Verdict::NotApplicable("there is no quorum".into())
+        }
         (None, _) => Verdict::NotKnown(
             snapshot.is_serving.reason().unwrap_or("no linearizable read attempted").into(),
         ),
@@ -80,6 +83,9 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let Some(Some(leader)) = snapshot.leader.known() else {
         return Verdict::NotKnown("there is no leader".into());
     };
+    if snapshot.is_quorum_lost() {
+        return Verdict::NotApplicable("there is no quorum".into());
+    }
     let name = snapshot.member(*leader).map_or_else(|| leader.to_string(), |m| m.label());
     // A stalled member is not partitioned, and has its own finding.
     let findings = snapshot.members.iter().filter(|m| !m.is_stalled()).filter_map(|member| {

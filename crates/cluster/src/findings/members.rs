@@ -2,10 +2,10 @@
 
 use super::certificates::has_lapsed_peer_certificate;
 use super::consistency::before_adding;
-use super::coverage::names;
+use super::links::{broken_links, loopback_peer_url, stale_peer_url};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{
-    ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact,
+    ClusterSnapshot, Contact, Measure, MemberSnapshot, MemberState, Origin, PeerContact, Reach,
 };
 use crate::plan::{Etcdctl, Operation, commands};
 
@@ -23,19 +23,22 @@ pub(super) fn each(
 
 /// Every member is alive, and reachable from this host and from its peers.
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let is_quorum_lost = snapshot.is_quorum_lost();
+    let (model, is_quorum_lost) = (snapshot.reachability(), snapshot.is_quorum_lost());
     each(snapshot, |member| {
         // The consistency rule reports it. It looks down, but may have the only copy of the data.
         if member.has_other_data {
             return None;
         }
-        if let Some(finding) = broken_links(snapshot, member) {
-            return Some(finding);
+        let cause = stale_peer_url(snapshot, &model, member)
+            .or_else(|| broken_links(snapshot, &model, member))
+            .or_else(|| locked_out(snapshot, member));
+        if cause.is_some() {
+            return cause;
         }
-        if let Some(finding) = locked_out(snapshot, member) {
-            return Some(finding);
-        }
-        let (severity, title, advice) = describe_state(snapshot, member)?;
+        let is_working = model.member(member.id).is_some_and(|found| found.state == Reach::Working);
+        let Some((severity, title, advice)) = describe_state(snapshot, member, is_working) else {
+            return loopback_peer_url(snapshot, member);
+        };
         let finding = Finding::new("member-up", severity, title)
             .about([member.id])
             .evidence(peer_reports(snapshot, member))
@@ -48,8 +51,7 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             return Some(finding.remedy(restart));
         }
         let finding = finding.advice(before_adding(snapshot, advice));
-        let is_down = |other: &MemberSnapshot| !other.is_learner && !other.state.is_alive();
-        if snapshot.members.iter().any(|other| other.id != member.id && is_down(other)) {
+        if model.voters().any(|other| other.id != member.id && other.state == Reach::Broken) {
             // A cluster accepts no new member while a voter is down, so a replacement has to wait.
             let title = "if its disk is lost, remove it; add a new member once no voter is down";
             let remove = Remedy::by_plan(snapshot, title, Operation::Remove { member: member.id });
@@ -61,28 +63,11 @@ pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     })
 }
 
-/// Reports the peers that a responding member has no connection to. Each pair is reported for its second member only.
-fn broken_links(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
-    // Without a leader, the rules about that name the cause.
-    snapshot.is_serving.known().filter(|is_serving| **is_serving)?;
-    let links = snapshot.broken_links().into_iter().filter(|(_, second)| second.id == member.id);
-    let peers: Vec<_> = links.map(|(peer, _)| peer).collect();
-    peers.first()?;
-    let title = format!("{} has no connection to {}", member.label(), names(peers.iter().copied()));
-    let finding = Finding::new("member-up", Severity::Warning, title)
-        .about([member].iter().chain(&peers).map(|it| it.id))
-        .evidence("they respond here, but their metrics show the peer connection as inactive")
-        .advice(
-            "Check their peer URLs and certificates, and the network and firewalls between them. Do not stop or remove \
-             another member meanwhile.",
-        );
-    Some(finding)
-}
-
 /// The severity, title and advice for a member that does not respond.
 fn describe_state(
     snapshot: &ClusterSnapshot,
     member: &MemberSnapshot,
+    is_working: bool,
 ) -> Option<(Severity, String, &'static str)> {
     let name = member.label();
     Some(match &member.state {
@@ -110,7 +95,7 @@ fn describe_state(
         ),
         MemberState::Lost { .. } => (
             Severity::Warning,
-            format!("{name} is lost: unreachable from here and from the other members"),
+            format!("{name} is lost: unreachable from here, and a peer has lost contact"),
             "Check whether its host is down or partitioned. Replace the member only if the host is permanently gone.",
         ),
         MemberState::NotReady { .. } if member.is_defragmenting.known() == Some(&true) => (
@@ -126,7 +111,7 @@ fn describe_state(
             "Read its log: it may still be catching up, be unable to, or keep restarting. Do not stop or remove another member \
              meanwhile. If it responds on its own host, check the proxies and tunnels between here and there.",
         ),
-        MemberState::Unreachable { is_heard: true, .. } => (
+        MemberState::Unreachable { .. } if is_working => (
             Severity::Info,
             format!("{name} is unreachable from here, but its peers can reach it"),
             "Check the network path from this host (VPN, firewall, tunnel). The member is running, but was not checked.",

@@ -14,6 +14,7 @@ mod host;
 mod latency;
 mod leader;
 mod learners;
+mod links;
 mod load;
 mod members;
 mod network;

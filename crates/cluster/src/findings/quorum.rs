@@ -1,12 +1,16 @@
 //! Rules about cluster reachability and fault tolerance.
 
 use super::consistency::before_adding;
-use super::coverage::names;
+use super::coverage::{PASS_METRICS_URLS, names};
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
+use crate::audit::Gap;
 use crate::model::{
-    ClusterSnapshot, MemberSnapshot, MemberState, Quorum, Refusal, UnmatchedState, is_loopback,
-    is_same,
+    ClusterSnapshot, Evidence, Failure, Quorum, Reach, Reachability, Refusal, Tolerance,
+    UnmatchedEndpoint, UnmatchedState, is_loopback, is_same,
 };
+
+const START_OR_RECOVER: &str = "Start the members that are down. If they are gone for good, run \
+                                `quorate-backup-agent recover` on a surviving member's host.";
 
 /// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -15,9 +19,7 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let mut refusing: Vec<(Refusal, Vec<String>)> = Vec::new();
     for stranger in &snapshot.unmatched_endpoints {
         match &stranger.state {
-            UnmatchedState::Silent { reason } => {
-                silent.push(format!("{}: {reason}", stranger.endpoint));
-            }
+            UnmatchedState::Silent { reason } => silent.push((stranger, reason.as_str())),
             UnmatchedState::Refused { reason, refusal } => {
                 let line = format!("{}: {reason}", stranger.endpoint);
                 match refusing.iter_mut().find(|(known, _)| known == refusal) {
@@ -32,24 +34,7 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let severity = |is_all: bool| if is_all { Severity::Critical } else { Severity::Warning };
     if !silent.is_empty() {
         let is_all = is_blind && refusing.is_empty();
-        let title =
-            if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
-        let is_closed_here = |line: &String| {
-            line.split(": ").next().is_some_and(is_loopback) && line.ends_with("connection refused")
-        };
-        let advice = match is_all {
-            _ if silent.iter().all(is_closed_here) => {
-                "Nothing listens on that port of this host. Start the member or the tunnel, or pass the cluster's --endpoints."
-            }
-            true => {
-                "Check --endpoints and the network path from this host (VPN, firewall, tunnel). The cluster itself may be healthy."
-            }
-            false => {
-                "Check --endpoints and the network path from this host (VPN, firewall, tunnel)."
-            }
-        };
-        let finding = Finding::new("reachable", severity(is_all), title).subject("silent");
-        findings.push(finding.evidence(silent.join(", ")).advice(advice));
+        findings.push(no_response(snapshot, &silent, is_all));
     }
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.word());
@@ -60,84 +45,168 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(findings)
 }
 
+/// Reports the endpoints that do not respond, each with its reason. `is_all` says that there is no other endpoint.
+fn no_response(
+    snapshot: &ClusterSnapshot,
+    silent: &[(&UnmatchedEndpoint, &str)],
+    is_all: bool,
+) -> Finding {
+    let ports = &snapshot.audit.ports;
+    let line =
+        |(silent, reason): &(&UnmatchedEndpoint, &str)| format!("{}: {reason}", silent.endpoint);
+    let mut evidence = silent.iter().map(line).collect::<Vec<_>>().join(", ");
+    if ports.is_leaderless() {
+        let urls: Vec<&str> = ports.has_leader.keys().map(String::as_str).collect();
+        evidence += &format!("; the metrics at {} show no leader", urls.join(", "));
+    }
+    let down = ports.members.iter().filter(|member| member.is_down);
+    let down: Vec<&str> = down.map(|member| member.name.as_str()).collect();
+    if !down.is_empty() {
+        evidence += &format!("; the peer ports of {} refuse connections", down.join(", "));
+    }
+    let endpoints = || silent.iter().map(|(endpoint, _)| *endpoint);
+    let is_closed_here = |silent: &UnmatchedEndpoint| {
+        is_loopback(&silent.endpoint) && silent.failure == Some(Failure::ConnectionRefused)
+    };
+    let waiting = "Start the other members. If they are running, check their peer certificates, their peer URLs and the \
+                   network between them. If they are gone for good, run `quorate-backup-agent recover` on this member's host.";
+    let (title, advice) = if is_all && snapshot.reachability().quorum == Reach::Broken {
+        (
+            format!("quorum lost: {} down, and the rest is waiting", down.join(", ")),
+            START_OR_RECOVER.to_owned(),
+        )
+    } else if is_all && ports.is_leaderless() {
+        ("no leader: a member is running, and is waiting for a quorum".into(), waiting.into())
+    } else if is_all && endpoints().any(|silent| silent.failure == Some(Failure::NoAnswer)) {
+        let advice = format!(
+            "Read the member's log: it may be hung, or be waiting for a quorum after a restart. In that case: {waiting}"
+        );
+        ("an endpoint accepts connections, but none responds".into(), advice)
+    } else {
+        let title =
+            if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
+        let advice = match endpoints().all(is_closed_here) {
+            true => {
+                "Nothing listens on that port of this host. Start the member or the tunnel, or pass the cluster's --endpoints."
+            }
+            false => {
+                "Check that the members are running, then --endpoints and the network path from this host (VPN, firewall, tunnel)."
+            }
+        };
+        (title.into(), advice.into())
+    };
+    let severity = if is_all { Severity::Critical } else { Severity::Warning };
+    Finding::new("reachable", severity, title).subject("silent").evidence(evidence).advice(advice)
+}
+
 /// The cluster has quorum and can tolerate another failure.
 pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let Some(quorum) = snapshot.quorum.last().copied() else {
-        let reason = snapshot.quorum.reason().unwrap_or("member list unknown");
-        return Verdict::NotKnown(reason.into());
-    };
-    let is_serving = snapshot.is_serving.known() == Some(&true);
+    if snapshot.members.is_empty() {
+        return Verdict::NotKnown(snapshot.quorum.reason().unwrap_or("member list unknown").into());
+    }
+    let model = snapshot.reachability();
+    let quorum = model.votes();
     let finding = |severity, title: &str, advice: &str| {
-        Finding::new("quorum", severity, title).evidence(votes(snapshot, quorum)).advice(advice)
+        Finding::new("quorum", severity, title).evidence(votes(snapshot, &model)).advice(advice)
     };
-    let is_unknown = |it: &MemberSnapshot| {
-        !it.is_learner && matches!(it.state, MemberState::Unreachable { is_heard: false, .. })
-    };
-    let found = match snapshot.fault_tolerance() {
-        None if is_serving => finding(
+    let found = match (model.quorum, model.can_lose) {
+        (Reach::Broken, _) if quorum.voters - model.n_voters(Reach::Broken) >= quorum.needed() => {
+            finding(
+                Severity::Critical,
+                "quorum lost: the running voters cannot connect to each other",
+                "Restore the connections between them, and start any voter that is down. No recovery is needed.",
+            )
+        }
+        (Reach::Broken, _) => {
+            let title = "quorum lost: writes and linearizable reads fail";
+            let recover = "if they are gone for good, run `quorate-backup-agent recover` on a surviving member's host";
+            finding(Severity::Critical, title, START_OR_RECOVER)
+                .remedy(Remedy::manual("start the members that are down", &[]))
+                .remedy(Remedy::manual(recover, &[]))
+        }
+        (Reach::Working, None) => finding(
             Severity::Warning,
             "most voters are unreachable from here",
             "The cluster is still serving, so the members can reach each other. Check the network path from this host.",
         ),
-        None if snapshot.is_majority_gone() => finding(
-            Severity::Critical,
-            "quorum lost: writes and linearizable reads fail",
-            "Start the members that are down. Only if their disks are permanently lost, restore a backup or \
-             recover from a surviving member.",
-        )
-        .remedy(Remedy::manual("start the members that are down", &[]))
-        .remedy(Remedy::manual(
-            "if their disks are lost: restore a backup, or recover from a surviving member",
-            &["quorate-backup-agent recover --help"],
-        )),
-        None => finding(
+        (Reach::Unknown, None) if snapshot.is_quorum_lost() => finding(
             Severity::Critical,
             "no leader visible: the other voters are unreachable from here",
-            "The unreachable members may still have quorum and be serving. Check the network between this host \
-             and them before doing anything else.",
+            "They may still have quorum and be serving, so check their hosts and the network first. If they are off \
+             for good, run `quorate-backup-agent recover` on a surviving member's host.",
         ),
-        Some(0) if quorum.voters == 1 => finding(
+        // The rules about the leader report why nothing is served.
+        (Reach::Unknown, None) => return Verdict::NotKnown("linearizable reads fail".into()),
+        (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 1 => finding(
             Severity::Info,
             "no fault tolerance: the cluster has a single voter",
             "Grow the cluster to three members. Until then, take regular backups.",
         ),
-        Some(0) if snapshot.leader.known() == Some(&None) && !is_serving => finding(
-            Severity::Warning,
-            "no quorum: the running voters have not elected a leader",
-            "An election needs every one of them. If it takes more than a few seconds, check the network between them \
-             and their logs, and start any voter that is down.",
-        ),
-        Some(0) if quorum.voters == 2 && quorum.up == 2 => finding(
+        (_, Some(Tolerance { at_most: 0, .. })) if quorum.voters == 2 && quorum.up == 2 => finding(
             Severity::Warning,
             "no fault tolerance: the cluster has only two voters",
-            &before_adding(snapshot, "Add a third member. Two voters are less available than one, because both must be up."),
+            &before_adding(
+                snapshot,
+                "Add a third member. Two voters are less available than one, because both must be up.",
+            ),
         ),
-        Some(0) if snapshot.members.iter().any(is_unknown) => finding(
-            Severity::Warning,
-            "fault tolerance is unknown: a voter cannot be checked from here",
-            "Check again from a host that reaches every member. Until then, postpone maintenance.",
-        ),
-        Some(0) => finding(
+        (_, Some(Tolerance { at_most: 0, .. })) => finding(
             Severity::Warning,
             "no fault tolerance: one more failure loses quorum",
             "Bring the failed members back first, and postpone maintenance on the others.",
         ),
-        Some(_) => return Verdict::Checked(even(snapshot, quorum)),
+        (_, Some(Tolerance { at_least: 0, .. })) => {
+            return Verdict::Partly(
+                even(snapshot, quorum),
+                vec![unknown_tolerance(snapshot, &model)],
+            );
+        }
+        (_, Some(_)) => return Verdict::Checked(even(snapshot, quorum)),
     };
     Verdict::Checked(vec![found])
 }
 
+/// Why the cluster may or may not survive another failure.
+fn unknown_tolerance(snapshot: &ClusterSnapshot, model: &Reachability) -> Gap {
+    let voters = || snapshot.members.iter().filter(|member| !member.is_learner);
+    let is_unseen =
+        |id| model.member(id).is_some_and(|found| found.evidence != Evidence::ClientPort);
+    let remedy = if voters().any(|voter| is_unseen(voter.id) && !voter.state.is_removable()) {
+        "Check again from a host that reaches every member."
+    } else if voters()
+        .any(|voter| voter.state.is_reached() && voter.inactive_peers.known().is_none())
+    {
+        PASS_METRICS_URLS
+    } else {
+        "Check the network between the members."
+    };
+    Gap::new(
+        "fault tolerance is unknown: not every connection between the voters is confirmed",
+        remedy,
+    )
+}
+
 /// How many voters are alive, and why not all of those add fault tolerance.
-fn votes(snapshot: &ClusterSnapshot, quorum: Quorum) -> String {
-    let seen = snapshot.votes_word();
+fn votes(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
+    let quorum = model.votes();
     let mut text =
-        format!("{} of {} voters {seen}, {} needed", quorum.up, quorum.voters, quorum.needed());
-    let behind = names(snapshot.members.iter().filter(|member| snapshot.is_left_behind(member)));
+        format!("{} of {} voters alive, {} needed", quorum.up, quorum.voters, quorum.needed());
+    let voters = || snapshot.members.iter().filter(|member| !member.is_learner);
+    let is_unknown = |id| model.member(id).is_some_and(|found| found.state == Reach::Unknown);
+    let unknown = names(voters().filter(|voter| is_unknown(voter.id)));
+    if !unknown.is_empty() {
+        text += &format!("; unknown: {unknown}");
+    }
+    let behind = names(voters().filter(|voter| snapshot.is_left_behind(voter)));
     if !behind.is_empty() {
         text += &format!("; alive, but not keeping up with the log: {behind}");
     }
-    for (one, other) in snapshot.broken_links() {
-        text += &format!("; no connection between {} and {}", one.label(), other.label());
+    let counted: Vec<_> = voters().filter(|voter| !snapshot.is_left_behind(voter)).collect();
+    for (at, one) in counted.iter().enumerate() {
+        let is_cut = |other| model.is_cut(one.id, other) && model.is_cut(other, one.id);
+        for other in counted[at + 1..].iter().filter(|other| is_cut(other.id)) {
+            text += &format!("; no connection between {} and {}", one.label(), other.label());
+        }
     }
     text
 }

@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 use super::rules::{RULES, Rule};
 use super::{Location, Remedy, Thresholds, coverage, load};
 use crate::audit::{Gap, GapKind};
-use crate::model::{ClusterSnapshot, Measure, MemberId, Value};
+use crate::model::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -117,6 +117,19 @@ impl Finding {
             && self.members.len() == 1
     }
 
+    /// The finding's place in the chain from a fault to a lost quorum, if it is part of that chain.
+    fn causal_depth(&self) -> Option<u8> {
+        match (self.rule, self.severity) {
+            (_, Severity::Info) => None,
+            ("one-cluster" | "certificate", Severity::Critical) => Some(0),
+            ("member-up" | "member-started" | "stall", _) => Some(1),
+            ("leader-agreement" | "member-lag", _) | ("serving", Severity::Warning) => Some(2),
+            ("quorum" | "leader" | "serving", _) => Some(3),
+            _ => None,
+        }
+        .filter(|_| self.over_since.is_none())
+    }
+
     /// Whether both describe the same problem, possibly with different measurements.
     pub fn is_same(&self, other: &Self) -> bool {
         self.rule == other.rule && self.subject == other.subject
@@ -131,7 +144,7 @@ pub enum ClusterState {
     Healthy,
     /// The cluster serves reads or at least has a leader, but something is wrong.
     Degraded,
-    /// There is no leader, and enough members are confirmed dead or hung to rule out a quorum.
+    /// The members that are down and the broken links rule out a quorum.
     NoQuorum,
     /// The reachable members have no leader. The unreachable ones may still form a quorum.
     NoLeaderInSight,
@@ -152,19 +165,19 @@ impl ClusterState {
     }
 
     /// `has_warnings` says whether there is any warning or critical finding.
-    fn of(cluster: &ClusterSnapshot, has_warnings: bool) -> Self {
-        if !cluster.members.iter().any(|member| member.state.is_reached()) {
-            return Self::OutOfSight;
-        }
-        let serves = cluster.is_serving.known() == Some(&true);
+    fn of(cluster: &ClusterSnapshot, quorum: Reach, has_warnings: bool) -> Self {
+        let is_reached = cluster.members.iter().any(|member| member.state.is_reached());
         let has_leader = matches!(cluster.leader.known(), Some(Some(_)));
-        match (serves, has_leader) {
-            (true, _) if !has_warnings => Self::Healthy,
-            (true, _) | (false, true) => Self::Degraded,
-            (false, false) if cluster.is_majority_gone() => Self::NoQuorum,
+        match quorum {
+            Reach::Broken if is_reached || cluster.members.is_empty() => Self::NoQuorum,
+            _ if cluster.audit.ports.is_leaderless() && !is_reached => Self::NoLeaderInSight,
+            _ if !is_reached => Self::OutOfSight,
+            Reach::Working if !has_warnings => Self::Healthy,
+            Reach::Working => Self::Degraded,
+            _ if has_leader => Self::Degraded,
             // A member that denies access does not reveal whether it has a leader.
-            (false, false) if cluster.denies_access() => Self::OutOfSight,
-            (false, false) => Self::NoLeaderInSight,
+            _ if cluster.denies_access() => Self::OutOfSight,
+            _ => Self::NoLeaderInSight,
         }
     }
 }
@@ -173,7 +186,8 @@ impl ClusterState {
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize)]
 pub struct Report {
     pub state: ClusterState,
-    /// Most severe first.
+    pub reachability: Reachability,
+    /// In the order of [`Report::sort`].
     pub findings: Vec<Finding>,
     /// Latency findings that are reported only as evidence of a load finding. The dashboard still uses them to
     /// highlight the members' latencies.
@@ -219,10 +233,23 @@ impl Report {
     /// The exit code for monitoring: 0 healthy, 1 warning, 2 critical, 3 unknown.
     pub fn exit_code(&self, cluster: &ClusterSnapshot) -> u8 {
         match self.findings.iter().map(|finding| finding.severity).min() {
-            _ if cluster.cluster_id.last().is_none() => 3,
+            _ if cluster.cluster_id.last().is_none() && self.state == ClusterState::OutOfSight => 3,
             Some(Severity::Critical) => 2,
             Some(Severity::Warning) => 1,
             Some(Severity::Info) | None => 0,
+        }
+    }
+
+    /// Puts the most severe findings first, and each cause before its consequences. Otherwise the order is kept, so
+    /// that the list does not jump around.
+    pub fn sort(&mut self) {
+        self.findings.sort_by_key(|finding| finding.severity);
+        for at in 0..self.findings.len() {
+            let Some(own) = self.findings[at].causal_depth() else { continue };
+            let earlier = &self.findings[..at];
+            if let Some(first) = earlier.iter().position(|other| other.causal_depth() > Some(own)) {
+                self.findings[first..=at].rotate_right(1);
+            }
         }
     }
 
@@ -322,15 +349,14 @@ impl Verdict {
 }
 
 pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
-    let mut report = Report::default();
+    let mut report = Report { reachability: snapshot.reachability(), ..Report::default() };
     for rule in RULES {
         report.add(rule, (rule.check)(snapshot, thresholds), snapshot);
     }
     load::attribute_slowness(&mut report, snapshot, thresholds);
-    // A stable sort keeps rule order within a severity, so the list does not jump around.
-    report.findings.sort_by_key(|finding| finding.severity);
+    report.sort();
     let has_warnings = report.findings.iter().any(|finding| finding.severity < Severity::Info);
-    report.state = ClusterState::of(snapshot, has_warnings);
+    report.state = ClusterState::of(snapshot, report.reachability.quorum, has_warnings);
     report
 }
 

@@ -5,8 +5,8 @@ use std::time::Duration;
 use super::rules::RULES;
 use super::*;
 use crate::model::{
-    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberState, Quorum, Refusal, UnmatchedEndpoint,
-    UnmatchedState, Value, samples,
+    Alarm, AlarmKind, ClusterId, ClusterSnapshot, MemberId, MemberSnapshot, MemberState, Quorum,
+    Refusal, UnmatchedEndpoint, UnmatchedState, Value, samples,
 };
 use crate::plan::Operation;
 
@@ -35,14 +35,14 @@ fn healthy_cluster_has_no_findings() {
 #[test]
 fn member_down_removes_fault_tolerance() {
     let found = found(|s| *s = samples::one_down());
-    assert_eq!(found, ["warning quorum", "warning member-up"]);
+    assert_eq!(found, ["warning member-up", "warning quorum"]);
 }
 
 /// Losing a majority is critical, and each failed member is also reported.
 #[test]
 fn quorum_lost() {
     let found = found(|s| *s = samples::no_quorum());
-    assert_eq!(found, ["critical quorum", "warning member-up", "warning member-up"]);
+    assert_eq!(found, ["warning member-up", "warning member-up", "critical quorum"]);
 }
 
 /// Members that are unreachable only from here do not count as a lost quorum.
@@ -54,13 +54,22 @@ fn unreachable_from_here_is_not_quorum_lost() {
         }
         s.quorum = Value::Known(Quorum { voters: 3, up: 1 });
     });
-    assert_eq!(found, ["warning quorum", "warning member-up", "warning member-up"]);
+    assert_eq!(found, ["warning member-up", "warning member-up", "warning quorum"]);
 }
 
 /// Cluster sizes that tolerate fewer failures than one might expect.
 #[test]
 fn one_two_and_four_voters() {
-    let with = |voters| found(move |s| s.quorum = Value::Known(Quorum { voters, up: voters }));
+    let with = |voters: u64| {
+        let report = report(|s| {
+            s.members.truncate(voters as usize);
+            let more =
+                (3..voters).map(|id| MemberSnapshot { id: MemberId(id), ..samples::member(1) });
+            s.members.extend(more);
+        });
+        let found = report.findings.into_iter().filter(|finding| finding.rule == "quorum");
+        found.map(|finding| format!("{} quorum", finding.severity.word())).collect::<Vec<_>>()
+    };
     assert_eq!(with(1), ["info quorum"]);
     assert_eq!(with(2), ["warning quorum"]);
     assert_eq!(with(4), ["info quorum"]);
@@ -104,6 +113,7 @@ fn split_cluster() {
     let stranger = UnmatchedEndpoint {
         endpoint: "http://127.0.0.1:9".into(),
         state: UnmatchedState::OtherCluster { cluster_id: ClusterId(7) },
+        failure: None,
     };
     assert_eq!(found(|s| s.unmatched_endpoints = vec![stranger]), ["critical one-cluster"]);
 }
@@ -240,8 +250,9 @@ fn lag_and_learner() {
         s.members[1].lag = Value::Known(900_000);
         s.members[1].applied_index = Value::Known(400_000);
     });
-    assert_eq!(learner.findings.len(), 1);
-    assert!(learner.findings[0].evidence.contains("30 %"), "{:?}", learner.findings[0]);
+    let rules: Vec<_> = learner.findings.iter().map(|finding| finding.rule).collect();
+    assert_eq!(rules, ["quorum", "learner"], "two voters are left");
+    assert!(learner.findings[1].evidence.contains("30 %"), "{:?}", learner.findings[1]);
 }
 
 /// The remedy for a caught-up learner is the promote command.
@@ -249,7 +260,7 @@ fn lag_and_learner() {
 fn learner_in_sync() {
     let report = report(|s| s.members[1].is_learner = true);
     assert!(
-        report.findings[0].remedies[0].commands[0]
+        report.findings[1].remedies[0].commands[0]
             .ends_with("member promote 91bc3c398fb3c146 --guarded")
     );
 }
@@ -285,7 +296,7 @@ fn versions() {
 fn membership_problems() {
     assert_eq!(
         found(|s| s.members[2].state = MemberState::NeverStarted),
-        ["warning member-started"]
+        ["warning member-started", "warning quorum"]
     );
     let denied = found(|s| {
         let reason = "user name is empty".into();
@@ -331,7 +342,7 @@ fn unconfirmed_failure_never_allows_removal() {
     }
 }
 
-/// Two of three members being unreachable is not reported as a lost quorum, and no recovery is offered.
+/// Two of three members being unreachable is not reported as a lost quorum. Recovery is named only for hosts that are off.
 #[test]
 fn unreachable_majority_is_not_quorum_loss() {
     let mut cluster = samples::no_quorum();
@@ -341,8 +352,9 @@ fn unreachable_majority_is_not_quorum_loss() {
     }
     let report = evaluate(&cluster, &Thresholds::default());
     assert_eq!(report.state, ClusterState::NoLeaderInSight);
-    assert!(report.findings[0].title.starts_with("no leader visible"), "{report:?}");
-    assert!(report.findings[0].remedies.is_empty());
+    let quorum = report.findings.last().unwrap();
+    assert!(quorum.title.starts_with("no leader visible"), "{report:?}");
+    assert!(quorum.remedies.is_empty() && quorum.advice.contains("quorate-backup-agent recover"));
     let lost = evaluate(&samples::no_quorum(), &Thresholds::default());
     assert_eq!(lost.state, ClusterState::NoQuorum);
 }
@@ -376,4 +388,17 @@ fn denied_access_is_not_a_missing_leader() {
     cluster.is_serving = Value::unknown("user name is empty");
     let report = evaluate(&cluster, &Thresholds::default());
     assert_eq!(report.state, ClusterState::OutOfSight);
+}
+
+#[test]
+fn a_loopback_peer_url_is_noted_unless_the_cluster_is_on_one_host() {
+    let on_loopback = |n_members| {
+        found(|s| {
+            for (port, member) in s.members.iter_mut().take(n_members).enumerate() {
+                member.peer_urls = vec![format!("http://localhost:238{port}")];
+            }
+        })
+    };
+    assert_eq!(on_loopback(1), ["info member-up"]);
+    assert!(on_loopback(3).is_empty());
 }

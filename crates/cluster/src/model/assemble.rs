@@ -12,16 +12,16 @@ use super::join::member_snapshot;
 use super::observation::{ListedMember, MemberListReply, StatusReply};
 use super::value::NO_RESPONSE_YET;
 use super::{
-    Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, Origin, Quorum,
-    UnmatchedEndpoint, UnmatchedState, Value,
+    Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, MemberState,
+    Origin, Quorum, UnmatchedEndpoint, UnmatchedState, Value,
 };
-use crate::audit::Audit;
 
 /// Cluster-wide context for building each member's row.
 pub(super) struct Frame<'a> {
     pub moment: PollTime,
     pub leader_commit_index: Option<u64>,
     pub alarms: &'a Value<Vec<Alarm>>,
+    pub listed: &'a [ListedMember],
     pub endpoints: &'a [EndpointCache],
     /// The endpoint chosen to represent each member.
     pub member_endpoints: &'a [(MemberId, &'a EndpointCache)],
@@ -59,6 +59,7 @@ pub(super) fn assemble(
         moment,
         leader_commit_index: leader_commit_index(&statuses, &leader),
         alarms: &alarms,
+        listed,
         endpoints,
         member_endpoints: &member_endpoints,
         members_are_local: members_are_local(listed, endpoints),
@@ -69,13 +70,9 @@ pub(super) fn assemble(
             member_snapshot(entry, owners.get(&entry.id).map(|&at| &endpoints[at]), &frame)
         })
         .collect();
-    let quorum = list.as_ref().map(|_| Quorum {
-        voters: members.iter().filter(|m| !m.is_learner).count(),
-        up: members.iter().filter(|m| !m.is_learner && m.state.is_alive()).count(),
-    });
     let leading = leader.last().copied().flatten();
     let leading = leading.and_then(|id| owners.get(&id)).map(|&at| &endpoints[at]);
-    ClusterSnapshot {
+    let mut snapshot = ClusterSnapshot {
         at: moment.at,
         access: access.clone(),
         round,
@@ -90,12 +87,21 @@ pub(super) fn assemble(
         dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), moment),
         term,
         leader,
-        quorum,
         alarms,
         leader_changes,
         members,
-        audit: Audit::default(),
-    }
+        ..ClusterSnapshot::empty()
+    };
+    snapshot.quorum = list.map(|_| votes(&snapshot));
+    snapshot
+}
+
+/// A voter that has only just stopped responding counts until its peers have reported on it.
+fn votes(snapshot: &ClusterSnapshot) -> Quorum {
+    let Quorum { voters, up } = snapshot.reachability().votes();
+    let all = snapshot.members.iter().filter(|member| !member.is_learner);
+    let silent = all.filter(|voter| matches!(voter.state, MemberState::Silent { .. }));
+    Quorum { voters, up: up + silent.count() }
 }
 
 /// The cluster to show if the endpoints lead to several. A cluster that has data is preferred to an empty one. Ties go
@@ -157,10 +163,13 @@ fn term_and_leader(statuses: &[Value<&StatusReply>]) -> (Value<u64>, Value<Optio
     let Some(highest) = term.known() else {
         return (term, newest(statuses).map(|status| status.leader));
     };
-    let named: Vec<MemberId> = statuses
-        .iter()
-        .filter_map(|value| value.known())
-        .filter(|status| status.term == *highest)
+    let current = || {
+        statuses.iter().filter_map(|value| value.known()).filter(|status| status.term == *highest)
+    };
+    // A learner has no election timeout, so it names its last leader for ever.
+    let has_voter = current().any(|status| !status.is_learner);
+    let named: Vec<MemberId> = current()
+        .filter(|status| !(has_voter && status.is_learner))
         .filter_map(|status| status.leader)
         .collect();
     let votes = |id: &MemberId| named.iter().filter(|other| *other == id).count();
@@ -313,6 +322,7 @@ fn unmatched_endpoints(
             Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
                 state: UnmatchedState::OtherCluster { cluster_id: status.cluster_id },
+                failure: None,
             }),
             // A second URL of a member that already has a row.
             Some(status) if listed.iter().any(|member| member.id == status.member_id) => None,
@@ -323,6 +333,7 @@ fn unmatched_endpoints(
                     member_id: status.member_id,
                     is_serving: endpoint.read.value(moment).known().is_some(),
                 },
+                failure: None,
             }),
         })
         .collect()
@@ -337,5 +348,9 @@ fn silent(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoin
             UnmatchedState::Silent { reason }
         }
     };
-    Some(UnmatchedEndpoint { endpoint: endpoint.endpoint.clone(), state })
+    Some(UnmatchedEndpoint {
+        endpoint: endpoint.endpoint.clone(),
+        state,
+        failure: Some(error.failure),
+    })
 }

@@ -193,6 +193,7 @@ impl Running {
             self.add(&endpoint, Origin::Given);
         }
         let auditor = self.start_auditor();
+        let _ports = self.follow_ports();
         let mut audits = self.audit.subscribe();
         let mut ticks = ticks(self.options.interval);
         loop {
@@ -232,6 +233,22 @@ impl Running {
         let (options, client) = (self.options.audit.as_ref()?, self.login.as_ref().ok()?);
         let snapshots = self.publish.subscribe();
         Some(Auditor::start(options, client, self.options.timeout, &snapshots, &self.audit))
+    }
+
+    /// Dropping the result stops the probes.
+    fn follow_ports(&self) -> JoinSet<()> {
+        let mut task = JoinSet::new();
+        let CollectorOptions { config, metrics_urls, audit, .. } = self.options.clone();
+        if audit.is_some() {
+            let snapshots = self.publish.subscribe();
+            task.spawn(crate::audit::follow_ports(
+                config,
+                metrics_urls,
+                snapshots,
+                self.audit.clone(),
+            ));
+        }
+        task
     }
 
     /// The probes to run in the next round.

@@ -6,6 +6,7 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use super::consensus::ConsensusTimer;
+use super::heartbeats::Heartbeats;
 use super::load::LoadWindow;
 use super::metrics::Peer;
 use super::observation::{
@@ -32,6 +33,8 @@ const HISTORY_FEW: i64 = 1_000;
 #[derive(Debug)]
 pub(super) struct ProbeState<T> {
     pub good: Option<(Duration, T)>,
+    /// The first of the consecutive successes, up to the last attempt.
+    pub answering_since: Option<Duration>,
     failure: Option<Failure>,
 }
 
@@ -43,7 +46,7 @@ struct Failure {
 
 impl<T> Default for ProbeState<T> {
     fn default() -> Self {
-        Self { good: None, failure: None }
+        Self { good: None, answering_since: None, failure: None }
     }
 }
 
@@ -52,10 +55,12 @@ impl<T> ProbeState<T> {
         match result {
             Ok(answer) => {
                 self.good = Some((at, answer));
+                self.answering_since.get_or_insert(at);
                 self.failure = None;
             }
             Err(error) => {
                 let since = self.failure.as_ref().map_or(at, |failure| failure.since);
+                self.answering_since = None;
                 self.failure = Some(Failure { since, error });
             }
         }
@@ -129,6 +134,7 @@ pub(super) struct EndpointCache {
     pub load: LoadWindow,
     /// What this member's metrics show about its traffic with each peer.
     pub traffic: BTreeMap<MemberId, PeerTraffic>,
+    pub heartbeats: Heartbeats,
     /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
     pub live_size: Option<u64>,
     /// When that defragmentation was observed.
@@ -158,6 +164,7 @@ impl EndpointCache {
             consensus: ConsensusTimer::default(),
             load: LoadWindow::default(),
             traffic: BTreeMap::new(),
+            heartbeats: Heartbeats::default(),
             live_size: None,
             defragmented: None,
             stored_hash_revision: Err(NO_RESPONSE_YET),
@@ -219,6 +226,7 @@ impl EndpointCache {
         let traffic =
             |peer: &Peer| (peer.id, PeerTraffic::next(self.traffic.get(&peer.id), peer, at));
         self.traffic = scrape.peers.iter().map(traffic).collect();
+        self.heartbeats.note_scrape(at, &scrape);
         self.metrics.note(at, Ok(scrape));
     }
 

@@ -4,6 +4,7 @@
 //! an address responds ────────────────────────────────► healthy, impaired, or no access
 //! all fail ─┬─ a peer is in contact with it ──────────► not ready (accepts connections, or has just restarted) or unreachable from here
 //!           ├─ no peer has been polled since ─────────► no response (undecided)
+//!           ├─ a peer is connected, none has lost it ► unreachable from here
 //!           ├─ its own host refuses the connection ───► dead
 //!           ├─ a peer has lost contact ───────────────► hung (accepts connections) or lost
 //!           └─ no peer knows ─────────────────────────► unreachable from here
@@ -33,6 +34,8 @@ pub(super) struct FailureEvidence<'a> {
     pub peers: &'a [PeerVerdict],
     /// Whether a peer's contact is only moments old. A member in a crash loop is in contact for much of the time.
     pub has_just_reconnected: bool,
+    /// Whether a peer reports an active connection to it.
+    pub is_connected: bool,
     /// How long all addresses have been failing.
     pub since: Duration,
     /// Whether the members run on this host, so that a loopback address leads to one of them. True once a member has
@@ -80,7 +83,8 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
     if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
     }
-    if fails_at_own_address(Failure::ConnectionRefused) {
+    // A firewall can refuse connections, too.
+    if fails_at_own_address(Failure::ConnectionRefused) && (is_lost || !silence.is_connected) {
         return MemberState::Dead { since };
     }
     if !is_lost {
@@ -118,6 +122,7 @@ mod tests {
             addresses,
             peers,
             has_just_reconnected: false,
+            is_connected: false,
             since,
             members_are_local: false,
         })
@@ -176,6 +181,7 @@ mod tests {
             addresses: &here,
             peers: &cannot_tell,
             has_just_reconnected: false,
+            is_connected: false,
             since,
             members_are_local: true,
         };

@@ -4,8 +4,9 @@ use jiff::Timestamp;
 
 use super::assemble::Frame;
 use super::endpoint_cache::EndpointCache;
-use super::liveness::{health, member_liveness};
+use super::liveness::{Liveness, health, member_liveness};
 use super::observation::{ListedMember, StatusReply};
+use super::peer_report::inactive_peers;
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Totals, Value};
 
 /// `endpoint` is the endpoint that represents the member, if there is one.
@@ -16,13 +17,12 @@ pub(super) fn member_snapshot(
 ) -> MemberSnapshot {
     let silent = EndpointCache::new("", Origin::Given);
     let asked = endpoint.unwrap_or(&silent);
-    let full = asked.status.value(frame.moment);
-    let status = full.clone().map(|(answer, _)| answer);
+    let status = asked.status.value(frame.moment).map(|(answer, _)| answer);
     let metrics = asked.metrics.value(frame.moment);
     let measured = |result| metrics.clone().try_map(|_| result);
     let figures = ScrapeValues(metrics.clone());
     let count = |pick| figures.figure(pick).map(|value| value as u64);
-    let member_liveness = member_liveness(entry, endpoint, frame);
+    let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, frame);
     let trackers = frame.member_endpoints.iter().map(|(_, speaker)| &speaker.progress);
     MemberSnapshot {
         id: entry.id,
@@ -31,10 +31,12 @@ pub(super) fn member_snapshot(
         peer_urls: entry.peer_urls.clone(),
         client_urls: entry.client_urls.clone(),
         endpoint: endpoint.map(|e| e.endpoint.clone()),
-        health: health(&member_liveness.state, &member_liveness.addresses),
-        state: member_liveness.state,
-        addresses: member_liveness.addresses,
-        peer_reports: member_liveness.peer_reports,
+        health: health(&state, &addresses),
+        state,
+        addresses,
+        peer_reports,
+        inactive_peers: inactive_peers(asked, entry.id, frame),
+        n_unproven_peers: asked.heartbeats.n_unproven(asked.last_status()),
         has_other_data: has_other_data(entry, frame),
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
@@ -73,7 +75,7 @@ pub(super) fn member_snapshot(
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),
         clock_ahead_seconds: metrics.try_map(clock_ahead),
-        round_trip: full.map(|(_, took)| *took),
+        round_trip: asked.status.value(frame.moment).map(|(_, took)| *took),
         linearizable_read: asked.read.value(frame.moment).map(|took| *took),
         consensus_delay: asked.read.value(frame.moment).try_map(|_| asked.consensus.delay()),
     }

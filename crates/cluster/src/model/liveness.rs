@@ -50,11 +50,7 @@ pub(super) fn member_liveness(
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Healthy,
         };
-        let lost = others.filter_map(|(peer, endpoint)| {
-            let since = peer_report::inactive_for(endpoint, entry.id, moment)?;
-            Some(PeerReport { peer: *peer, says: PeerContact::HasLost { since } })
-        });
-        return Liveness { state, addresses, peer_reports: lost.collect() };
+        return Liveness { state, addresses, peer_reports: lost_connections(entry, frame) };
     }
     let since = silence(endpoints, frame);
     let answers: Vec<_> = others
@@ -67,6 +63,8 @@ pub(super) fn member_liveness(
     });
     let reports: Vec<PeerReport> = reports.collect();
     let hears = |peer| reports.contains(&PeerReport { peer, says: PeerContact::Hears });
+    let is_connected =
+        others.clone().any(|(_, endpoint)| peer_report::is_connected(endpoint, entry.id, moment));
     let has_just_reconnected = others
         .filter(|(id, _)| hears(*id))
         .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
@@ -80,6 +78,7 @@ pub(super) fn member_liveness(
             addresses: &addresses,
             peers: &peers,
             has_just_reconnected,
+            is_connected,
             since,
             members_are_local: frame.members_are_local,
         }),
@@ -89,6 +88,16 @@ pub(super) fn member_liveness(
         false => MemberState::NotPolled,
     };
     Liveness { state, addresses, peer_reports: reports }
+}
+
+/// The reports of the peers that have no connection to a responding member.
+fn lost_connections(entry: &ListedMember, frame: &Frame<'_>) -> Vec<PeerReport> {
+    let lost = frame.member_endpoints.iter().filter_map(|(peer, endpoint)| {
+        let inactive = peer_report::inactive_peers(endpoint, *peer, frame);
+        let since = inactive.known()?.iter().find(|lost| lost.peer == entry.id)?.since;
+        Some(PeerReport { peer: *peer, says: PeerContact::HasLost { since } })
+    });
+    lost.collect()
 }
 
 /// Whether a server that is not a member responds at the member's address, as on a reinstalled host.

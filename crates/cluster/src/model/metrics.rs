@@ -15,6 +15,7 @@ pub struct Scrape {
     pub member_id: Option<MemberId>,
     /// Where the page was read, unless that is the member's endpoint.
     pub url: Option<String>,
+    pub has_leader: Option<bool>,
     pub pending_proposals: Option<f64>,
     /// Proposals that failed since the start.
     pub failed_proposals: Option<f64>,
@@ -134,6 +135,7 @@ impl Scrape {
             "etcd_server_id" if is_set() == Some(true) => {
                 self.member_id = member_label(rest, "server_id=\"");
             }
+            "etcd_server_has_leader" => self.has_leader = is_set(),
             "etcd_server_feature_enabled" if is_set() == Some(true) => {
                 self.features.extend(label(rest, "name=\"").map(str::to_owned));
             }

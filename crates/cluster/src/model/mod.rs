@@ -15,10 +15,12 @@ mod collector;
 mod consensus;
 mod endpoint_cache;
 mod health;
+mod heartbeats;
 mod histogram;
 mod history;
 mod id;
 mod join;
+mod links;
 mod liveness;
 mod load;
 mod metrics;
@@ -28,6 +30,9 @@ mod peer_report;
 mod pinned;
 mod probe;
 mod progress;
+mod reachability;
+#[cfg(test)]
+mod reachability_tests;
 mod recording;
 mod recurring;
 mod replay;
@@ -52,6 +57,7 @@ pub use load::{
 pub use once::ONCE_INTERVAL;
 pub use probe::diagnose_rejection;
 pub use progress::Progress;
+pub use reachability::{Evidence, Link, MemberReach, Reach, Reachability};
 pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
 pub use recurring::Recurring;
 pub use replay::{Played, Replay, ReplayError};
@@ -61,8 +67,10 @@ pub use snapshot::{
     UnmatchedEndpoint, UnmatchedState, is_majority,
 };
 pub use state::{
-    Address, Contact, Failure, Fault, MemberState, Origin, PeerContact, PeerReport, Refusal,
+    Address, Contact, Failure, Fault, InactivePeer, MemberState, Origin, PeerContact, PeerReport,
+    Refusal,
 };
+pub use tolerance::Tolerance;
 pub use totals::Totals;
 pub use value::Value;
 
@@ -70,8 +78,8 @@ pub(crate) use access::without_user;
 pub(crate) use address::{host_and_port, is_same};
 use histogram::{Histogram, HistogramWindow};
 pub(crate) use load::own_request;
-use metrics::Scrape;
+pub(crate) use metrics::Scrape;
 pub(crate) use quorate_host::is_loopback;
 pub(crate) use snapshot::span;
-pub(crate) use tolerance::{STALL_AFTER, can_form_quorum};
+pub(crate) use tolerance::{STALL_AFTER, has_full_mesh};
 use window::RateWindow;

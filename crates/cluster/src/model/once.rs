@@ -78,6 +78,11 @@ impl Collector {
                     && (options.audit.is_none() || cluster.audit.is_complete())
             }
         };
+        let is_ready = |cluster: &ClusterSnapshot| {
+            is_ready(cluster)
+                && !cluster.has_unconfirmed_links()
+                && (options.audit.is_none() || cluster.audit.ports.is_current(cluster))
+        };
         self.wait_until(self.examine_limit(), is_ready).await
     }
 

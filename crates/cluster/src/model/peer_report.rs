@@ -1,14 +1,15 @@
 //! Infers whether one member is in contact with another, from its received-bytes metric or the leader it follows.
 //!
-//! Only the leader exchanges messages with followers, so two followers know nothing about each other. An "active"
-//! connection proves nothing: etcd keeps reporting it for more than ten seconds after the peer stops.
+//! Only the leader exchanges messages with followers, so two followers see only the state of their connection. That
+//! is weaker evidence: etcd can report a connection as active for minutes after the peer stops.
 
 use std::time::Duration;
 
+use super::assemble::Frame;
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::health::PeerVerdict;
 use super::metrics::Peer;
-use super::{MemberId, PeerContact};
+use super::{InactivePeer, MemberId, PeerContact, Value};
 
 /// A peer that receives nothing for this long has lost contact. This is twenty of etcd's default heartbeat intervals.
 const LOST_AFTER: Duration = Duration::from_secs(2);
@@ -69,15 +70,42 @@ pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: P
     interrupted_at.is_some_and(|at| moment.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
 }
 
-/// For how long `peer` has been reporting its connection to `subject` as inactive, if it does.
-pub(super) fn inactive_for(
-    peer: &EndpointCache,
-    subject: MemberId,
-    moment: PollTime,
-) -> Option<Duration> {
-    peer.metrics.value(moment).known()?;
-    let traffic = peer.traffic.get(&subject)?;
-    Some(traffic.read_at.saturating_sub(traffic.inactive_since?))
+/// The members that `observer` reports no connection to. etcd has no metric for a peer that it has never connected to.
+pub(super) fn inactive_peers(
+    observer: &EndpointCache,
+    own: MemberId,
+    frame: &Frame<'_>,
+) -> Value<Vec<InactivePeer>> {
+    let read_at = observer.metrics.good.as_ref().map(|(at, _)| *at).unwrap_or_default();
+    let inactive = |peer: MemberId| {
+        let traffic = observer.traffic.get(&peer).filter(|traffic| traffic.is_active.is_some());
+        let began = match traffic {
+            Some(traffic) => traffic.inactive_since?,
+            None => observer.metrics.answering_since.unwrap_or(read_at),
+        };
+        // A scrape from before the peer's restart must not count against it afterwards.
+        let speaker = frame.member_endpoints.iter().find(|(id, _)| *id == peer);
+        let returned = speaker.and_then(|(_, endpoint)| endpoint.status.answering_since);
+        let since = read_at.saturating_sub(began.max(returned.unwrap_or_default()));
+        Some(InactivePeer { peer, since })
+    };
+    let others = || frame.listed.iter().map(|member| member.id).filter(|id| *id != own);
+    let leader = observer.last_status().and_then(|status| status.leader);
+    observer.metrics.value(frame.moment).try_map(|page| {
+        // A member that has a leader has had a connection, so such a page was filtered.
+        let lacks_peers = page.peers.iter().all(|peer| peer.is_active.is_none());
+        let is_filtered = page.member_id.is_none() || leader.is_some();
+        match lacks_peers && is_filtered && others().next().is_some() {
+            true => Err("not reported by the member".into()),
+            false => Ok(others().filter_map(inactive).collect()),
+        }
+    })
+}
+
+/// Whether `peer` reports its connection to `subject` as active.
+pub(super) fn is_connected(peer: &EndpointCache, subject: MemberId, moment: PollTime) -> bool {
+    peer.metrics.value(moment).known().is_some()
+        && peer.traffic.get(&subject).is_some_and(|traffic| traffic.is_active == Some(true))
 }
 
 /// What `peer` reports about `subject`, which has not responded to us for `silence`.
@@ -110,6 +138,10 @@ pub(super) fn ask(
     let lost = PeerVerdict::Reported(PeerContact::HasLost {
         since: moment.now.saturating_sub(traffic.grew_at),
     });
+    // A member that the peer cannot connect to may still connect to the peer.
+    if still.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
+        return PeerVerdict::Reported(PeerContact::Hears);
+    }
     if traffic.read_at < began {
         return if expects_traffic {
             PeerVerdict::NotYet

@@ -7,8 +7,8 @@ use jiff::Timestamp;
 pub use super::load::sample::load;
 use super::{
     Access, Address, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Contact, Failure, Fault, Health,
-    LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, PeerReport,
-    Progress, Quorum, Role, Totals, UnmatchedEndpoint, UnmatchedState, Value,
+    InactivePeer, LeaderChanges, MemberId, MemberSnapshot, MemberState, Origin, PeerContact,
+    PeerReport, Progress, Quorum, Role, Totals, UnmatchedEndpoint, UnmatchedState, Value,
 };
 use crate::audit::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
@@ -68,6 +68,7 @@ fn audit() -> Audit {
         data: dated(Comparison { hashes: IDS.map(hash).into(), ..Comparison::default() }),
         revisions: dated(Vec::new()),
         revision_gaps: Vec::new(),
+        ports: Default::default(),
         leases: dated(Ok(Default::default())),
         certificates: dated(Certificates { found, gaps: Vec::new() }),
         anonymous_access: dated(AnonymousAccess { closed: IDS.into(), ..Default::default() }),
@@ -116,6 +117,8 @@ pub fn member(at: usize) -> MemberSnapshot {
             contact: Contact::Answers,
         }],
         peer_reports: Vec::new(),
+        inactive_peers: Value::Known(Vec::new()),
+        n_unproven_peers: 0,
         has_other_data: false,
         health: Health::Up,
         role: Value::Known(if at == 0 { Role::Leader } else { Role::Follower }),
@@ -185,6 +188,7 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
         .filter(|id| **id != member.id)
         .map(|id| PeerReport { peer: *id, says })
         .collect();
+    stale(&mut member.inactive_peers, age);
     stale(&mut member.role, age);
     stale(&mut member.leader, age);
     stale(&mut member.version, age);
@@ -224,10 +228,15 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
 
 /// Makes the members at two indexes report that they have lost each other.
 pub fn cut_link(snapshot: &mut ClusterSnapshot, [one, other]: [usize; 2], since: Duration) {
-    for (subject, peer) in [(one, other), (other, one)] {
-        let report = PeerReport { peer: IDS[peer], says: PeerContact::HasLost { since } };
-        snapshot.members[subject].peer_reports = vec![report];
-    }
+    cut_direction(snapshot, [one, other], since);
+    cut_direction(snapshot, [other, one], since);
+}
+
+/// Makes the member at the first index report that it has no connection to the one at the second.
+pub fn cut_direction(snapshot: &mut ClusterSnapshot, [from, to]: [usize; 2], since: Duration) {
+    let mut inactive = snapshot.members[from].inactive_peers.known().cloned().unwrap_or_default();
+    inactive.insert(0, InactivePeer { peer: IDS[to], since });
+    snapshot.members[from].inactive_peers = Value::Known(inactive);
 }
 
 /// [`healthy`], but `n3` has been down for 12 s.
@@ -346,6 +355,7 @@ pub fn nobody() -> ClusterSnapshot {
         .map(|endpoint| UnmatchedEndpoint {
             endpoint: endpoint.into(),
             state: UnmatchedState::Silent { reason: "connection refused".into() },
+            failure: Some(Failure::ConnectionRefused),
         })
         .into();
     snapshot

@@ -9,8 +9,8 @@ use serde::{Deserialize, Serialize};
 
 use super::value::NO_RESPONSE_YET;
 use super::{
-    Address, ClusterId, MemberId, MemberLoad, MemberState, PeerReport, Progress, Refusal, Totals,
-    Value,
+    Address, ClusterId, Failure, InactivePeer, MemberId, MemberLoad, MemberState, PeerReport,
+    Progress, Refusal, Totals, Value,
 };
 use crate::audit::Audit;
 use crate::text::printable;
@@ -86,21 +86,6 @@ impl ClusterSnapshot {
         self.members.iter().find(|member| member.id == id)
     }
 
-    /// Whether enough voters are confirmed dead or hung to rule out a quorum. Unreachable voters do not count.
-    pub fn is_majority_gone(&self) -> bool {
-        let voters = || self.members.iter().filter(|member| !member.is_learner);
-        let left = voters().filter(|member| !member.state.is_gone()).count();
-        let n_voters = voters().count();
-        n_voters > 0 && !is_majority(left, n_voters)
-    }
-
-    /// The label for [`Quorum::up`]. It is normally "alive". It is "seen" if no member is reachable and a lost quorum
-    /// is not confirmed, because the members may then be running without our knowledge.
-    pub fn votes_word(&self) -> &'static str {
-        let is_reached = self.members.iter().any(|member| member.state.is_reached());
-        if is_reached || self.is_majority_gone() { "alive" } else { "seen" }
-    }
-
     /// The leader, if it is known and in the member list.
     pub fn leader_member(&self) -> Option<&MemberSnapshot> {
         self.leader.last().copied().flatten().and_then(|id| self.member(id))
@@ -169,8 +154,14 @@ pub struct MemberSnapshot {
     pub state: MemberState,
     /// Every address that was tried, responding ones first.
     pub addresses: Vec<Address>,
-    /// What the peers report about the member. Only filled while it does not respond.
+    /// What the peers report about the member. While it responds, only lost connections are listed.
     pub peer_reports: Vec<PeerReport>,
+    /// The members that it has no connection to, according to its metrics.
+    #[serde(default = "not_recorded")]
+    pub inactive_peers: Value<Vec<InactivePeer>>,
+    /// How many of its other peers may be silent, although it reports them as active.
+    #[serde(default)]
+    pub n_unproven_peers: usize,
     /// A peer reports that the member is running with the data of another cluster with the same ID.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_other_data: bool,
@@ -260,11 +251,6 @@ pub struct MemberSnapshot {
 }
 
 impl ClusterSnapshot {
-    /// Whether too few voters are known to be alive.
-    pub fn is_quorum_lost(&self) -> bool {
-        self.quorum.last().is_some_and(|quorum| quorum.margin().is_none())
-    }
-
     /// Whether servers respond but all of them deny access.
     pub fn denies_access(&self) -> bool {
         let refuses =
@@ -388,6 +374,9 @@ impl AlarmKind {
 pub struct UnmatchedEndpoint {
     pub endpoint: String,
     pub state: UnmatchedState,
+    /// How it fails, unless it responds.
+    #[serde(default)]
+    pub failure: Option<Failure>,
 }
 
 /// Why an endpoint matches no member.

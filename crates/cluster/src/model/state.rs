@@ -320,6 +320,15 @@ pub struct PeerReport {
     pub says: PeerContact,
 }
 
+/// A peer that a member's metrics show no connection to.
+#[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InactivePeer {
+    pub peer: MemberId,
+    /// A lower bound. It leaves out the time before the peer began to respond here.
+    #[serde(rename = "seconds", with = "span")]
+    pub since: Duration,
+}
+
 /// Whether a peer is in contact with a member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "hearing", rename_all = "snake_case")]

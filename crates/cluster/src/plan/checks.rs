@@ -4,7 +4,7 @@ use super::{Check, Verdict};
 use crate::findings::Agreement;
 use crate::model::{
     AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Quorum, Role,
-    can_form_quorum,
+    has_full_mesh,
 };
 
 /// The maximum lag of a voter, in entries, while another voter is taken out of service.
@@ -119,7 +119,9 @@ pub(super) fn majority_without(
         };
         found += &format!("; not counted: {} ({reason})", voter.label());
     }
-    let survives = can_form_quorum(&counted, after.needed());
+    let (model, counted) = (cluster.reachability(), counted.iter().map(|voter| voter.id));
+    let are_connected = |one, other| !model.may_be_apart(one, other);
+    let survives = has_full_mesh(&counted.collect::<Vec<_>>(), after.needed(), &are_connected);
     if !survives && after.margin().is_some() {
         found += "; they cannot all reach each other";
     }
@@ -294,6 +296,7 @@ pub(super) fn leads(cluster: &ClusterSnapshot, id: MemberId) -> Check {
 
 /// The member can become leader: it votes, keeps up with the log, and reaches the other voters.
 pub(super) fn can_lead(cluster: &ClusterSnapshot, target: Option<&MemberSnapshot>) -> Check {
+    let model = cluster.reachability();
     let (found, holds) = match target {
         Some(target) if target.is_learner => ("the target is a learner and cannot lead", false),
         Some(target) if !target.state.is_reached() => ("the target is not responding", false),
@@ -307,8 +310,9 @@ pub(super) fn can_lead(cluster: &ClusterSnapshot, target: Option<&MemberSnapshot
             ("the target is not keeping up with the log", false)
         }
         Some(target)
-            if voters(cluster)
-                .any(|it| it.state.is_reached() && it.cut_off_from(target).is_some()) =>
+            if voters(cluster).any(|voter| {
+                voter.state.is_reached() && model.may_be_apart(voter.id, target.id)
+            }) =>
         {
             ("the target cannot reach every voter", false)
         }

@@ -63,7 +63,10 @@ pub(super) fn fitness_of_added(cluster: &ClusterSnapshot, learner: &MemberSnapsh
 fn replication(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Option<Check> {
     let problem = if learner.leader.known() == Some(&None) {
         "has no leader"
-    } else if cluster.leader_member().is_some_and(|leader| leader.cut_off_from(learner).is_some()) {
+    } else if cluster
+        .leader_member()
+        .is_some_and(|leader| cluster.reachability().may_be_apart(leader.id, learner.id))
+    {
         "has no connection to the leader"
     } else if learner.has_missed_a_round() {
         "is not applying new entries"

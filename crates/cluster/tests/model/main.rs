@@ -200,7 +200,11 @@ async fn no_quorum_still_shows_the_members() {
     })
     .await;
     assert_eq!(named(&snapshot, "n3").role, Value::Known(Role::Leaderless));
-    assert!(rules(&snapshot).starts_with(&["quorum"]), "{:?}", rules(&snapshot));
+    assert!(
+        rules(&snapshot).starts_with(&["member-up", "member-up", "quorum"]),
+        "{:?}",
+        rules(&snapshot)
+    );
 }
 
 /// On older servers, missing fields are unknown with a reason, and the quota comes from the metrics.

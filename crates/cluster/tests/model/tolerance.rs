@@ -107,7 +107,7 @@ async fn a_member_that_just_restarted_is_not_relied_on() {
         })
         .await;
         assert!(is_removal_blocked(&snapshot, healthy));
-        wait_for(&collector, "lasting contact", |it| it.fault_tolerance() == Some(1)).await;
+        wait_for(&collector, "lasting contact", |it| it.reachability().votes().up == 3).await;
     }
 }
 

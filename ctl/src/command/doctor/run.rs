@@ -7,11 +7,12 @@ use crate::failure::{Failure, Outcome};
 use crate::print::Format;
 use crate::terminal;
 use quorate_cluster::audit::{
-    AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method,
+    AuditOptions, BackupSource, Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, LocalMember, Method,
+    Ports,
 };
 use quorate_cluster::findings::{Finding, Report, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, CollectorOptions, ONCE_INTERVAL};
-use quorate_installation::{HELD_BY_RECOVERY, host_root, is_held_by_recovery};
+use quorate_installation::{HELD_BY_RECOVERY, detect, host_root, is_held_by_recovery};
 use serde::Serialize;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -145,9 +146,27 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         }),
     });
     let mut cluster = ClusterSnapshot::clone(&*collector.examine().await);
+    if !cluster.audit.ports.question.is_empty() {
+        let CollectorOptions { config, metrics_urls, .. } = collector.options();
+        cluster.audit.ports =
+            Box::pin(Ports::probe(&cluster, config, metrics_urls, local_members().await)).await;
+    }
     let result = compare_data(args, session, &collector, &cluster, thresholds).await;
     cluster.audit.data = Some(Dated { at: cluster.at, result });
     cluster
+}
+
+/// The members that run on this host. Their settings show where they listen.
+async fn local_members() -> Vec<LocalMember> {
+    let found = tokio::task::spawn_blocking(detect).await.unwrap_or_default().installations;
+    let running = found.into_iter().filter(|member| member.pid.is_some());
+    let local = running.map(|member| LocalMember {
+        name: member.name,
+        client_urls: [member.endpoints, member.advertised_client_urls].concat(),
+        peer_urls: member.peer_urls,
+        metrics_urls: member.metrics_urls,
+    });
+    local.collect()
 }
 
 async fn compare_data(

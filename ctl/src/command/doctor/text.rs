@@ -68,16 +68,10 @@ pub(super) fn render_upgrade(
 
 /// The members, the release and the size of the database.
 fn headline(cluster: &ClusterSnapshot) -> String {
-    let Some(quorum) = cluster.quorum.last() else {
+    let Some(votes) = cluster.reachability().headline() else {
         return "the cluster could not be checked".into();
     };
-    let margin = match cluster.fault_tolerance() {
-        // Without a leader, there is no quorum to lose.
-        Some(margin) if cluster.leader.known() != Some(&None) => format!("can lose {margin}"),
-        _ => format!("{} needed", quorum.needed()),
-    };
-    let mut parts =
-        vec![format!("{} of {} {}, {margin}", quorum.up, quorum.voters, cluster.votes_word())];
+    let mut parts = vec![votes];
     let members = || cluster.members.iter();
     let versions: BTreeSet<&str> =
         members().filter_map(|member| Some(member.version.last()?.as_str())).collect();

@@ -5,8 +5,9 @@ use std::time::Duration;
 use rustix::process::Signal;
 use testbed::{Version, reference};
 
-use crate::lab::{Lab, Member, Server, eventually, put_request};
+use crate::lab::{Lab, Member, Server, eventually, free_url, put_request};
 use crate::network::Condition;
+use crate::operator::{Tool, text};
 
 pub fn crash(lab: &mut Lab) {
     lab.cluster(3, &["--quota-backend-bytes=8589934592"]);
@@ -39,6 +40,56 @@ pub fn kill_and_restart(lab: &mut Lab) {
 pub fn lose_quorum(lab: &mut Lab) {
     crash(lab);
     lab.member("m2").kill();
+}
+
+/// All members crash, and only `m1` starts again.
+pub fn power_cut(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    lab.assert_writable();
+    lab.members.iter_mut().for_each(Member::kill);
+    lab.member("m1").start();
+}
+
+pub fn power_cut_with_metrics(lab: &mut Lab) {
+    power_cut(lab);
+    let url = free_url("http");
+    lab.tool_flags.push(format!("--metrics-urls={url}"));
+    let member = lab.member("m1");
+    member.kill();
+    member.set("listen-metrics-urls", url);
+    member.start();
+}
+
+pub fn restart_without_metrics(lab: &mut Lab) {
+    lab.tool_flags.clear();
+    lab.start_all();
+}
+
+/// Restarts the member with another peer port, without `member update`.
+pub fn move_peer_port(lab: &mut Lab, name: &str) {
+    let (member, url) = (lab.member(name), free_url("http"));
+    member.kill();
+    member.set("listen-peer-urls", &url);
+    member.set("initial-advertise-peer-urls", url);
+    member.start();
+}
+
+pub fn stale_peer_url(lab: &mut Lab) {
+    lab.cluster(3, &[]);
+    move_peer_port(lab, "m3");
+}
+
+/// Runs the command that `doctor` builds from the settings of the member on this host.
+pub fn update_peer_url(lab: &mut Lab) {
+    let command = eventually(|| {
+        let diagnosis = lab.diagnose(Tool::Doctor);
+        let mut commands =
+            diagnosis.findings().iter().map(|found| &found["remedies"][0]["commands"][0]);
+        let update =
+            commands.find(|line| line.as_str().is_some_and(|line| line.contains("member update")));
+        update.map(|line| text(line).to_owned()).ok_or(diagnosis.summary())
+    });
+    lab.follow(&[&command]);
 }
 
 pub fn partition(lab: &mut Lab) {

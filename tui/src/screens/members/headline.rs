@@ -143,10 +143,10 @@ fn status(world: &World) -> Tile {
 /// A symbol for each voter that says whether its vote counts, and how many more can fail.
 fn quorum(world: &World) -> Tile {
     let (cluster, look) = (&*world.cluster, &world.look);
-    let style = match cluster.quorum.last().map(|quorum| (cluster.fault_tolerance(), quorum.voters))
-    {
-        Some((None, _)) => look.theme.critical,
-        Some((Some(0), 2..)) => look.theme.warning,
+    let model = cluster.reachability();
+    let style = match (model.can_lose.map(|tolerance| tolerance.at_most), model.votes().voters) {
+        (None, 1..) => look.theme.critical,
+        (Some(0), 2..) => look.theme.warning,
         _ => look.theme.text,
     };
     let voters = cluster.members.iter().filter(|member| !member.is_learner);
@@ -158,11 +158,9 @@ fn quorum(world: &World) -> Tile {
     };
     let mut value: Line<'static> =
         voters.map(sign).map(|(sign, style)| Span::styled(format!("{sign} "), style)).collect();
-    let width = value.width() + 27;
-    value.push_span(Span::styled(
-        votes(cluster).unwrap_or_else(|| look.symbols.unknown.into()),
-        style,
-    ));
+    let text = votes(cluster).unwrap_or_else(|| look.symbols.unknown.into());
+    let width = value.width() + (text.len() + 3).max(27);
+    value.push_span(Span::styled(text, style));
     Tile { label: "QUORUM", width, rank: 5, value }
 }
 

@@ -10,6 +10,7 @@ use crate::failure::{Failure, Outcome};
 use crate::print::Format;
 use crate::terminal;
 use quorate_client::Client;
+use quorate_cluster::audit::GapKind;
 use quorate_cluster::findings::{
     Finding, NotChecked, Passed, Report, Severity, patch_for_next_minor,
 };
@@ -172,7 +173,7 @@ impl<'a> Check<'a> {
 
     fn skip(&mut self, rule: &'static str, reason: &str, remedy: &str) {
         let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
-        self.report.not_checked.push(NotChecked { rule, reason, remedy });
+        self.report.not_checked.push(NotChecked { rule, reason, remedy, kind: GapKind::Open });
     }
 
     fn is_skipped(&self, rule: &str) -> bool {

@@ -1,0 +1,111 @@
+//! Findings about the connections between running members: peer URLs that lead nowhere, and broken links.
+
+use super::coverage::names;
+use super::{Finding, Remedy, Severity};
+use crate::audit::Port;
+use crate::model::{ClusterSnapshot, MemberSnapshot, Reach, Reachability};
+use crate::plan::Operation;
+use crate::text::printable;
+
+/// Reports a member that runs, but not at its peer URL. Replacing it would register the same URL again.
+pub(super) fn stale_peer_url(
+    cluster: &ClusterSnapshot,
+    model: &Reachability,
+    member: &MemberSnapshot,
+) -> Option<Finding> {
+    if !cluster.has_stale_peer_url(member) {
+        return None;
+    }
+    let (name, urls) = (member.label(), peer_urls(member));
+    let from_here = match cluster.audit.ports.of(member)? {
+        Port::Refused => "the URL refuses connections from here",
+        Port::Unreachable => "the URL is unreachable from here too",
+        Port::Open => "the URL works only on its own host",
+    };
+    let title = format!("{name} is running, but no member can connect to its peer URL {urls}");
+    let finding = Finding::new("member-up", Severity::Warning, title)
+        .about([member.id])
+        .evidence(format!("its peers' metrics show no connection to it; {from_here}"));
+    if model.quorum != Reach::Working {
+        return Some(finding.advice(
+            "If it has moved, start it at that URL again: `quoratectl member update` needs a quorum. Otherwise check its \
+             --listen-peer-urls and its firewall.",
+        ));
+    }
+    let advice = format!(
+        "If it has moved, register its new URL with {}. Otherwise check its --listen-peer-urls and its firewall. Do not \
+         stop another member meanwhile.",
+        update_command(member)
+    );
+    Some(with_update(finding.advice(advice), cluster, member))
+}
+
+/// Reports a peer URL that no other host can use, before it does harm.
+pub(super) fn loopback_peer_url(
+    cluster: &ClusterSnapshot,
+    member: &MemberSnapshot,
+) -> Option<Finding> {
+    cluster.has_stray_loopback_url(member).then(|| {
+        let title = format!("the peer URL of {} is a loopback address", member.label());
+        let finding = Finding::new("member-up", Severity::Info, title)
+            .about([member.id])
+            .evidence(format!("a member on another host cannot connect to {}", peer_urls(member)))
+            .advice(format!(
+                "Before you add one, make it listen at an address of its host, and register that with {}.",
+                update_command(member)
+            ));
+        with_update(finding, cluster, member)
+    })
+}
+
+fn peer_urls(member: &MemberSnapshot) -> String {
+    printable(member.peer_urls.join(",").as_bytes())
+}
+
+fn update_command(member: &MemberSnapshot) -> String {
+    format!("`quoratectl member update {} --peer-urls=URL`", member.id)
+}
+
+/// Adds the complete command, if the member's settings on this host have the new URL.
+fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
+    let configured = cluster.audit.ports.configured_peer_urls(member).unwrap_or_default();
+    if configured.iter().all(|url| member.peer_urls.contains(url)) {
+        return finding;
+    }
+    let update = Operation::UpdatePeerUrls { member: member.id, peer_urls: configured.to_vec() };
+    finding.remedy(Remedy::by_plan(cluster, "register the peer URL from its settings", update))
+}
+
+/// Reports the peers that cannot connect to a responding member. A link that is broken in both directions is reported
+/// for its second member only.
+pub(super) fn broken_links(
+    cluster: &ClusterSnapshot,
+    model: &Reachability,
+    member: &MemberSnapshot,
+) -> Option<Finding> {
+    // A member that is left behind has its own finding.
+    let counts =
+        |member: &&MemberSnapshot| member.term.known().is_some() && !cluster.is_left_behind(member);
+    let at = cluster.members.iter().filter(counts).position(|other| other.id == member.id)?;
+    let is_mutual = |peer: &MemberSnapshot| model.is_cut(member.id, peer.id);
+    let peers = cluster.members.iter().filter(counts).enumerate().filter(|(index, peer)| {
+        let is_reported_elsewhere = *index > at || cluster.has_stale_peer_url(peer);
+        model.is_cut(peer.id, member.id) && !(is_mutual(peer) && is_reported_elsewhere)
+    });
+    let peers: Vec<_> = peers.map(|(_, peer)| peer).collect();
+    peers.first()?;
+    let (name, others) = (member.label(), names(peers.iter().copied()));
+    let title = match peers.iter().all(|peer| is_mutual(peer)) {
+        true => format!("{name} has no connection to {others}"),
+        false => format!("{others} cannot connect to {name}"),
+    };
+    let finding = Finding::new("member-up", Severity::Warning, title)
+        .about([member].iter().chain(&peers).map(|end| end.id))
+        .subject(member.id.to_string())
+        .evidence("they respond here, but their metrics show the peer connection as inactive")
+        .advice(
+            "Check their peer URLs and certificates, and the network and firewalls between them. Do not stop or remove \
+             another member meanwhile.",
+        );
+    Some(finding)
+}

@@ -1,0 +1,95 @@
+//! Counts how many of an etcd member's peer connections still deliver data.
+//!
+//! etcd reports a peer as active for minutes after it has hung, or after the network has begun to drop its packets.
+//! Two followers exchange only link heartbeats, and etcd counts those of all peers together, as received from the
+//! member 0. Their rate shows how many peers are sending, but not which.
+
+use std::collections::VecDeque;
+use std::time::Duration;
+
+use super::observation::StatusReply;
+use super::{MemberId, Scrape};
+
+/// Each peer sends one heartbeat on each of its two streams, at a third of the default `--raft-read-timeout`.
+const PERIOD: Duration = Duration::from_millis(1_667);
+const STREAMS: f64 = 2.0;
+
+/// The allowance for late heartbeats and late scrapes.
+const JITTER: Duration = Duration::from_millis(150);
+
+/// Long enough to tell seven senders from eight.
+const WINDOW: Duration = Duration::from_secs(12);
+
+/// After this long, heartbeats that are still missing are not just late.
+pub(super) const CONCLUSIVE_AFTER: Duration = Duration::from_secs(6);
+
+#[derive(Debug, Default)]
+pub(super) struct Heartbeats {
+    /// The bytes received by each recent scrape.
+    samples: VecDeque<(Duration, f64)>,
+    n_active: usize,
+}
+
+impl Heartbeats {
+    pub(super) fn note_scrape(&mut self, at: Duration, scrape: &Scrape) {
+        let counter = scrape.peers.iter().find(|peer| peer.id == MemberId(0));
+        let bytes = counter.and_then(|peer| peer.received).unwrap_or_default();
+        // Quorate pings its peers, so its reports need no proof.
+        let active = scrape.peers.iter().filter(|peer| peer.is_active == Some(true));
+        let n_active = if scrape.is_quorate { 0 } else { active.count() };
+        if n_active != self.n_active || self.samples.back().is_some_and(|(_, last)| bytes < *last) {
+            self.samples.clear();
+        }
+        self.n_active = n_active;
+        self.samples.push_back((at, bytes));
+        while self.samples.get(1).is_some_and(|(second, _)| at.saturating_sub(*second) >= WINDOW) {
+            self.samples.pop_front();
+        }
+    }
+
+    /// How many of the active peers may be silent. `status` is the member's own.
+    pub(super) fn n_unproven(&self, status: Option<&StatusReply>) -> usize {
+        let Some((now, bytes)) = self.samples.back() else { return 0 };
+        let n_senders = |(then, before): &(Duration, f64)| {
+            let window = now.checked_sub(*then).filter(|window| *window >= PERIOD)?;
+            let periods = (window + JITTER).div_duration_f64(PERIOD).ceil();
+            let most_of_one_peer = periods * STREAMS * heartbeat_bytes(status);
+            Some(((bytes - before) / most_of_one_peer).ceil() as usize)
+        };
+        // Each window gives a lower bound. It is tightest just below a multiple of the period.
+        self.n_active.saturating_sub(self.samples.iter().filter_map(n_senders).max().unwrap_or(0))
+    }
+}
+
+/// The encoded size of an empty Raft message.
+fn heartbeat_bytes(status: Option<&StatusReply>) -> f64 {
+    match status.and_then(|status| status.version.split('.').nth(1)) {
+        Some("3" | "4" | "5") => 30.0,
+        Some("6") => 20.0,
+        _ => 2.0,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::model::assemble_tests::status;
+
+    /// Two peers are reported as active, and this many bytes of heartbeats arrive in 4.2 s.
+    fn n_unproven(bytes: u32) -> usize {
+        let mut heartbeats = Heartbeats::default();
+        for (millis, bytes) in [(0, 0), (4_200, bytes)] {
+            let page = format!(
+                "etcd_network_active_peers{{Remote=\"a\"}} 1\netcd_network_active_peers{{Remote=\"b\"}} 1\n\
+                 etcd_network_peer_received_bytes_total{{From=\"0\"}} {bytes}"
+            );
+            heartbeats.note_scrape(Duration::from_millis(millis), &Scrape::parse(&page));
+        }
+        heartbeats.n_unproven(Some(&StatusReply { version: "3.5.1".into(), ..status(1) }))
+    }
+
+    #[test]
+    fn one_peer_cannot_pass_for_two() {
+        assert_eq!([0, 120, 180, 240, 360].map(n_unproven), [2, 1, 1, 0, 0]);
+    }
+}

@@ -1,0 +1,114 @@
+//! Outages in which a whole report must be right, and not only one finding.
+
+use serde_json::Value;
+
+use crate::incident::{both_tools, on_servers};
+use crate::lab::{Lab, Server, eventually};
+use crate::operator::{Diagnosis, Tool, text};
+use crate::staging::members;
+
+fn wait_for(lab: &Lab, tool: Tool, is_wanted: impl Fn(&Diagnosis) -> bool) -> Diagnosis {
+    eventually(|| {
+        let diagnosis = lab.diagnose(tool);
+        let summary =
+            format!("{tool:?}: {}\n{}", diagnosis.json["reachability"], diagnosis.summary());
+        if is_wanted(&diagnosis) { Ok(diagnosis) } else { Err(summary) }
+    })
+}
+
+fn rules(diagnosis: &Diagnosis) -> Vec<&str> {
+    diagnosis.findings().iter().map(|finding| text(&finding["rule"])).collect()
+}
+
+/// The member serves no clients, and there are no metrics. Only its settings on this host lead to its peer port.
+#[test]
+fn one_member_back_after_a_power_cut() {
+    on_servers("one_member_back_after_a_power_cut", 0, &Server::ALL, |mut lab| {
+        members::power_cut(&mut lab);
+        let diagnosis = wait_for(&lab, Tool::Doctor, |found| found.json["state"] == "no_quorum");
+        assert_eq!(diagnosis.json["exit_code"], 2);
+        assert!(
+            diagnosis.summary().contains("quorate-backup-agent recover"),
+            "{}",
+            diagnosis.summary()
+        );
+    });
+}
+
+#[test]
+fn two_moved_members_leave_no_fault_tolerance() {
+    on_servers("two_moved_members", 0, &[Server::Etcd35, Server::Etcd37], |mut lab| {
+        lab.cluster(3, &[]);
+        ["m2", "m3"].into_iter().for_each(|name| members::move_peer_port(&mut lab, name));
+        both_tools(|tool| {
+            wait_for(&lab, tool, |found| {
+                found.json["reachability"]["can_lose"]["at_most"] == 0
+                    && rules(found).starts_with(&["member-up", "member-up", "quorum"])
+            })
+        });
+    });
+}
+
+/// It cannot get the snapshot, so it serves no clients. Replacing it would register the same URL again.
+#[test]
+fn a_moved_member_that_needs_a_snapshot_is_not_replaced() {
+    on_servers("moved_and_behind", 0, &[Server::Etcd37], |mut lab| {
+        lab.cluster(3, &["--snapshot-count=10", "--snapshot-catchup-entries=10"]);
+        lab.elect(0);
+        lab.member("m3").kill();
+        (0..100).for_each(|_| lab.assert_writable());
+        members::move_peer_port(&mut lab, "m3");
+        let is_stale = |finding: &Value| text(&finding["title"]).contains("its peer URL");
+        let diagnosis = wait_for(&lab, Tool::Doctor, |found| found.findings().iter().any(is_stale));
+        assert!(
+            !diagnosis.json["findings"].to_string().contains("replace"),
+            "{}",
+            diagnosis.summary()
+        );
+        members::update_peer_url(&mut lab);
+        lab.member("m3").process.wait_ready(crate::lab::PATIENCE).unwrap();
+    });
+}
+
+/// The members advertise addresses at which nothing listens here.
+#[test]
+fn a_tunnel_to_a_follower_shows_a_healthy_cluster() {
+    on_servers("a_tunnel_to_a_follower", 1, &[Server::Etcd37, Server::Quorate], |mut lab| {
+        lab.lay_out(3, "http", &[]);
+        for member in &mut lab.members {
+            member.set("advertise-client-urls", crate::lab::free_url("http"));
+        }
+        lab.start_all();
+        lab.elect(0);
+        lab.endpoints = vec![lab.members[1].client_url.clone()];
+        both_tools(|tool| {
+            wait_for(&lab, tool, |found| {
+                let can_lose = &found.json["reachability"]["can_lose"];
+                found.json["state"] == "healthy"
+                    && found.json["quorum"]["value"]["up"] == 3
+                    && (&can_lose["at_least"], &can_lose["at_most"]) == (&0.into(), &1.into())
+            })
+        });
+    });
+}
+
+/// A learner goes on naming the leader that it last knew.
+#[test]
+fn a_learner_does_not_hide_a_lost_quorum() {
+    on_servers("a_learner_does_not_hide_a_lost_quorum", 1, &Server::ALL, |mut lab| {
+        members::forget_learner(&mut lab);
+        let leader = lab.status(0).leader;
+        let follower = usize::from(lab.status(0).header.unwrap().member_id == leader);
+        lab.members[follower].kill();
+        both_tools(|tool| {
+            let found = wait_for(&lab, tool, |found| found.json["state"] == "no_quorum");
+            let rules = rules(&found);
+            assert!(rules.starts_with(&["member-up", "quorum"]), "{}", found.summary());
+            assert!(
+                !rules.contains(&"serving") && !rules.contains(&"leader-agreement"),
+                "{}",
+                found.summary()
+            );
+        });
+    });
+}
