@@ -122,20 +122,27 @@ fn add(id: MemberId, address: SocketAddr) -> ConfChange {
     }
 }
 
+async fn listen() -> TcpListener {
+    TcpListener::bind("127.0.0.1:0").await.unwrap()
+}
+
+fn members_at(listeners: &[TcpListener]) -> Vec<ConfChange> {
+    (1..).zip(listeners).map(|(id, listener)| add(id, listener.local_addr().unwrap())).collect()
+}
+
+async fn bootstrap(id: MemberId, listener: TcpListener, members: &[ConfChange]) -> Node {
+    let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(OsDisk), tempfile::tempdir().unwrap());
+    std::fs::create_dir(dir.path().join("snap")).unwrap();
+    super::cluster::bootstrap_with(&disk, dir.path().join("wal"), id, members);
+    run(id, listener, dir, TestDisk::default()).await
+}
+
 async fn three() -> Vec<Node> {
-    let disk: Arc<dyn Disk> = Arc::new(OsDisk);
-    let mut listeners = Vec::new();
-    for _ in 0..3 {
-        listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
-    }
-    let members: Vec<ConfChange> =
-        (1..).zip(&listeners).map(|(id, l)| add(id, l.local_addr().unwrap())).collect();
+    let listeners = [listen().await, listen().await, listen().await];
+    let members = members_at(&listeners);
     let mut nodes = Vec::new();
     for (id, listener) in (1..).zip(listeners) {
-        let dir = tempfile::tempdir().unwrap();
-        std::fs::create_dir(dir.path().join("snap")).unwrap();
-        super::cluster::bootstrap_with(&disk, dir.path().join("wal"), id, &members);
-        nodes.push(run(id, listener, dir, TestDisk::default()).await);
+        nodes.push(bootstrap(id, listener, &members).await);
     }
     nodes
 }
@@ -227,6 +234,29 @@ async fn leader_is_replaced_in_a_one_way_partition() {
         (states[0] == states[1] && states[1] == states[2]).then_some(())
     })
     .await;
+    for node in &nodes {
+        node.stop_serving.cancel();
+        node.raft.shutdown().await;
+    }
+}
+
+/// A member that starts away from its peer URL can win an election, although no peer has ever connected to it.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_leader_that_has_moved_is_replaced() {
+    let listeners = [listen().await, listen().await, listen().await];
+    let members = members_at(&listeners);
+    let [_never_accepts, second, third] = listeners;
+    let mut nodes = vec![bootstrap(1, listen().await, &members).await];
+    // Without the third member, only the first can collect two votes.
+    nodes.push(bootstrap(2, second, &members).await);
+    assert_eq!(leader(&nodes).await, 0);
+    nodes.push(bootstrap(3, third, &members).await);
+    eventually("another leader", || {
+        let seen = [1, 2].map(|i| nodes[i].raft.leader());
+        seen[0].filter(|leader| seen[1] == Some(*leader) && *leader != 1)
+    })
+    .await;
+    nodes[1].raft.propose(put("key", "v")).await.unwrap();
     for node in &nodes {
         node.stop_serving.cancel();
         node.raft.shutdown().await;
