@@ -105,7 +105,8 @@ fn cells() {
 fn check_names_causes_and_not_rules() {
     let line = |cluster| once::check(&Session::new(cluster, 80, 24).app.world).0;
     assert!(!line(samples::one_down()).contains("not checked"));
-    assert!(line(samples::unreachable()).ends_with("; not checked: no status from n3"));
+    let unreachable = line(samples::unreachable());
+    assert!(unreachable.ends_with("; not checked: no status from n3"), "{unreachable}");
     let mut long_name = samples::unreachable();
     long_name.members[2].name = "n".repeat(120);
     assert!(line(long_name).ends_with("; not checked: see doctor"));
