@@ -33,8 +33,8 @@ pub struct V2Data {
     pub had_keys: bool,
     /// Log entries that etcd 3.6 cannot replay. Quorum reads and health checks are among them.
     pub n_requests: u64,
-    /// The time until the last TTL ends. A deleted key counts too, until the next snapshot.
-    pub ttl_left: Option<Duration>,
+    /// The keys that have a TTL, with the time until it ends.
+    pub ttls: BTreeMap<String, Duration>,
 }
 
 #[derive(Default, Deserialize)]
@@ -68,7 +68,8 @@ impl V2Data {
             _ => {}
         }
         let left = expiry.map(|expiry| expiry.duration_since(Timestamp::now()));
-        self.ttl_left = self.ttl_left.max(left.and_then(|left| left.try_into().ok()));
+        let left = left.and_then(|left| Duration::try_from(left).ok());
+        self.ttls.extend(path.strip_prefix("/1").map(str::to_owned).zip(left));
     }
 
     fn replay(&mut self, request: &quorate_v2::Request) {
@@ -81,6 +82,12 @@ impl V2Data {
             }
             "DELETE" => {
                 self.keys.retain(|key| path.strip_prefix("/1/") != Some(key));
+                if let Some(key) = path.strip_prefix("/1") {
+                    self.ttls.remove(key);
+                    let children =
+                        self.ttls.extract_if(format!("{key}/")..format!("{key}0"), |_, _| true);
+                    children.for_each(drop);
+                }
                 self.accounts.retain(|account| path.strip_prefix("/2/") != Some(account));
             }
             _ => {}

@@ -58,7 +58,9 @@ fn deleted_and_hidden_v2_keys_do_not_block() {
 fn a_health_check_with_the_v2_api_on_reaches_every_log() {
     let mut site = Site::start(V3_5_37, 3, &["ETCD_ENABLE_V2=true"]);
     site.host_root = Some(site.dir.path().join("elsewhere"));
-    assert_contains(site.check("3.6").expect(2, &["v2"]).last("evidence"), "served by m1, m2, m3");
+    let remote = site.check("3.6").expect(2, &["v2"]);
+    assert_contains(remote.last("evidence"), "served by m1, m2, m3");
+    assert_contains(remote.last("advice"), "on a member's host before you turn the API off");
     site.host_root = None;
     let report = site.check("3.6").expect(2, &["v2"]);
     let (url, runtime) = (&site.members[0].client_url, tokio::runtime::Runtime::new().unwrap());
@@ -79,7 +81,8 @@ fn v2_keys_with_a_ttl_keep_filling_the_log() {
     let mut site = Site::start(V3_5_37, 1, &["--enable-v2=true"]);
     site.v2(&["set", "/lease", "1", "--ttl", "86400"]);
     let report = site.check("3.6").expect(2, &["v2"]);
-    assert_contains(report.last("advice"), "Delete the v2 keys that have a TTL, or wait 23");
+    assert_contains(report.last("advice"), "have a TTL while the v2 API is on, or wait 23");
+    assert_contains(report.last("evidence"), "with a TTL: /lease");
     // The operator skips that step.
     site.follow(report.last("advice"));
     assert_contains(site.check("3.6").expect(2, &["v2"]).last("advice"), "TTL");
@@ -90,7 +93,11 @@ fn v2_keys_with_a_ttl_keep_filling_the_log() {
     site.members[0].remove("--v2-deprecation");
     site.members[0].set("--enable-v2=true");
     site.members[0].restart();
+    site.v2(&["set", "/dir/lease", "1", "--ttl", "86400"]);
     site.v2(&["rm", "/lease"]);
+    site.v2(&["rm", "--recursive", "/dir"]);
+    let report = site.check("3.6").expect(2, &["v2"]);
+    assert!(!report.last("advice").contains("TTL"), "{}", report.last("advice"));
     site.follow(report.last("advice"));
     site.check("3.6").expect(0, &[]);
     site.roll(V3_6_18);

@@ -46,17 +46,23 @@ fn is_rejected(local: &Local<'_>) -> bool {
     (has_keys || !local.v2.accounts.is_empty()) && !skips_check(local)
 }
 
-/// For example `v2 keys /a, /b`. `None` if there is no data.
-fn contents(locals: &[Local<'_>]) -> Option<String> {
-    let keys = BTreeSet::from_iter(locals.iter().flat_map(|local| &local.v2.keys));
-    let shown = keys.iter().take(KEYS_SHOWN).map(|key| format!("/{}", printable(key.as_bytes())));
+/// For example `/a, /b, /c and 2 more`. `None` if there are no keys.
+fn listed(keys: &BTreeSet<String>) -> Option<String> {
+    let shown = keys.iter().take(KEYS_SHOWN).map(|key| printable(key.as_bytes()));
     let shown = Vec::from_iter(shown).join(", ");
     match keys.len() {
-        0 if locals.iter().all(|local| local.v2.accounts.is_empty()) => None,
-        0 => Some("v2 users or roles".to_owned()),
-        1..=KEYS_SHOWN => Some(format!("v2 keys in {shown}")),
-        n => Some(format!("v2 keys in {shown} and {} more", n - KEYS_SHOWN)),
+        0 => None,
+        1..=KEYS_SHOWN => Some(shown),
+        n => Some(format!("{shown} and {} more", n - KEYS_SHOWN)),
     }
+}
+
+/// For example `v2 keys in /a, /b`. `None` if there is no data.
+fn contents(locals: &[Local<'_>]) -> Option<String> {
+    let keys = locals.iter().flat_map(|local| &local.v2.keys).map(|key| format!("/{key}"));
+    let has_accounts = locals.iter().any(|local| !local.v2.accounts.is_empty());
+    let keys = listed(&keys.collect()).map(|keys| format!("v2 keys in {keys}"));
+    keys.or_else(|| has_accounts.then(|| "v2 users or roles".to_owned()))
 }
 
 /// One finding for the whole cluster: the data is replicated, and a v2 request to any member reaches every log.
@@ -65,7 +71,8 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
     let is_served = enabled.is_some() || !servers.is_empty();
     let has_data = locals.iter().any(is_rejected);
     let n_requests = locals.iter().map(|local| local.v2.n_requests).max().unwrap_or(0);
-    let ttl_left = locals.iter().filter_map(|local| local.v2.ttl_left).max();
+    let ttls = || locals.iter().flat_map(|local| &local.v2.ttls);
+    let ttl_left = ttls().map(|(_, left)| *left).max();
     if !is_served && !has_data && n_requests == 0 && ttl_left.is_none() {
         let finding = Finding::new(RULE, Severity::Info, "etcd 3.6 will discard the v2 data");
         let advice = "Copy anything that you still need before you upgrade.";
@@ -79,6 +86,8 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
             .then(|| format!("v2 is served by {}", names(servers.iter().copied()))),
         enabled.map(|(local, on)| format!("{} is set in {}", on.spelling(), local.place(on))),
         contents(locals),
+        listed(&ttls().map(|(key, _)| key.clone()).collect())
+            .map(|keys| format!("with a TTL: {keys}")),
         (n_requests > 0).then(|| format!("v2 requests in the log: {n_requests}")),
     ];
     let switch = enabled.map_or_else(|| "--enable-v2".to_owned(), |(_, on)| on.spelling());
@@ -95,7 +104,7 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
         // Until then, the leader logs a v2 request twice a second, even with the API turned off.
         ttl_left.map(|left| {
             let left = short_duration(left);
-            format!("Delete the v2 keys that have a TTL, or wait {left} until they expire.")
+            format!("Delete the v2 keys that have a TTL while the v2 API is on, or wait {left} until they expire.")
         }),
         (!edits.is_empty()).then(|| format!("Restart each member in turn {edits}.")),
         (is_served || n_requests > 0 || ttl_left.is_some()).then(|| {
@@ -109,10 +118,12 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
         true => "the v2 API is on, and etcd 3.6 has removed it",
         false => "etcd 3.6 fails on leftover v2 data",
     };
-    let finding = Finding::new(RULE, Severity::Critical, title)
-        .evidence(Vec::from_iter(evidence.into_iter().flatten()).join("; "))
-        .advice(Vec::from_iter(steps.into_iter().flatten()).join(" "));
-    Some(finding)
+    let advice = match locals {
+        [] => "Run this check on a member's host before you turn the API off. Some v2 keys may have to be deleted first.".to_owned(),
+        _ => Vec::from_iter(steps.into_iter().flatten()).join(" "),
+    };
+    let evidence = Vec::from_iter(evidence.into_iter().flatten()).join("; ");
+    Some(Finding::new(RULE, Severity::Critical, title).evidence(evidence).advice(advice))
 }
 
 pub(super) fn check_for_quorate(locals: &[Local<'_>]) -> Option<Finding> {
