@@ -1,6 +1,6 @@
 //! Executes one step of a plan and summarises the result.
 
-use quorate_client::{Client, ClientError, Code, prefix_end};
+use quorate_client::{Client, ClientError, Code, EtcdError, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
 use super::operation::{AccountChange, KeyScope, Permission};
@@ -67,6 +67,14 @@ pub enum StepError {
     /// The request failed.
     #[error("{0}")]
     Call(Box<ClientError>),
+    /// A member has failed to defragment its database, which needs a copy of `needed` bytes.
+    #[error(
+        "{}. Defragmenting writes a copy of the data, so {member} needs up to {} of free disk space. If its disk is full, \
+         free space outside the data directory or grow the volume, and try again",
+        cause.message(),
+        crate::text::bytes(*needed)
+    )]
+    Defragment { cause: Box<ClientError>, member: String, needed: u64 },
     /// The cluster responded, but the step's condition was not met.
     #[error("{0}")]
     Refused(String),
@@ -177,15 +185,15 @@ async fn defragment(
         // The member has tried and failed. etcd has no error code for a full disk, which is the usual cause.
         Err(error)
             if matches!(error.code(), Code::Unknown | Code::ResourceExhausted)
+                && error.etcd() != Some(EtcdError::PermissionDenied)
                 && !error.is_outcome_unknown() =>
         {
-            return Err(StepError::Refused(format!(
-                "{}. Defragmenting writes a copy of the data, so {} needs up to {} of free disk space. If its disk is \
-                 full, free space outside the data directory or grow the volume, and try again",
-                error.message(),
-                target.label(),
-                crate::text::bytes(before.db_size_in_use.unsigned_abs())
-            )));
+            let (cause, needed) = (Box::new(error), before.db_size_in_use.unsigned_abs());
+            return Err(StepError::Defragment {
+                cause,
+                member: target.label().to_string(),
+                needed,
+            });
         }
         Err(error) => return Err(error.into()),
     }

@@ -81,7 +81,7 @@ impl PlanError {
         match self {
             PlanError::Unhealthy { cause, .. } => Some(cause),
             PlanError::Failed { cause, .. } => match &**cause {
-                StepError::Call(error) => Some(error),
+                StepError::Call(error) | StepError::Defragment { cause: error, .. } => Some(error),
                 _ => None,
             },
             PlanError::Blocked { .. } | PlanError::Stopped { .. } => None,
