@@ -221,7 +221,7 @@ catalogue! {
 
     stale_peer_url: members::stale_peer_url,
         finds "member-up" "no member can connect to its peer URL" on ["m3"],
-        fix ByHand("quoratectl member update", members::update_peer_url);
+        fix ByHand("register its new URL", members::update_peer_url);
     waiting_for_a_quorum: members::power_cut_with_metrics,
         finds "reachable" "show no leader" on [],
         fix ByHand("quorate-backup-agent recover", members::restart_without_metrics);

@@ -4,7 +4,7 @@ use super::coverage::names;
 use super::{Finding, Remedy, Severity};
 use crate::audit::Port;
 use crate::model::{ClusterSnapshot, MemberSnapshot, Reach, Reachability};
-use crate::plan::Operation;
+use crate::plan::{Etcdctl, Operation};
 use crate::text::printable;
 
 /// Reports a member that runs, but not at its peer URL. Replacing it would register the same URL again.
@@ -32,11 +32,8 @@ pub(super) fn stale_peer_url(
              --listen-peer-urls and its firewall.",
         ));
     }
-    let advice = format!(
-        "If it has moved, register its new URL with {}. Otherwise check its --listen-peer-urls and its firewall. Do not \
-         stop another member meanwhile.",
-        update_command(member)
-    );
+    let advice = "If it has moved, register its new URL. Otherwise check its --listen-peer-urls and its firewall. Do not \
+                  stop another member meanwhile.";
     Some(with_update(finding.advice(advice), cluster, member))
 }
 
@@ -50,10 +47,7 @@ pub(super) fn loopback_peer_url(
         let finding = Finding::new("member-up", Severity::Info, title)
             .about([member.id])
             .evidence(format!("a member on another host cannot connect to {}", peer_urls(member)))
-            .advice(format!(
-                "Before you add one, make it listen at an address of its host, and register that with {}.",
-                update_command(member)
-            ));
+            .advice("Before you add one, make it listen at an address of its host, and register that URL.");
         with_update(finding, cluster, member)
     })
 }
@@ -62,15 +56,15 @@ fn peer_urls(member: &MemberSnapshot) -> String {
     printable(member.peer_urls.join(",").as_bytes())
 }
 
-fn update_command(member: &MemberSnapshot) -> String {
-    format!("`quoratectl member update {} --peer-urls=URL`", member.id)
-}
-
-/// Adds the complete command, if the member's settings on this host have the new URL.
+/// Adds `member update`. The new URL is known only from the member's settings, on its own host.
 fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let configured = cluster.audit.ports.configured_peer_urls(member).unwrap_or_default();
     if configured.iter().all(|url| member.peer_urls.contains(url)) {
-        return finding;
+        let words =
+            ["member", "update", &member.id.to_string(), "--peer-urls=NEW_URL", "--guarded"];
+        let command = Etcdctl::of(cluster).quoratectl(&words);
+        return finding
+            .remedy(Remedy::manual("fill in its new peer URL, and register it", &[&command]));
     }
     let update = Operation::UpdatePeerUrls { member: member.id, peer_urls: configured.to_vec() };
     finding.remedy(Remedy::by_plan(cluster, "register the peer URL from its settings", update))

@@ -107,7 +107,10 @@ fn only_unexplained_gaps_that_could_warn_are_open() {
     let dead = report(|cluster| *cluster = samples::one_down());
     assert!(dead.not_checked.len() > 12 && dead.open_gaps().is_empty(), "{:#?}", dead.open_gaps());
     let unreachable = report(|cluster| *cluster = samples::unreachable());
-    let [(rules, cause)] = &unreachable.open_gaps()[..] else { panic!("{unreachable:#?}") };
+    let [(tolerance, _), (rules, cause)] = &unreachable.open_gaps()[..] else {
+        panic!("{unreachable:#?}")
+    };
+    assert_eq!(tolerance, &["quorum"]);
     assert_eq!(cause.reason, "no status from n3");
     assert!(rules.contains(&"fsync") && !rules.contains(&"clock"), "{rules:?}");
 }

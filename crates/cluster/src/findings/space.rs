@@ -5,8 +5,9 @@ use super::learners::remove_first;
 use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknown, corruption};
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 use crate::plan::{
-    Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners, down_members,
-    is_down, is_quorate, reclaim_without_down_voters, reclaimable_space, returning_members, voters,
+    Etcdctl, Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners,
+    down_members, is_down, is_quorate, reclaim_without_down_voters, reclaimable_space,
+    returning_members, voters,
 };
 use crate::text::bytes;
 
@@ -283,12 +284,18 @@ fn nearly_full(
         .evidence(format!("{}; at 100 % all writes are rejected", sizes.join(", ")))
         .chart(Measure::DbSize)
         .location(Location::Keys { prefix: String::new() });
-    match live_data(snapshot) {
-        Some(live) => live.with_advice(snapshot, finding, ""),
-        None => finding
-            .advice("Compact old revisions and defragment, or raise --quota-backend-bytes on every member.")
-            .remedy(Remedy::by_plan(snapshot, "reclaim space", Operation::RecoverNospace)),
+    if let Some(live) = live_data(snapshot) {
+        return live.with_advice(snapshot, finding, "");
     }
+    // The sizes do not tell history from live keys, and discarding the history helps only with the former.
+    let usage = Etcdctl::of(snapshot).quoratectl(&["du"]);
+    finding
+        .advice(
+            "If history or free pages use the space, reclaim it. If live keys do, delete some first, or raise \
+             --quota-backend-bytes on every member.",
+        )
+        .remedy(Remedy::manual("see what uses the space", &[&usage]))
+        .remedy(Remedy::by_plan(snapshot, "reclaim space, which discards the history", Operation::RecoverNospace))
 }
 
 /// No database file is mostly free space.

@@ -182,7 +182,10 @@ fn failed_defragmentation_is_not_advised_again() {
             report.findings[0].clone()
         };
         let first = advice(Value::unknown("no defragmentation observed"));
-        assert_eq!(first.remedies[0].act, Some(Operation::RecoverNospace), "{first:#?}");
+        // Without an alarm, there is time to find out first whether discarding the history would help.
+        let reclaim = usize::from(kind.is_none());
+        assert!(kind.is_some() || first.remedies[0].commands[0].ends_with(" du"), "{first:#?}");
+        assert_eq!(first.remedies[reclaim].act, Some(Operation::RecoverNospace), "{first:#?}");
         let second = advice(Value::Known(2039 << 20));
         assert!(second.advice.contains("Live data fills the quota"), "{second:#?}");
         assert!(second.advice.contains("Delete keys") && second.advice.contains("raise the quota"));
@@ -190,7 +193,7 @@ fn failed_defragmentation_is_not_advised_again() {
         assert_eq!(acts, [None, None, Some(Operation::RecoverNospace)], "{second:#?}");
         // The usual advice returns after the quota is raised or keys are deleted.
         let third = advice(Value::Known(900 << 20));
-        assert_eq!(third.remedies[0].act, Some(Operation::RecoverNospace), "{third:#?}");
+        assert_eq!(third.remedies[reclaim].act, Some(Operation::RecoverNospace), "{third:#?}");
     }
 }
 
