@@ -85,7 +85,10 @@ impl View {
             return vec!["(empty)".into()];
         }
         if shown.len() < value.len() && self != Self::Json {
-            lines.push(format!("(truncated: {} more bytes)", value.len() - shown.len()));
+            lines.push(format!(
+                "(truncated: {} more bytes; e exports the whole value)",
+                value.len() - shown.len()
+            ));
         }
         lines
     }

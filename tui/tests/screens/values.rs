@@ -62,7 +62,7 @@ fn assert_shows(session: &Session, text: &str) {
 fn a_large_value_is_formatted_once_and_in_the_background() {
     let numbers: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
     let values = [
-        (vec![0xff; 3 << 19], "more bytes)"),
+        (vec![0xff; 3 << 19], "whole value)"),
         (("x".repeat(200_000) + "end").into_bytes(), "xend"),
         (format!("[{}]", numbers.join(",")).into_bytes(), "19999 ]"),
         (format!("list:\n- {}", numbers.join("\n- ")).into_bytes(), "- 19999"),
