@@ -11,9 +11,9 @@ use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 use quorate_client::{Client, Config, Credentials, EtcdError};
-use quorate_cluster::audit::{AuditOptions, HashSchedule, examine_for_monitoring};
+use quorate_cluster::audit::{AuditOptions, LocalMember, examine_for_monitoring};
 use quorate_cluster::model::CollectorOptions;
-use quorate_connection::{EtcdctlVariables, Target, discover};
+use quorate_connection::{Target, discover};
 use quorate_kubernetes::EncryptionConfig;
 use quorate_tui::actions::state_dir;
 use quorate_tui::app::{App, Mode, Settings, World};
@@ -89,14 +89,24 @@ impl Start {
         if self.has_endpoints() {
             return Ok(config);
         }
-        let choose = || Target::choose(&config, EtcdctlVariables::default());
-        let target = self.target.get_or_try_init(choose).await?;
+        let target = self.target.get_or_try_init(|| Target::choose_quietly(&config)).await?;
         Ok(target.apply(config))
     }
 
     /// How the cluster was chosen, if the flags did not name it.
     fn notes(&self) -> &[String] {
         self.target.get().map_or(&[], |target| &target.notes)
+    }
+
+    /// The detected member, if it was chosen and is running.
+    fn local_member(&self) -> Option<LocalMember> {
+        let member = self.target.get()?.member.clone().filter(|member| member.pid.is_some())?;
+        Some(LocalMember {
+            name: member.name,
+            client_urls: [member.endpoints, member.advertised_client_urls].concat(),
+            peer_urls: member.peer_urls,
+            metrics_urls: member.metrics_urls,
+        })
     }
 
     fn run(&self) -> anyhow::Result<ExitCode> {
@@ -301,7 +311,8 @@ impl Start {
             zone: TimeZone::system(),
             ..Settings::new(config.endpoints.clone())
         };
-        let audit = AuditOptions { backup: settings.backup_source.clone(), ..Default::default() };
+        let (backup, local) = (settings.backup_source.clone(), Vec::from_iter(self.local_member()));
+        let audit = AuditOptions { backup, local, ..Default::default() };
         let mut world = World::new(settings, appearance(&flags, file), Timestamp::now());
         world.keymap = Keymap::with(&file.keys)?;
         if flags.write && !world.settings.is_protected {
@@ -334,11 +345,10 @@ async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitC
         audit.backup.take_if(|source| matches!(source, BackupSource::Agent(_)));
     }
     let thresholds = &session.world.settings.thresholds;
-    let hashing =
-        if flags.check { HashSchedule::Hourly(state_dir()) } else { HashSchedule::EveryRun };
-    let snapshot =
-        Box::pin(examine_for_monitoring(session.options, &session.client, thresholds, &hashing))
-            .await;
+    let state = state_dir().filter(|_| flags.check);
+    let examination =
+        examine_for_monitoring(session.options, &session.client, thresholds, state.as_deref());
+    let snapshot = Box::pin(examination).await;
     let mut world = session.world;
     world.now = Timestamp::now();
     print(&once::state(world, snapshot), flags)

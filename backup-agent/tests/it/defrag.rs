@@ -99,7 +99,7 @@ async fn reclaims_space_quietly(version: &str) {
     let arguments = [&YEARLY[..], &[OFTEN, "--delta-every=200ms"]].concat();
     let active = Observed::start(&agent, &arguments);
     active.until(|status| status["role"] == "active").await;
-    // Every member reaches this agent's thresholds, so a run of its own would have another outcome.
+    // Every member reaches this agent's thresholds, so its run would have another outcome.
     let standby = fixture.run(&ALWAYS);
     until_run(&active, "not_needed", "40% and 2 MiB").await;
     let sizes = fixture.sizes().await;
@@ -255,7 +255,7 @@ async fn sigterm_ends_a_run_without_an_alarm() {
     panic!("no run was interrupted");
 }
 
-/// An agent becomes a standby only after its run has ended. A run that went on would fail, and notify.
+/// An agent becomes a standby only after its run has ended. A run that continued would fail, and notify.
 #[tokio::test(flavor = "multi_thread")]
 async fn losing_the_lease_ends_a_run_without_an_alarm() {
     let fixture = Fixture::start("3.7.4", 3).await;

@@ -167,6 +167,23 @@ impl Target {
         }
     }
 
+    /// Makes the same choice as [`Target::choose`], for a tool that monitoring starts every minute. It looks for this
+    /// host's member first, because etcd logs a warning for each attempt without TLS on a port that needs it.
+    ///
+    /// # Errors
+    /// As for [`Target::choose`].
+    pub async fn choose_quietly(config: &Config) -> Result<Target, TargetError> {
+        if config.tls.is_none()
+            && let Ok(local) = Target::local().await
+            && local.member.as_ref().is_some_and(|member| member.pid.is_some())
+            && local.endpoints.iter().all(|endpoint| endpoint.starts_with("https://"))
+            && includes(&local.endpoints, &config.endpoints.join(","))
+        {
+            return Ok(local);
+        }
+        Target::choose(config, EtcdctlVariables::default()).await
+    }
+
     /// The default endpoint with a warning, if an ordinary user listens there.
     async fn untrusted_default(default: &str, inherited: &EtcdctlVariables) -> Option<Target> {
         // Detection is slow, so skip it if the listener's owner is trusted regardless of the installed members.

@@ -8,7 +8,7 @@ use std::process::{ExitStatus, Stdio};
 
 use quorate_client::{Config, http_get};
 
-use crate::lab::{Lab, PATIENCE, Server, eventually, free_url};
+use crate::lab::{Lab, PATIENCE, Server, built, eventually, free_url};
 use crate::operator::Tool;
 
 const ROUNDS: &str = "QUORATE_CHECK_ROUNDS";
@@ -183,6 +183,25 @@ fn as_a_user_who_is_not_root() {
             assert!(output.status.success(), "{line}: {output:?}");
         }
     });
+}
+
+/// The default endpoint has no TLS, so trying it first would be a rejected connection on every run.
+#[test]
+fn without_flags_on_a_host_with_tls() {
+    if !rustix::process::geteuid().is_root() {
+        return testbed::skip("needs root, for a private port 2379");
+    }
+    let mut lab = Lab::new(Server::Etcd37);
+    lab.lay_out_with_tls();
+    lab.members.truncate(1);
+    let member = &mut lab.members[0];
+    member.set("initial-cluster", format!("m1={}", member.peer_url));
+    member.set("listen-client-urls", format!("https://127.0.0.1:2379,{}", member.client_url));
+    lab.start_all();
+    let output = lab.command(&built("quorate-tui")).arg("--check").output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains("1 of 1 alive"), "{output:?}");
+    let log = lab.members[0].process.log_text();
+    assert!(!log.contains("rejected connection on client endpoint"), "{log}");
 }
 
 #[test]

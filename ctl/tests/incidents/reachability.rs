@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use crate::incident::{both_tools, on_servers};
-use crate::lab::{Lab, Server, eventually};
+use crate::lab::{Lab, Server, built, eventually};
 use crate::operator::{Diagnosis, Tool, text};
 use crate::staging::members;
 
@@ -32,6 +32,20 @@ fn one_member_back_after_a_power_cut() {
             "{}",
             diagnosis.summary()
         );
+    });
+}
+
+#[test]
+fn check_without_flags_reports_the_outage_after_a_power_cut() {
+    if !rustix::process::geteuid().is_root() {
+        return testbed::skip("needs root, to be the only member on its host");
+    }
+    let mut lab = Lab::new(Server::Etcd35);
+    members::power_cut(&mut lab);
+    eventually(|| {
+        let output = lab.command(&built("quorate-tui")).arg("--check").output().unwrap();
+        let is_reported = String::from_utf8_lossy(&output.stdout).contains("quorum lost");
+        (is_reported && output.status.code() == Some(2)).then_some(()).ok_or(format!("{output:?}"))
     });
 }
 
@@ -92,7 +106,7 @@ fn a_tunnel_to_a_follower_shows_a_healthy_cluster() {
     });
 }
 
-/// A learner goes on naming the leader that it last knew.
+/// A learner keeps naming the leader that it last knew.
 #[test]
 fn a_learner_does_not_hide_a_lost_quorum() {
     on_servers("a_learner_does_not_hide_a_lost_quorum", 1, &Server::ALL, |mut lab| {

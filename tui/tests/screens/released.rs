@@ -106,10 +106,10 @@ fn check_names_causes_and_not_rules() {
     let line = |cluster| once::check(&Session::new(cluster, 80, 24).app.world).0;
     assert!(!line(samples::one_down()).contains("not checked"));
     let unreachable = line(samples::unreachable());
-    assert!(unreachable.ends_with("; not checked: no status from n3"), "{unreachable}");
+    assert!(unreachable.ends_with("; not checked: quorum / no status from n3"), "{unreachable}");
     let mut long_name = samples::unreachable();
     long_name.members[2].name = "n".repeat(120);
-    assert!(line(long_name).ends_with("; not checked: see doctor"));
+    assert!(line(long_name).ends_with("; not checked: quorum and more"));
 }
 
 #[test]

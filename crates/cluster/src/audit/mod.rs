@@ -23,7 +23,7 @@ pub(crate) use hashes::hash_data;
 pub use hashes::{HASH_TIMEOUT, compare_hashes};
 pub use leases::is_overdue;
 pub use method::Method;
-pub use monitoring::{HashSchedule, examine_for_monitoring};
+pub use monitoring::examine_for_monitoring;
 pub(crate) use ports::follow as follow_ports;
 pub use ports::{LocalMember, Port, PortedMember, Ports};
 pub use results::{

@@ -1,6 +1,6 @@
 //! Examines a cluster for a program that monitoring starts every minute.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -21,21 +21,14 @@ const REUSE_FOR: Duration = Duration::from_hours(1);
 
 const RUN_DOCTOR: &str = "Run `quoratectl doctor`.";
 
-/// How often the members are made to hash their data.
-#[derive(Debug, Clone)]
-pub enum HashSchedule {
-    EveryRun,
-    /// Once an hour, and on every run while the hashes differ. This directory keeps the last result. Without a writable
-    /// one, nothing is hashed.
-    Hourly(Option<PathBuf>),
-}
-
 /// Like [`Collector::examine`], followed by a comparison of hashes. Above 64 MiB, only Quorate's are compared.
+///
+/// If `state_dir` can keep the last result, the members hash their data only once an hour, unless the hashes differ.
 pub async fn examine_for_monitoring(
     mut options: CollectorOptions,
     client: &Client,
     thresholds: &Thresholds,
-    schedule: &HashSchedule,
+    state_dir: Option<&Path>,
 ) -> Arc<ClusterSnapshot> {
     options.audit.get_or_insert_default().hashing = Hashing::Never;
     let collector = Collector::start(options);
@@ -51,26 +44,21 @@ pub async fn examine_for_monitoring(
         });
         Dated { at: cluster.at, result }
     };
-    let data = match schedule {
+    let data = match state_dir {
         // A single voter is not hashed.
-        HashSchedule::Hourly(dir) if voters(&cluster).count() > 1 => {
-            hourly(dir.as_deref(), &cluster, comparison).await
-        }
-        HashSchedule::Hourly(_) | HashSchedule::EveryRun => comparison.await,
+        Some(dir) if voters(&cluster).count() > 1 => hourly(dir, &cluster, comparison).await,
+        _ => comparison.await,
     };
     Arc::make_mut(&mut cluster).audit.data = Some(data);
     cluster
 }
 
 async fn hourly(
-    dir: Option<&Path>,
+    dir: &Path,
     cluster: &ClusterSnapshot,
     comparison: impl Future<Output = Dated<Comparison>>,
 ) -> Dated<Comparison> {
-    let skipped =
-        |reason: &str| Dated { at: cluster.at, result: Gap::new(reason, RUN_DOCTOR).into() };
-    let unwritable = "hashes were not compared, because the state directory is not writable";
-    let Some((dir, id)) = dir.zip(cluster.cluster_id.last()) else { return skipped(unwritable) };
+    let Some(id) = cluster.cluster_id.last() else { return comparison.await };
     let file = dir.join(format!("hashes-{id}.json"));
     let saved = tokio::fs::read(&file).await.unwrap_or_default();
     let last = serde_json::from_slice::<Dated<Comparison>>(&saved).ok();
@@ -80,10 +68,9 @@ async fn hourly(
         _ => None,
     };
     // Saved first, so that a run that monitoring kills is not repeated every minute. A known mismatch stays.
-    let unfinished = skipped("the last comparison of hashes has not finished");
-    if save(dir, &file, mismatch.as_ref().unwrap_or(&unfinished)).await.is_err() {
-        return skipped(unwritable);
-    }
+    let unfinished = Gap::new("the last comparison of hashes has not finished", RUN_DOCTOR);
+    let unfinished = Dated { at: cluster.at, result: unfinished.into() };
+    drop(save(dir, &file, mismatch.as_ref().unwrap_or(&unfinished)).await);
     let mut found = comparison.await;
     if let Some(last) = mismatch.filter(|last| !supersedes(&found.result, &last.result, cluster)) {
         found = last;

@@ -142,12 +142,13 @@ fn question(cluster: &ClusterSnapshot) -> Vec<String> {
 pub(crate) async fn follow(
     config: Config,
     metrics_urls: Vec<String>,
+    local: Vec<LocalMember>,
     mut snapshots: watch::Receiver<Arc<ClusterSnapshot>>,
     results: watch::Sender<Audit>,
 ) {
     loop {
         let cluster = snapshots.borrow().clone();
-        let ports = Box::pin(Ports::probe(&cluster, &config, &metrics_urls, Vec::new())).await;
+        let ports = Box::pin(Ports::probe(&cluster, &config, &metrics_urls, local.clone())).await;
         results
             .send_if_modified(|audit| std::mem::replace(&mut audit.ports, ports.clone()) != ports);
         let changed = snapshots.wait_for(|cluster| !ports.is_current(cluster));

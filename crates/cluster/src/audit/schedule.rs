@@ -46,6 +46,8 @@ pub struct AuditOptions {
     pub hashing: Hashing,
     /// `None` looks for an agent on this host.
     pub backup: Option<BackupSource>,
+    /// The members that run on this host. Their settings lead to their other ports if the client port does not respond.
+    pub local: Vec<super::LocalMember>,
 }
 
 /// The running checks. Dropping it stops them.

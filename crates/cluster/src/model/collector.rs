@@ -239,11 +239,12 @@ impl Running {
     fn follow_ports(&self) -> JoinSet<()> {
         let mut task = JoinSet::new();
         let CollectorOptions { config, metrics_urls, audit, .. } = self.options.clone();
-        if audit.is_some() {
+        if let Some(audit) = audit {
             let snapshots = self.publish.subscribe();
             task.spawn(crate::audit::follow_ports(
                 config,
                 metrics_urls,
+                audit.local,
                 snapshots,
                 self.audit.clone(),
             ));

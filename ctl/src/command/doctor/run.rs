@@ -143,6 +143,8 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         audit: Some(AuditOptions {
             hashing: Hashing::Never,
             backup: BackupSource::of(args.backup_status.as_deref(), &[]),
+            // Detection is slow, so it runs below, and only if there is a question.
+            local: Vec::new(),
         }),
     });
     let mut cluster = ClusterSnapshot::clone(&*collector.examine().await);
