@@ -140,7 +140,7 @@ impl Findings {
             ]);
             wrap_line(&line, width, &world.look.symbols)
         };
-        for (rules, cause) in world.report.not_checked_by_cause() {
+        for (rules, cause) in world.report.open_gaps() {
             let cause =
                 format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
             lines.extend(text(world.look.symbols.unsure, theme.info, &cause));
