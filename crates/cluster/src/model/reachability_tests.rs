@@ -57,7 +57,8 @@ fn one_report_of_etcd_needs_confirmation() {
         cluster.reachability().link(samples::IDS[1], samples::IDS[2]).state
     };
     samples::cut_direction(&mut cluster, [1, 2], STALL_AFTER);
-    assert_eq!((state(&cluster), cluster.fault_tolerance()), (Reach::Unknown, Some(1)));
+    assert_eq!(state(&cluster), Reach::Unknown);
+    assert_eq!(cluster.reachability().headline().unwrap(), "3 of 3 alive, can lose at most 1");
     assert!(!cluster.is_peer_port_in_question(&cluster.members[2]), "n1 is connected to it");
     cluster.members[0].inactive_peers = Value::unknown("no metrics");
     assert!(cluster.is_peer_port_in_question(&cluster.members[2]));

@@ -6,9 +6,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::reachability::Transport;
-use super::{
-    Evidence, MemberId, MemberSnapshot, ONCE_INTERVAL, PeerContact, Reach, Reachability, Role,
-};
+use super::{MemberId, MemberSnapshot, ONCE_INTERVAL, PeerContact, Reach, Reachability, Role};
 
 /// Three default election timeouts. A shorter pause is a matter for the latency rules.
 pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
@@ -54,18 +52,8 @@ impl MemberSnapshot {
 pub(super) fn of(model: &Reachability) -> Tolerance {
     let needed = model.votes().needed();
     let works = |from, to| model.link(from, to).state == Reach::Working;
-    // etcd falls back on the other direction only once it has noticed that a connection is gone.
-    let is_inactive =
-        |from, to| model.is_cut(from, to) || model.link(from, to).evidence == Evidence::Unconfirmed;
-    let is_settled = |from, to| works(from, to) || is_inactive(from, to);
-    let are_connected = |one, other| match model.transport {
-        Transport::EitherDirection => {
-            (works(one, other) || works(other, one))
-                && is_settled(one, other)
-                && is_settled(other, one)
-        }
-        Transport::BothDirections | Transport::Unknown => works(one, other) && works(other, one),
-    };
+    // One direction is often enough for etcd, but a member can also keep writing to a stream whose reader is gone.
+    let are_connected = |one, other| works(one, other) && works(other, one);
     let working = voters(model, |state| state == Reach::Working);
     Tolerance {
         at_least: failures(&working, &|rest| has_full_mesh(rest, needed, &are_connected)),
