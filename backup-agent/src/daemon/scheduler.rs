@@ -217,6 +217,7 @@ impl Daemon {
         let (retry, mut reloads) = (self.retry, self.reloader.subscribe());
         let pause = retry_pause(self.status.status().n_failures).unsigned_abs();
         let quorum_retry_at = tokio::time::Instant::now() + pause;
+        let mut outage_ends = Box::pin(outage_ends(self.decisions.clone()));
         let woken = loop {
             // The last backup may have failed because of the old credentials, so retry at once.
             if self.adopt_reload(term).await && retry == Retry::AfterPause {
@@ -236,6 +237,7 @@ impl Daemon {
                     self.expect_backup_at(due_at);
                 }
                 () = quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
+                () = &mut outage_ends, if retry != Retry::OnSchedule => break WakeReason::Due,
                 () = requests.requested() => {
                     self.partial_upload = None;
                     break WakeReason::Due;
@@ -408,6 +410,21 @@ impl Daemon {
     }
 }
 
+/// Completes when the cluster regains its quorum, because the backoff that an outage has built up
+/// should not outlast it. A flapping cluster still gets the initial pause.
+async fn outage_ends(mut decisions: watch::Receiver<Decision>) {
+    let pause = tokio::time::sleep(RETRY_PAUSE.unsigned_abs());
+    let mut until = async |has_quorum: bool| {
+        let is_wanted = |now: &Decision| (now.reach == Reachability::Quorum) == has_quorum;
+        if decisions.wait_for(is_wanted).await.is_err() {
+            std::future::pending::<()>().await;
+        }
+    };
+    until(false).await;
+    pause.await;
+    until(true).await;
+}
+
 fn is_store_outage(error: &AgentError) -> bool {
     match error {
         AgentError::Store { retryable, .. } => *retryable,
@@ -443,6 +460,7 @@ pub(super) async fn with_grace<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::daemon::status_file::Role;
 
     #[test]
     fn retry_backoff_doubles_up_to_a_limit() {
@@ -450,8 +468,27 @@ mod tests {
         assert_eq!(pauses, [60, 120, 240, 900, 900]);
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn a_retry_follows_the_end_of_an_outage() {
+        for (outage, expected) in [(0, None), (5, Some(60)), (200, Some(200))] {
+            let decision = |reach| Decision { reach, ..Decision::new(Role::Active) };
+            let (sender, receiver) = watch::channel(decision(Reachability::Quorum));
+            let start = tokio::time::Instant::now();
+            let retry = tokio::time::timeout(Duration::from_secs(900), outage_ends(receiver));
+            let cluster = async {
+                if outage > 0 {
+                    sender.send_replace(decision(Reachability::Nothing));
+                    tokio::time::sleep(Duration::from_secs(outage)).await;
+                    sender.send_replace(decision(Reachability::Quorum));
+                }
+            };
+            let (retried, ()) = tokio::join!(retry, cluster);
+            assert_eq!(retried.ok().map(|()| start.elapsed().as_secs()), expected);
+        }
+    }
+
     #[test]
-    fn only_errors_that_pass_by_themselves_are_outages() {
+    fn only_transient_errors_are_outages() {
         let error = |it: Errno| AgentError::io("write", std::path::Path::new("a"))(it.into());
         let errors = [Errno::STALE, Errno::NOSPC, Errno::ACCESS].map(error);
         assert_eq!(errors.each_ref().map(is_store_outage), [true, false, false]);
