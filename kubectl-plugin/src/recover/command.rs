@@ -93,14 +93,13 @@ pub async fn run(arguments: &Arguments) -> Result<ExitCode> {
             }));
     }
     let kubectl = arguments.kubectl.in_namespace(&cluster.namespace);
-    let work = async {
-        match recover(&kubectl, &cluster.name, flags).await {
-            Ok(()) => Ok(ExitCode::SUCCESS),
-            Err(Failure::Agent(code)) => Ok(code),
-            Err(Failure::Plugin(error)) => Err(error),
-        }
-    };
-    Signals::catch()?.interruptible(Box::pin(work)).await
+    let work = async { Ok(recover(&kubectl, &cluster.name, flags).await) };
+    let outcome = Signals::catch()?.interruptible(Box::pin(work)).await;
+    match outcome.map_err(|interrupted| interrupted.hint(sidecar::RESUME))? {
+        Ok(()) => Ok(ExitCode::SUCCESS),
+        Err(Failure::Agent(code)) => Ok(code),
+        Err(Failure::Plugin(error)) => Err(error),
+    }
 }
 
 async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), Failure> {
@@ -116,6 +115,7 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
         let receive = ["receive", "--", &name, &size, &time];
         uploaded = Some(sidecar::ask(kubectl, &pod, &receive, Some(file)).await?);
     }
+    eprintln!("Preparing the plan in {pod}.");
     let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();
     let terminal = has_terminal.then_some("-it");
     let mut command = kubectl.command(&sidecar::exec(&pod, terminal.as_slice()));

@@ -11,6 +11,8 @@ use crate::kubectl::{Kubectl, cannot_run};
 /// How kubectl reports the agent's exit code.
 const EXITED: &str = "command terminated with exit code ";
 
+pub const RESUME: &str = "run this command again to resume";
+
 pub enum Failure {
     /// The agent has printed the cause.
     Agent(ExitCode),
@@ -58,7 +60,7 @@ pub async fn run(command: &mut Command, pod: &str) -> Result<String, Failure> {
         Some(code @ ..=130) => Err(Failure::Agent(code.into())),
         _ => {
             let error = Error::new(format!("the command in {pod} was interrupted"));
-            Err(error.hint("run this command again to resume").into())
+            Err(error.hint(RESUME).into())
         }
     }
 }

@@ -109,7 +109,7 @@ impl Findings {
         } else if !chosen.voters.is_empty() && !chosen.voters.contains(&chosen.pod) {
             lines.push(format!("{} was not a voter, so its data may be old", chosen.pod));
         } else if n_voting > 1 && is_majority(n_voting, chosen.voters.len()) {
-            lines.push("a majority still has its data, so the quorum may return by itself".into());
+            lines.push("a majority still has its data, so the quorum may still return".into());
         }
         lines
     }

@@ -63,7 +63,7 @@ async fn survivor(pod: &Pod) -> Result<Survivor> {
     let own = Survivor { name, host: Host::Local, path, wal_dir: None, facts, examined: None };
     match own.examine(Tail::Keep, None, &state_dir()).await {
         Err(error @ AgentError::Integrity { .. }) => Err(error),
-        // A lack of space must not pass over the best data. The recovery reports it.
+        // A lack of space must not exclude the best data. The recovery reports it.
         examined => Ok(Survivor { examined: examined.ok(), ..own }),
     }
 }

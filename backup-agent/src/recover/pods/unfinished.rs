@@ -1,5 +1,5 @@
 //! Decides whether a release needs a recovery, and whether a pod's journal still applies. Pods
-//! heal by themselves, so the release may have moved on since the journal was written.
+//! heal automatically, so the release may have moved on since the journal was written.
 
 use futures::future::join_all;
 use quorate_cluster::model::ClusterId;
@@ -71,7 +71,7 @@ pub async fn has_quorum(pod: &Pod) -> Result<bool> {
     Ok(probes.iter().any(|probe| probe.has_quorum))
 }
 
-const NOT_LOST: &str = "A pod that has lost its volume rejoins by itself. To return to \
+const NOT_LOST: &str = "A pod that has lost its volume rejoins automatically. To return to \
     older data, install a new release with restore.store or restore.waitForFile.";
 
 pub fn not_lost() -> AgentError {
