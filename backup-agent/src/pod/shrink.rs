@@ -44,7 +44,7 @@ async fn remove_surplus(release: &Release, replicas: u32) -> Result<()> {
     let next_step = || Waiting::new("a safe removal", STEP_TIMEOUT, print_line);
     let mut waiting = next_step();
     loop {
-        let outcome = match next_plan(&membership.observe().await, is_surplus) {
+        let outcome = match next_plan(&Box::pin(membership.compare()).await, is_surplus) {
             Ok(None) => return Ok(()),
             Ok(Some(plan)) => {
                 let run =

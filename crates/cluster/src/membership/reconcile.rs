@@ -8,6 +8,7 @@ use quorate_proto::etcdserverpb::Member;
 
 use super::promotion::promote;
 use super::requests::{add, is_transient, leader_or_voter, remove};
+use crate::audit::compare_voters;
 use crate::model::{
     ClusterSnapshot, Collector, MemberId, MemberSnapshot, MemberState, ONCE_INTERVAL, Refusal,
     UnmatchedState,
@@ -70,11 +71,21 @@ impl Membership {
     /// A fresh snapshot in which every member's state is decided. It has no members if no endpoint
     /// responds. Takes a few seconds if a member is down, and 16 at most.
     pub async fn observe(&self) -> ClusterSnapshot {
+        Self::decide(&self.collector()).await
+    }
+
+    /// Like [`Membership::observe`], and also compares the voters' data, as `doctor` does.
+    pub async fn compare(&self) -> ClusterSnapshot {
+        let collector = self.collector();
+        Self::decide(&collector).await;
+        compare_voters(&self.client, &collector).await
+    }
+
+    async fn decide(collector: &Collector) -> ClusterSnapshot {
         let is_decided = |member: &MemberSnapshot| match member.state.silence() {
             Some(silence) if member.state.is_removable() => silence >= SILENCE_MIN,
             _ => !member.state.is_undecided(),
         };
-        let collector = self.collector();
         collector.settle().await;
         let decided =
             collector.wait_until(VERDICT_TIMEOUT, |cluster| cluster.members.iter().all(is_decided));
