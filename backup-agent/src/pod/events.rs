@@ -77,6 +77,15 @@ impl Delay {
                      and auth.existingSecret, and delete this pod.",
                 )
             }
+            Reason::NoQuorum
+                if matches!(situation.quorum, Err(Unconfirmed::CertificateRejected)) =>
+            {
+                Self::problem("cannot verify the members' certificate").advise(format!(
+                    "The certificate in the TLS Secret must be current, signed by its ca.crt, and \
+                     valid for *.{}.",
+                    release.domain
+                ))
+            }
             Reason::NoQuorum => Self::problem("no quorum responds").advise(format!(
                 "It returns once a majority of the members run with their data, and `{doctor}` \
                  shows which do. If the StatefulSet was scaled down, scale it up again. If their \

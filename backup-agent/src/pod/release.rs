@@ -17,7 +17,7 @@ pub struct Release {
     pub namespace: String,
     scheme: String,
     /// The headless Service's DNS name.
-    domain: String,
+    pub(super) domain: String,
 }
 
 impl Release {

@@ -3,7 +3,7 @@
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
-use quorate_client::{Client, EtcdError};
+use quorate_client::{Client, ClientError, EtcdError, Obstacle};
 use quorate_cluster::membership::Membership;
 use quorate_cluster::model::ClusterId;
 use quorate_proto::etcdserverpb::Member;
@@ -29,7 +29,25 @@ pub struct Quorum {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unconfirmed {
     Silence,
+    CertificateRejected,
     LoginRejected,
+}
+
+impl From<&ClientError> for Unconfirmed {
+    fn from(error: &ClientError) -> Self {
+        use Obstacle::{CertificateExpired, CertificateName, CertificateUntrusted};
+        match (error, error.etcd()) {
+            (_, Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty)) => Self::LoginRejected,
+            (ClientError::Timeout { last: Some(last), .. }, _) => Self::from(&**last),
+            (ClientError::Connect { obstacle, .. }, _) => match obstacle {
+                CertificateExpired | CertificateName | CertificateUntrusted => {
+                    Self::CertificateRejected
+                }
+                _ => Self::Silence,
+            },
+            _ => Self::Silence,
+        }
+    }
 }
 
 impl Quorum {
@@ -112,10 +130,7 @@ impl<'a> Observer<'a> {
 }
 
 async fn list_members(client: &Client, expected: Option<ClusterId>) -> Result<Quorum, Unconfirmed> {
-    let list = client.cluster().member_list().await.map_err(|error| match error.etcd() {
-        Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty) => Unconfirmed::LoginRejected,
-        _ => Unconfirmed::Silence,
-    })?;
+    let list = client.cluster().member_list().await.map_err(|error| Unconfirmed::from(&error))?;
     let cluster_id = ClusterId(list.header.unwrap_or_default().cluster_id);
     match expected.is_none_or(|expected| expected == cluster_id) {
         true => Ok(Quorum { cluster_id, members: list.members }),

@@ -48,6 +48,7 @@ impl Sidecar<'_> {
         let (pod, situation) = (self.pod, self.observer.observe().await?);
         let was_outdated = std::mem::take(&mut self.was_outdated);
         let waiting = |reason| Err(Delay::explain(reason, &situation, pod));
+        let has_data = matches!(situation.volume, Volume::Data { .. });
         let cause = match (&decide(&situation), &situation.quorum) {
             (Decision::Wait(Reason::Recovery(at)), _) if *at != pod.name() => {
                 "another pod is recovering the cluster"
@@ -59,11 +60,11 @@ impl Sidecar<'_> {
                 return Box::pin(self.maintain(&situation, quorum)).await;
             }
             (Decision::Start, Err(_)) => return waiting(&Reason::NoQuorum),
-            (Decision::Join, Ok(quorum)) if quorum.awaits(pod) => {
+            (Decision::Join, Ok(quorum)) if quorum.awaits(pod) && !has_data => {
                 configure(pod, Some(quorum))?;
                 return Err(Delay::routine("waiting for the server to join"));
             }
-            _ if matches!(situation.volume, Volume::Data { .. }) => "the member was removed",
+            _ if has_data => "the member was removed",
             _ => "the member has no data",
         };
         self.was_outdated = true;

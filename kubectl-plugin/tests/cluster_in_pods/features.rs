@@ -76,8 +76,8 @@ fn own_secrets(node: &Node, name: &str, server: Server) -> Result<()> {
     let names = ["db", "*.db-headless"].map(|host| format!("{host}.{name}.svc.cluster.local"));
     let leaf =
         Leaf { file: "own", common_name: "own", names: &[&names[0], &names[1]], ..Leaf::default() };
-    let issue = |release: &Release<'_>| {
-        let pair = pki.issue(&leaf)?;
+    let issue = |release: &Release<'_>, leaf: &Leaf<'_>| {
+        let pair = pki.issue(leaf)?;
         release.namespace.apply(&release.namespace.kubectl(
             "create secret generic own --dry-run=client --output yaml \
              --from-file ca.crt=ca.pem,tls.crt=own.pem,tls.key=own.key \
@@ -85,8 +85,10 @@ fn own_secrets(node: &Node, name: &str, server: Server) -> Result<()> {
         )?)?;
         anyhow::Ok(fs::read_to_string(pair.cert)?)
     };
-    issue(&release)?;
+    issue(&release, &Leaf { names: &[&names[0]], ..leaf })?;
     release.upgrade(json!({"tls": {"existingSecret": "own"}}))?;
+    release.wait_for_event(1, &format!("valid for {}", names[1]))?;
+    issue(&release, &leaf)?;
     release.wait_until_whole()?;
     let mut anonymous = release.pod_config(0)?;
     let tls = anonymous.tls.as_mut().context("no TLS")?;
@@ -95,7 +97,7 @@ fn own_secrets(node: &Node, name: &str, server: Server) -> Result<()> {
 
     let mut trial = Trial::start(release)?;
     // As cert-manager does, without Helm.
-    trial.release.wait_until_served(&issue(&trial.release)?)?;
+    trial.release.wait_until_served(&issue(&trial.release, &leaf)?)?;
     trial.release.upgrade(json!({"auth": {"enabled": true, "existingSecret": "own"}}))?;
     trial.release.wait_until_whole()?;
     check_password_is_required(&trial.release)?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use serde_json::json;
 
-use crate::parallel::wait_for;
+use crate::parallel::{block_on, wait_for};
 use crate::release::image_values;
 use crate::{Release, Server, Trial};
 
@@ -19,6 +19,8 @@ pub enum Mishap {
     DeletePod(usize),
     DeleteAllPods,
     WipeOne(usize, Wipe),
+    /// What `doctor` advises for a member with wrong data.
+    RemoveMember(usize),
     /// The claims of removed pods stay, so their old data returns when the release grows again.
     Scale(usize),
     /// A rollout of another tag of the tools image.
@@ -60,7 +62,11 @@ impl Trial<'_> {
         match mishap {
             Mishap::DeletePod(pod) => self.release.delete_pods(&[pod]),
             Mishap::DeleteAllPods => self.release.delete_pods(&all),
-            Mishap::WipeOne(pod, wipe) => self.wipe_one(pod, wipe),
+            Mishap::WipeOne(pod, wipe) => self.replace(pod, |_| self.wipe(&[pod], wipe)),
+            Mishap::RemoveMember(pod) => self.replace(pod, |id| {
+                let remove = format!("quorate member remove {id:x} --guarded");
+                wait_for("a safe removal", || self.release.namespace.kubectl(&remove)).map(drop)
+            }),
             Mishap::Scale(size) => self.release.upgrade(json!({"replicaCount": size})),
             Mishap::Upgrade => {
                 let tag =
@@ -107,11 +113,12 @@ impl Trial<'_> {
         }
     }
 
-    fn wipe_one(&self, pod: usize, wipe: Wipe) -> Result<()> {
+    /// `lose` gets the ID of the pod's member, which must return under a new one.
+    fn replace(&self, pod: usize, lose: impl Fn(u64) -> Result<()>) -> Result<()> {
         let old_id = wait_for("the member's ID", || self.release.voter_id(pod))?;
         let start = Instant::now();
-        self.wipe(&[pod], wipe)?;
-        wait_for("the wiped member to vote", || {
+        lose(old_id)?;
+        wait_for("the new member to vote", || {
             ensure!(self.release.voter_id(pod)? != old_id, "it still has its old ID");
             Ok(())
         })?;
@@ -158,8 +165,12 @@ impl Trial<'_> {
         let safe_revision;
         match survivor {
             Survivor::Runs => {
+                // A login needs a quorum, so the first request comes before its loss.
+                let member = self.release.client(pod)?.maintenance();
+                let status = || wait_for("a status", || Ok(block_on(member.status())?));
+                status()?;
                 self.lose_quorum(&others, wipe)?;
-                safe_revision = self.release.revision(pod)?;
+                safe_revision = status()?.header.context("no header")?.revision;
                 self.recover("")?;
             }
             Survivor::ReturnsBeforeRecovery => {

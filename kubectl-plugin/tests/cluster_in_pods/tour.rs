@@ -13,7 +13,7 @@ type Leg = (&'static str, usize, &'static [Mishap]);
 
 const LEGS: [Leg; 5] = [
     ("pods", 3, &[DeletePod(0), DeletePod(1), DeletePod(2), DeleteAllPods, Upgrade, Reinstall]),
-    ("volumes", 3, &[WipeOne(0, Claim), RenewCertificates, WipeOne(1, Directory)]),
+    ("volumes", 3, &[WipeOne(0, Claim), RenewCertificates, WipeOne(1, Directory), RemoveMember(2)]),
     ("sizes", 1, &[Scale(3), Scale(5), Scale(3), Scale(5), Scale(1), Scale(3)]),
     ("survivor", 3, &[WipeAllBut(2, Runs, Claim), WipeAllBut(1, ReturnsBeforeRecovery, Directory)]),
     ("store", 3, &[WipeAll(Claim), WipeAllBut(0, ReturnsAfterRecovery, Claim)]),
