@@ -6,6 +6,8 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use quorate_cluster::plugin::Plugin;
+
 use crate::advice::{self, on_host_or_in_pod};
 
 pub type Result<T, E = AgentError> = std::result::Result<T, E>;
@@ -296,7 +298,12 @@ fn cluster_hint(what: &str) -> &'static str {
     } else if what.contains("InvalidContentType") {
         "This port does not use TLS. Use http:// in --endpoints, or check the port."
     } else if what.contains("no quorum since") {
-        "Start a majority of the members. If they are permanently lost, run `quorate-backup-agent recover`."
+        static HINT: LazyLock<String> = LazyLock::new(|| {
+            let in_pods = Plugin::current().and_then(Plugin::recovery);
+            let recover = in_pods.as_deref().unwrap_or("run `quorate-backup-agent recover`");
+            format!("Start a majority of the members. If they are permanently lost, {recover}.")
+        });
+        &HINT
     } else {
         "Check that the members are running. Test --endpoints, the TLS files and the credentials with `quoratectl endpoint status`."
     }

@@ -18,7 +18,7 @@ pub struct Address {
 }
 
 impl Address {
-    fn parse(url: &str) -> Option<Self> {
+    pub fn parse(url: &str) -> Option<Self> {
         let url = Url::parse(url.trim()).ok().filter(|url| url.scheme().starts_with("http"))?;
         let host = url.host_str().filter(|host| !host.contains('$'))?.trim_matches(['[', ']']);
         let (is_secure, port) = (url.scheme() == "https", url.port_or_known_default()?);

@@ -8,6 +8,9 @@ use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items};
 use crate::pod::Pod;
 
+/// Tells the tools where the chart's backup agent serves its metrics.
+pub const BACKUP_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
+
 /// The member pods of one workload.
 #[derive(Clone, Debug)]
 pub struct Cluster {
@@ -17,6 +20,7 @@ pub struct Cluster {
     pub name: String,
     /// In any phase, and never empty.
     pub pods: Vec<Pod>,
+    pub backup_agent: Option<Pod>,
 }
 
 impl Cluster {
@@ -26,6 +30,13 @@ impl Cluster {
             pod.label("app.kubernetes.io/name") == Some("quorate")
                 && pod.label("app.kubernetes.io/component") == Some("member")
         })
+    }
+
+    /// Read from the members' sidecars, so that it is known even while the agent has no pod.
+    pub fn backup_url(&self) -> Option<&str> {
+        let sidecars = self.pods.iter().flat_map(|pod| items(&pod.json["spec"]["initContainers"]));
+        let mut variables = sidecars.flat_map(|sidecar| items(&sidecar["env"]));
+        variables.find(|variable| variable["name"] == BACKUP_URL_VARIABLE)?["value"].as_str()
     }
 
     /// The start of a command for this cluster, to be printed. It omits flags that hold secrets.
@@ -72,7 +83,11 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
     for pod in items(&list["items"]).filter_map(Pod::member) {
         groups.entry((pod.namespace().to_owned(), pod.workload())).or_default().push(pod);
     }
-    let cluster = |((namespace, (kind, name)), pods)| Cluster { namespace, kind, name, pods };
+    let cluster = |((namespace, (kind, name)), pods): (_, Vec<Pod>)| {
+        let agents = items(&list["items"]).filter_map(|json| Pod::backup_agent(json, &pods[0]));
+        let backup_agent = agents.max_by_key(Pod::is_running);
+        Cluster { namespace, kind, name, pods, backup_agent }
+    };
     groups.into_iter().map(cluster).collect()
 }
 

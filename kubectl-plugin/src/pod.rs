@@ -1,4 +1,4 @@
-//! Recognises a pod that runs an etcd or Quorate member.
+//! Recognises a pod that runs an etcd or Quorate member, or the chart's backup agent.
 
 use serde_json::Value;
 
@@ -11,7 +11,7 @@ pub struct Pod {
     pub name: String,
     /// As `kubectl get` prints it.
     pub json: Value,
-    /// The index of the member's container.
+    /// The index of the main container.
     container: usize,
 }
 
@@ -22,6 +22,16 @@ impl Pod {
         let name = text(&json["metadata"]["name"]).to_owned();
         let pod = Self { name, json: json.clone(), container };
         (pod.owner()["kind"] != "Job").then_some(pod)
+    }
+
+    /// `None` unless the pod runs the backup agent of `member`'s release.
+    pub fn backup_agent(json: &Value, member: &Self) -> Option<Self> {
+        let name = text(&json["metadata"]["name"]).to_owned();
+        let is_candidate = json["metadata"]["labels"]["app.kubernetes.io/component"] == "backup"
+            && json["metadata"]["namespace"] == member.namespace();
+        let pod = is_candidate.then(|| Self { name, json: json.clone(), container: 0 })?;
+        let release = ["app.kubernetes.io/name", "app.kubernetes.io/instance"];
+        release.iter().all(|label| pod.label(label) == member.label(label)).then_some(pod)
     }
 
     pub fn namespace(&self) -> &str {
@@ -36,7 +46,7 @@ impl Pod {
         &self.json["spec"]["containers"][self.container]
     }
 
-    /// Whether the member's container runs.
+    /// Whether the main container runs.
     pub fn is_running(&self) -> bool {
         self.status()["state"]["running"].is_object()
     }

@@ -13,11 +13,12 @@ use tokio::net::{TcpStream, UnixListener, UnixStream};
 use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::addresses::{Member, members};
+use crate::addresses::{Address, Member, members};
 use crate::credentials::File;
 use crate::discovery::{Cluster, clusters};
 use crate::error::{Error, Result};
 use crate::kubectl::Kubectl;
+use crate::pod::Pod;
 use crate::tunnel::{Failure, Tunnel};
 use crate::volumes::Objects;
 
@@ -34,6 +35,7 @@ pub struct Relay {
     /// Arguments with addresses outside the cluster. Nothing else is dialled directly, because a
     /// pod's address means something else on the user's network.
     outside: Vec<String>,
+    cluster: watch::Sender<Cluster>,
     members: watch::Sender<Vec<Member>>,
     /// By pod and port.
     tunnels: Mutex<BTreeMap<(String, u16), Tunnel>>,
@@ -41,12 +43,19 @@ pub struct Relay {
 }
 
 impl Relay {
-    pub fn new(kubectl: Kubectl, members: Vec<Member>, group: i32, outside: Vec<String>) -> Self {
+    pub fn new(
+        kubectl: Kubectl,
+        cluster: Cluster,
+        members: Vec<Member>,
+        group: i32,
+        outside: Vec<String>,
+    ) -> Self {
         let (tunnels, unknown_address) = Default::default();
         Self {
             kubectl,
             group,
             outside,
+            cluster: watch::Sender::new(cluster),
             members: watch::Sender::new(members),
             tunnels,
             unknown_address,
@@ -55,10 +64,13 @@ impl Relay {
 
     /// Starts the tunnels in advance, so that the tools' timeouts do not include kubectl's start.
     /// Fails only if the tunnels are at fault: members that are down are for the tools to report.
-    pub async fn open(&self, with_peer_ports: bool) -> Result<()> {
+    pub async fn open(&self, is_audit: bool) -> Result<()> {
+        if let Some(address) = self.backup_address().filter(|_| is_audit) {
+            self.backup_tunnel(address.port);
+        }
         let mut starting = FuturesUnordered::new();
         for member in self.members.borrow().iter() {
-            let peer_port = with_peer_ports.then_some(member.peer_port);
+            let peer_port = is_audit.then_some(member.peer_port);
             for port in peer_port.into_iter().chain([member.client_port]) {
                 let (tunnel, is_client) = (self.tunnel(member, port), port == member.client_port);
                 starting
@@ -81,12 +93,14 @@ impl Relay {
     }
 
     /// Lists the pods again after a request for an unknown address, which may be a new member's.
-    pub async fn follow(self: Arc<Self>, cluster: Cluster, objects: Objects) {
+    pub async fn follow(self: Arc<Self>, objects: Objects) {
         loop {
             self.unknown_address.notified().await;
             let list = self.kubectl.get(&["pods"]).await.unwrap_or_default();
-            if let Some(current) = clusters(&list).into_iter().find(|found| *found == cluster) {
+            let is_ours = |found: &Cluster| *found == *self.cluster.borrow();
+            if let Some(current) = clusters(&list).into_iter().find(is_ours) {
                 self.members.send_replace(members(&current.pods, &objects));
+                self.cluster.send_replace(current);
             }
             sleep(LIST_PAUSE).await;
         }
@@ -142,6 +156,12 @@ impl Relay {
         if let Some(tunnel) = tunnel {
             return tunnel?.connect().await;
         }
+        if self.backup_address().is_some_and(|agent| agent.host == host && agent.port == port)
+            && let Some(tunnel) = self.backup_tunnel(port)
+        {
+            // Unlike a member's pod, the agent's returns under another name.
+            return tunnel.connect().await.inspect_err(|_| self.unknown_address.notify_one());
+        }
         if self.outside.iter().any(|word| word.contains(&format!("{host}:{port}"))) {
             let stream = TcpStream::connect((host, port)).await;
             return stream.map_err(|error| Failure::Absent(error.to_string()));
@@ -156,8 +176,20 @@ impl Relay {
             let hint = "kubectl port-forward needs 127.0.0.1 or 0.0.0.0 in --listen-client-urls";
             return Err(Failure::Broken(Error::new(text).hint(hint)));
         }
-        let open = || Tunnel::open(self.kubectl.clone(), member.pod.clone(), port, self.group);
+        Ok(self.pod_tunnel(&member.pod, port))
+    }
+
+    fn backup_address(&self) -> Option<Address> {
+        self.cluster.borrow().backup_url().and_then(Address::parse)
+    }
+
+    fn backup_tunnel(&self, port: u16) -> Option<Tunnel> {
+        self.cluster.borrow().backup_agent.as_ref().map(|pod| self.pod_tunnel(pod, port))
+    }
+
+    fn pod_tunnel(&self, pod: &Pod, port: u16) -> Tunnel {
+        let open = || Tunnel::open(self.kubectl.clone(), pod.clone(), port, self.group);
         let mut tunnels = self.tunnels.lock().unwrap_or_else(PoisonError::into_inner);
-        Ok(tunnels.entry((member.pod.name.clone(), port)).or_insert_with(open).clone())
+        tunnels.entry((pod.name.clone(), port)).or_insert_with(open).clone()
     }
 }

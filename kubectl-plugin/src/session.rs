@@ -12,7 +12,7 @@ use tokio::process::Command;
 use crate::addresses::members;
 use crate::arguments::Arguments;
 use crate::credentials::Credentials;
-use crate::discovery::Cluster;
+use crate::discovery::{BACKUP_URL_VARIABLE, Cluster};
 use crate::error::{Error, Result};
 use crate::process::{self, Group};
 use crate::relay::Relay;
@@ -42,7 +42,13 @@ impl Session {
             Error::new(format!("cannot create a socket for the tools: {error}"))
                 .hint("set TMPDIR to a writable directory with a short path")
         })?;
-        let relay = Relay::new(kubectl.clone(), members.clone(), group.id(), outside(arguments));
+        let relay = Relay::new(
+            kubectl.clone(),
+            cluster.clone(),
+            members.clone(),
+            group.id(),
+            outside(arguments),
+        );
         let relay = Arc::new(relay);
         let is_audit = matches!(arguments.command(), None | Some("doctor"));
         let credentials = Credentials::find(&kubectl, &members[0], objects.clone(), arguments);
@@ -50,7 +56,7 @@ impl Session {
         let Credentials { mut flags, files } = credentials?;
         opened?;
         tokio::spawn(relay.clone().serve(listener, files.into()));
-        tokio::spawn(relay.follow(cluster.clone(), objects));
+        tokio::spawn(relay.follow(objects));
 
         let endpoints = Vec::from_iter(members.iter().map(|member| member.endpoint.url()));
         flags.push(("endpoints", endpoints.join(",")));
@@ -67,6 +73,7 @@ impl Session {
         variables.push((quorate_client::relay::VARIABLE.into(), socket.into()));
         variables.push(("QUORATE_KUBECTL_COMMAND".into(), cluster.command(&kubectl).into()));
         variables.extend(cluster.is_chart().then(|| ("QUORATE_KUBECTL_CHART".into(), "1".into())));
+        variables.extend(cluster.backup_url().map(|url| (BACKUP_URL_VARIABLE.into(), url.into())));
         let keeps_password = arguments.has("--user");
         Ok(Self { variables, keeps_password, group, _socket_dir: dir })
     }

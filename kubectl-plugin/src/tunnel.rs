@@ -42,7 +42,7 @@ impl Tunnel {
     /// kubectl runs in the process group `group`.
     pub fn open(kubectl: Kubectl, pod: Pod, port: u16, group: i32) -> Self {
         let (state, receiver) = watch::channel(None);
-        tokio::spawn(Forwarder { kubectl, name: pod.name.clone(), port, group, state }.run(pod));
+        tokio::spawn(Forwarder { kubectl, pod, port, group, state }.run());
         Self(receiver)
     }
 
@@ -78,15 +78,16 @@ async fn connect(port: u16) -> std::io::Result<TcpStream> {
 
 struct Forwarder {
     kubectl: Kubectl,
-    name: String,
+    /// As it was when the tunnel was opened.
+    pod: Pod,
     port: u16,
     group: i32,
     state: watch::Sender<State>,
 }
 
 impl Forwarder {
-    async fn run(self, pod: Pod) {
-        let mut pod = Ok(pod);
+    async fn run(self) {
+        let mut pod = Ok(self.pod.clone());
         loop {
             let failure = match pod {
                 Ok(pod) if pod.is_running() => tokio::select! {
@@ -94,7 +95,7 @@ impl Forwarder {
                     failure = self.until_gone(&pod) => failure,
                 },
                 Ok(pod) if pod.ip().is_some() => Failure::Refused,
-                Ok(_) => Failure::Absent(format!("pod {} is not running", self.name)),
+                Ok(_) => Failure::Absent(format!("pod {} is not running", self.pod.name)),
                 Err(failure) => failure,
             };
             let was_open = matches!(*self.state.borrow(), Some(Ok(_)));
@@ -110,9 +111,10 @@ impl Forwarder {
     }
 
     async fn current_pod(&self) -> Result<Pod, Failure> {
-        let found = self.kubectl.get(&["pod", &self.name, "--ignore-not-found"]).await;
-        let absent = || Failure::Absent(format!("pod {} does not exist", self.name));
-        Pod::member(&found.map_err(Failure::Broken)?).ok_or_else(absent)
+        let found = self.kubectl.get(&["pod", &self.pod.name, "--ignore-not-found"]).await;
+        let absent = || Failure::Absent(format!("pod {} does not exist", self.pod.name));
+        let json = found.map_err(Failure::Broken)?;
+        Pod::member(&json).or_else(|| Pod::backup_agent(&json, &self.pod)).ok_or_else(absent)
     }
 
     /// kubectl can outlive its pod, and its connections then hang.
@@ -122,14 +124,14 @@ impl Forwarder {
             match self.current_pod().await {
                 Ok(now) if now.json["metadata"]["uid"] == pod.json["metadata"]["uid"] => {}
                 Err(Failure::Broken(_)) => {}
-                _ => return Failure::Absent(format!("pod {} was deleted", self.name)),
+                _ => return Failure::Absent(format!("pod {} was deleted", self.pod.name)),
             }
         }
     }
 
     /// Runs kubectl until it exits.
     async fn forward(&self, is_ready: bool) -> Failure {
-        let (pod, port) = (format!("pod/{}", self.name), format!(":{}", self.port));
+        let (pod, port) = (format!("pod/{}", self.pod.name), format!(":{}", self.port));
         let mut command =
             self.kubectl.command(&["port-forward", "--address=127.0.0.1", &pod, &port]);
         command.process_group(self.group).stdout(Stdio::piped()).stderr(Stdio::piped());

@@ -11,7 +11,7 @@ use crate::plan::{Operation, Plan, shell_word};
 pub struct Plugin {
     /// `kubectl quorate FLAGS KIND/NAME`, quoted for a shell.
     pub command: String,
-    /// The members of Quorate's chart rejoin by themselves, and the plugin can recover them.
+    /// The members of Quorate's chart rejoin automatically, and the plugin can recover them.
     pub is_chart: bool,
 }
 
@@ -42,7 +42,7 @@ impl Plugin {
 
     /// What to do after a permanent loss of quorum. `None` for static pods, which are recovered on
     /// their nodes.
-    pub(crate) fn recovery(&self) -> Option<String> {
+    pub fn recovery(&self) -> Option<String> {
         match self.is_chart {
             true => Some(format!(
                 "run `{} recover`. After `kubectl scale`, scale back up instead",
@@ -53,6 +53,12 @@ impl Plugin {
                 Some("restore a survivor's data, or else a backup, into new volumes".to_owned())
             }
         }
+    }
+
+    /// The command that prints the end of the log of the chart's backup agent.
+    pub(crate) fn backup_log(&self) -> Option<String> {
+        let (_, release) = self.command.rsplit_once('/').filter(|_| self.is_chart)?;
+        Some(format!("{} logs deploy/{release}-backup --tail 5", self.kubectl()))
     }
 
     pub(crate) fn adapt_plan(&self, plan: &mut Plan) {
@@ -75,6 +81,15 @@ impl Plugin {
 
     /// Replacing a member of the chart by hand would compete with its pod.
     fn leave_to_the_pod(&self, finding: &mut Finding, cluster: &ClusterSnapshot) {
+        for remedy in &mut finding.remedies {
+            if let Some(Operation::RepairMember { member, .. }) = remedy.act
+                && !remedy.commands.is_empty()
+            {
+                let title = "remove the member that differs, and run doctor again once its pod \
+                             has rejoined";
+                *remedy = Remedy::by_plan(cluster, title, Operation::Remove { member });
+            }
+        }
         let Some(member) = finding.members.first().and_then(|id| cluster.member(*id)) else {
             return;
         };
@@ -104,7 +119,7 @@ impl Plugin {
                 remedy("if it keeps crashing, read its log", format!("logs {pod} -c etcd")),
             ];
             if may_replace {
-                let title = "if its data is damaged, discard it; the new pod rejoins by itself";
+                let title = "if its data is damaged, discard it; the new pod rejoins automatically";
                 finding.remedies.push(remedy(title, format!("delete pvc/data-{pod} pod/{pod}")));
             }
         }
@@ -119,6 +134,8 @@ impl Plugin {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::findings::{Thresholds, evaluate};
+    use crate::model::samples;
 
     fn plugin(target: &str) -> Plugin {
         Plugin { command: format!("kubectl quorate -n db {target}"), is_chart: false }
@@ -129,6 +146,17 @@ mod tests {
         let mut text = "`quoratectl defrag --data-dir D`, `quoratectl du`".to_owned();
         plugin("sts/a").adapt(&mut text);
         assert_eq!(text, "`quoratectl defrag --data-dir D`, `kubectl quorate -n db sts/a du`");
+    }
+
+    #[test]
+    fn a_divergent_pod_is_removed_and_left_to_rejoin() {
+        let mut cluster = samples::healthy();
+        cluster.audit.data.as_mut().unwrap().result.hashes[2].hash = 5;
+        let mut report = evaluate(&cluster, &Thresholds::default());
+        Plugin { is_chart: true, ..plugin("sts/a") }.adapt_report(&mut report, &cluster);
+        let fix = &report.findings[0].remedies[0];
+        assert_eq!(fix.act, Some(Operation::Remove { member: samples::IDS[2] }));
+        assert!(!fix.commands.is_empty(), "{fix:?}");
     }
 
     #[test]

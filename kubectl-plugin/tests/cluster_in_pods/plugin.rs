@@ -10,15 +10,20 @@ use serde_json::{Value, json};
 use testbed::{Leaf, Pki, output, repository, wait_for};
 
 use crate::distance::distant_api_server;
+use crate::release::backup_values;
 use crate::{Namespace, Node, Release, Server, in_parallel};
 
 #[test]
 #[ignore = "takes much of the timeout"]
 fn works_with_every_kind_of_cluster() -> Result<()> {
     let node = Node::start(&[Server::Etcd36])?;
-    in_parallel(&["plain", "bitnami", "kubeadm", "chart"], |&name| {
+    in_parallel(&["plain", "bitnami", "kubeadm", "chart", "backups"], |&name| {
         if name == "chart" {
             return chart(Release::install(&node, name, Server::Etcd36, json!({}))?);
+        }
+        if name == "backups" {
+            let values = json!({"replicaCount": 1, "backup": backup_values(&node, name)});
+            return backups(Release::install(&node, name, Server::Quorate, values)?);
         }
         let laptop = node.namespace(name)?;
         laptop.kubectl(&format!("label namespace {name} pod-security.kubernetes.io/enforce-"))?;
@@ -196,6 +201,24 @@ fn chart(release: Release<'_>) -> Result<()> {
     Ok(())
 }
 
+fn backups(mut release: Release<'_>) -> Result<()> {
+    let doctor = |release: &Release<'_>, wanted| {
+        let run = |tool| {
+            expect(&release.namespace, &format!("{tool} doctor -v | tr -s ' \n' ' '"), 0, wanted)
+        };
+        wait_for(wanted, || run("kubectl exec db-0 -c agent -- quoratectl"))?;
+        run("kubectl quorate")
+    };
+    doctor(&release, "the last backup is")?;
+    release.upgrade(json!({"backup": {"store": "s3://no-such-bucket"}}))?;
+    release.wait_until_whole()?;
+    let fix = "kubectl -n backups logs deploy/db-backup --tail 5";
+    doctor(&release, fix)?;
+    wait_for("the log", || expect(&release.namespace, fix, 0, "NoSuchBucket"))?;
+    release.finish();
+    Ok(())
+}
+
 fn several_clusters(laptop: &Namespace<'_>) -> Result<()> {
     let list = expect(laptop, "kubectl quorate doctor", 3, "-n kube-system static/etcd")?;
     let row = list.lines().find(|row| row.contains("bitnami")).context("not listed")?;
@@ -231,6 +254,7 @@ fn same_diagnosis(
     let diagnose = |mut doctor: Command| {
         let ran = doctor.output()?;
         let report: Value = serde_json::from_slice(&ran.stdout).context(format!("{ran:?}"))?;
+        println!("{}: {}", laptop.name, report["findings"]);
         let list = |name: &str| report[name].as_array().into_iter().flatten();
         let problems = list("findings").filter(|finding| finding["severity"] != "info");
         let problems = Vec::from_iter(problems.map(|finding| &finding["title"]));

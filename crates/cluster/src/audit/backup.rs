@@ -12,6 +12,7 @@ use tokio::process::Command;
 
 use super::{BackupStatus, Gap, GapKind};
 use crate::model::{ClusterId, without_user};
+use crate::plugin::Plugin;
 use crate::text::printable;
 
 /// Generous, because the store may be remote.
@@ -25,6 +26,9 @@ const STATUS_FILE_VARIABLE: &str = "QUORATE_BACKUP_STATUS_FILE";
 
 /// Set in the agent's pod, which has no status file.
 const METRICS_ADDRESS_VARIABLE: &str = "QUORATE_BACKUP_METRICS_ADDRESS";
+
+/// Set by `kubectl quorate`, and in the pods of the Helm chart.
+const CHART_URL_VARIABLE: &str = "QUORATE_KUBECTL_BACKUP_URL";
 
 /// A running agent rewrites its status file every 10 s.
 const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
@@ -113,10 +117,13 @@ pub(super) async fn look_up(
     })?;
     let (status, backed_up) = source.ask(cluster).await.map_err(|cause| {
         let cause = printable(cause.as_bytes());
-        Gap::new(
-            format!("cannot read the backup status from {}: {cause}", source.label()),
-            "Check that the backup agent is running. Only root can read the packaged agent's status file.",
-        )
+        let mut remedy = "Check that the backup agent is running.".to_owned();
+        if let BackupSource::File(_) = source {
+            remedy += " Only root can read the packaged agent's status file.";
+        } else if let Some(command) = Plugin::current().and_then(Plugin::backup_log) {
+            remedy += &format!(" `{command}` shows its log.");
+        }
+        Gap::new(format!("cannot read the backup status from {}: {cause}", source.label()), remedy)
     })?;
     match backed_up.filter(|other| cluster.is_some_and(|ours| ours != *other)) {
         Some(other) => {
@@ -128,6 +135,9 @@ pub(super) async fn look_up(
 }
 
 fn local_agent() -> Option<BackupSource> {
+    if let Ok(url) = std::env::var(CHART_URL_VARIABLE) {
+        return Some(BackupSource::Page(url));
+    }
     let named = std::env::var_os(STATUS_FILE_VARIABLE).filter(|path| !path.is_empty());
     // If this user may not read the agent's directory, report the agent as unreadable, not as absent.
     let is_packaged = || !matches!(Path::new(STATUS_FILE).try_exists(), Ok(false));

@@ -6,6 +6,7 @@ use super::coverage::not_audited;
 use super::{Finding, Remedy, Severity, Thresholds, Verdict};
 use crate::audit::{BackupStatus, Gap, GapKind};
 use crate::model::ClusterSnapshot;
+use crate::plugin::Plugin;
 use crate::text::short_duration;
 
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
@@ -53,6 +54,16 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     let finding = Finding::new("backup", severity, title)
         .evidence(format!("last valid backup according to {source}: {when}{problem}"))
         .advice("A restore loses the writes since the last backup or delta. Check the agent's log and its --schedule.")
-        .remedy(Remedy::manual("show the cause, on the agent's host", &["sudo quorate-backup-agent status"]));
+        .remedy(show_cause());
     Verdict::Checked(vec![finding])
+}
+
+fn show_cause() -> Remedy {
+    match Plugin::current().and_then(Plugin::backup_log) {
+        Some(command) => Remedy::manual("show the cause", &[&command]),
+        None => Remedy::manual(
+            "show the cause, on the agent's host",
+            &["sudo quorate-backup-agent status"],
+        ),
+    }
 }

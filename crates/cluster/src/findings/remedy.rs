@@ -18,7 +18,7 @@ pub struct Remedy {
 
 impl Remedy {
     /// A remedy carried out by a plan. While the plan is blocked, the title says why, and there are no commands.
-    pub(super) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Operation) -> Self {
+    pub(crate) fn by_plan(cluster: &ClusterSnapshot, title: &str, act: Operation) -> Self {
         let (title, commands) = match commands(cluster, &act) {
             Ok(commands) => (title.to_owned(), commands),
             Err(obstacle) => (format!("{title} (fix this first: {obstacle})"), Vec::new()),

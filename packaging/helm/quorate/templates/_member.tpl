@@ -39,9 +39,7 @@ peer-transport-security:
   valueFrom: {fieldRef: {fieldPath: metadata.name}}
 - name: ETCDCTL_ENDPOINTS
   value: {{ include "quorate.scheme" . }}://$(QUORATE_POD_NAME).{{ include "quorate.podDomain" . }}:2379
-{{- /* These make `quoratectl doctor` give advice for pods, and not for hosts. */}}
-- {name: QUORATE_KUBECTL_COMMAND, value: {{ include "quorate.plugin" . | quote }}}
-- {name: QUORATE_KUBECTL_CHART, value: "1"}
+{{ include "quorate.adviceEnv" . }}
 {{- include "quorate.accessEnv" (list . "ETCDCTL") }}
 {{- end }}
 

@@ -88,6 +88,15 @@ resources: {{ toJson .Values.agentResources }}
 {{- end }}
 {{- end }}
 
+{{/* These make the tools give advice for pods instead of hosts, and find the backup agent. */}}
+{{- define "quorate.adviceEnv" -}}
+- {name: QUORATE_KUBECTL_COMMAND, value: {{ include "quorate.plugin" . | quote }}}
+- {name: QUORATE_KUBECTL_CHART, value: "1"}
+{{- if .Values.backup.store }}
+- {name: QUORATE_KUBECTL_BACKUP_URL, value: "http://{{ .Release.Name }}-backup:9379"}
+{{- end }}
+{{- end }}
+
 {{- define "quorate.releaseEnv" -}}
 - {name: QUORATE_POD_RELEASE, value: {{ quote .Release.Name }}}
 - {name: QUORATE_POD_NAMESPACE, value: {{ quote .Release.Namespace }}}

@@ -34,6 +34,7 @@ spec:
             {{- end }}
           env:
             - {name: QUORATE_BACKUP_ENDPOINTS, value: {{ include "quorate.podUrls" . | quote }}}
+            {{- include "quorate.adviceEnv" . | nindent 12 }}
             {{- include "quorate.accessEnv" (list . "QUORATE_BACKUP") | indent 12 }}
             {{- include "quorate.storeEnv" (list . .Values.backup.store) | indent 12 }}
           ports:
