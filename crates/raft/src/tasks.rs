@@ -173,12 +173,22 @@ async fn activate_joining_voters<O>(shared: Arc<Shared<O>>) {
         if shared.leader.borrow().role != Role::Leader {
             continue;
         }
-        match shared.leader_ops.activate_joining().await {
-            Ok(()) | Err(LeaderOpError::Unavailable | LeaderOpError::Unknown) => {}
-            Err(LeaderOpError::Invalid(reason)) => {
-                tracing::debug!(reason, "a joining voter cannot count towards the quorum yet");
+        let ops = &shared.leader_ops;
+        for id in ops.joining() {
+            // If the quorum depends on the new voter, its lag delays every commit. That lag is
+            // measured in time, because a few large entries can take seconds on a slow link.
+            let is_safe = ops.would_keep_quorum(None)
+                || ops.would_keep_quorum(Some(id)) && shared.has_caught_up(id).await;
+            if !is_safe {
+                continue;
             }
-            Err(LeaderOpError::Stopped) => return,
+            match ops.activate_voter(id).await {
+                Ok(()) | Err(LeaderOpError::Unavailable | LeaderOpError::Unknown) => {}
+                Err(LeaderOpError::Invalid(reason)) => {
+                    tracing::debug!(reason, "a joining voter cannot count towards the quorum yet");
+                }
+                Err(LeaderOpError::Stopped) => return,
+            }
         }
     }
 }

@@ -20,9 +20,6 @@ use crate::type_config::{
 use quorate_state::cluster::{ConfChangeContext, Member};
 use quorate_state::types::MemberId;
 
-/// A new voter that lags by at most this many entries does not delay commits noticeably.
-const CAUGHT_UP: u64 = 64;
-
 /// Why a leader operation failed. Except for [`LeaderOpError::Unknown`], nothing was appended to the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum LeaderOpError {
@@ -105,24 +102,15 @@ impl LeaderOps {
         self.append(base, change, after).await
     }
 
-    /// Makes each joining voter count towards the quorum, as soon as that would not cost the cluster its quorum.
-    /// Returns immediately if there are no joining voters.
-    pub(crate) async fn activate_joining(&self) -> Result<(), LeaderOpError> {
-        let joining: Vec<MemberId> = {
-            let membership = self.progress.membership.borrow();
-            let members = membership.membership.members.iter();
-            members.filter(|(_, peer)| peer.is_joining).map(|(id, _)| *id).collect()
-        };
-        for id in joining {
-            let membership = self.progress.membership.borrow().clone();
-            if self.may_count(&membership.membership, id) {
-                self.activate_voter(id).await?;
-            }
-        }
-        Ok(())
+    /// The voters that do not count towards the quorum yet.
+    pub(crate) fn joining(&self) -> Vec<MemberId> {
+        let membership = self.progress.membership.borrow();
+        let members = membership.membership.members.iter();
+        members.filter(|(_, peer)| peer.is_joining).map(|(id, _)| *id).collect()
     }
 
-    async fn activate_voter(&self, id: MemberId) -> Result<(), LeaderOpError> {
+    /// Makes a joining voter count towards the quorum, unless the new quorum does not respond.
+    pub(crate) async fn activate_voter(&self, id: MemberId) -> Result<(), LeaderOpError> {
         let _one_at_a_time = self.change.lock().await;
         let base = self.settled().await?;
         let mut after = base.membership.clone();
@@ -149,18 +137,15 @@ impl LeaderOps {
         self.append(base, change, after).await
     }
 
-    /// A cheap precheck for [`LeaderOps::quorum_responds`], which can block other changes for an election timeout. True
-    /// if a quorum has responded recently, counting the joining voter `new` only if it has caught up.
-    fn may_count(&self, membership: &Membership, new: MemberId) -> bool {
-        let metrics = self.core.data_metrics();
-        let metrics = metrics.borrow_watched();
-        let last = metrics.last_log.map_or(0, |log_id| log_id.index);
-        let matched = metrics.replication.as_ref().and_then(|peers| *peers.get(&new)?);
-        let has_caught_up = matched.is_some_and(|log_id| log_id.index + CAUGHT_UP >= last);
-        drop(metrics);
-        let voters: Vec<_> = membership.counting().chain([new]).collect();
-        let helping = if has_caught_up { &voters[..] } else { &voters[..voters.len() - 1] };
-        self.responded_within(helping, self.election) > voters.len() / 2
+    /// Whether the voters that have responded recently would be a quorum once one more counts.
+    /// `new` is that voter, if its response may be included.
+    ///
+    /// Unlike [`LeaderOps::quorum_responds`], this never makes other changes wait.
+    pub(crate) fn would_keep_quorum(&self, new: Option<MemberId>) -> bool {
+        let mut voters: Vec<_> = self.progress.membership.borrow().membership.counting().collect();
+        let size_after = voters.len() + 1;
+        voters.extend(new);
+        self.responded_within(&voters, self.election) > size_after / 2
     }
 
     /// Whether a majority of `voters` responds to a heartbeat that is sent now. A member whose WAL hangs does not

@@ -33,6 +33,8 @@ impl<O: Send + 'static> Raft<O> {
         if !self.membership().membership.members.get(&target).is_some_and(|peer| peer.counts()) {
             return Err(TransferError::BadTarget);
         }
+        // Once a transfer starts, openraft accepts no proposals and lets the others elect any
+        // member. A target that cannot win would cost elections, with no leader in the meantime.
         if !shared.has_caught_up(target).await {
             return Err(TransferError::TargetLags);
         }
@@ -101,10 +103,7 @@ impl<O: Send + 'static> Raft<O> {
 impl<O> Shared<O> {
     /// Waits, for at most one election timeout, until `target` has answered a new heartbeat and has every entry now in
     /// the log.
-    ///
-    /// Once a transfer starts, openraft accepts no proposals and lets the others elect any member. A target that cannot
-    /// win would cost one or more elections, with no leader in the meantime.
-    async fn has_caught_up(&self, target: MemberId) -> bool {
+    pub(crate) async fn has_caught_up(&self, target: MemberId) -> bool {
         let (start, last) = (Instant::now(), self.log.last().index);
         let mut metrics = self.core.data_metrics();
         let has_caught_up = async {

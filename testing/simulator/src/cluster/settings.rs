@@ -65,7 +65,7 @@ impl Settings {
         ])
     }
 
-    fn with(mut self, flags: &[&str]) -> Settings {
+    pub fn with(mut self, flags: &[&str]) -> Settings {
         for flag in flags {
             self.flags.retain(|old| old.split('=').next() != flag.split('=').next());
             self.flags.push((*flag).to_owned());

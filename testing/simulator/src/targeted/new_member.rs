@@ -20,7 +20,12 @@ const CATCH_UP: u64 = 25_000;
 const LAG: u64 = 300;
 
 pub async fn run() -> Result<()> {
-    let cluster = scenario::start(pick(&[1, 3]), Settings::steady().with_short_log()).await?;
+    let mut settings = Settings::steady().with_short_log();
+    if chance(30) {
+        // The member gets a few large entries instead of a snapshot, so it seems almost caught up.
+        settings = settings.with(&["--snapshot-catchup-entries=5000"]);
+    }
+    let cluster = scenario::start(pick(&[1, 3]), settings).await?;
     let old = cluster.machines();
     for _ in 0..between(16..=24) {
         workload::put_bulk(pick(&old), 16 << 10).await?;
