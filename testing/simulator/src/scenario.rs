@@ -53,10 +53,14 @@ async fn random_faults() -> Result<()> {
     }
     nemesis.heal().await;
     trace::milestone("all faults have ended".to_owned());
-    let voters = recovered(cluster).await?;
-    if voters.len() >= 3 && chance(40) {
-        failover::survives_one_fault(cluster, &voters).await?;
-        recovered(cluster).await?;
+    if recovered(cluster).await?.len() >= 3 && chance(40) {
+        // The operator's last membership change may still be in flight.
+        world::sleep(SHORT_TIMEOUT).await;
+        let voters = recovered(cluster).await?;
+        if voters.len() >= 3 {
+            failover::survives_one_fault(cluster, &voters).await?;
+            recovered(cluster).await?;
+        }
     }
     finish(cluster, clients).await
 }
