@@ -228,10 +228,19 @@ impl Trial<'_> {
 }
 
 impl Release<'_> {
-    /// Returns when the old pods are gone.
+    /// Returns when the old pods are gone. kubectl's own wait can mistake a pod's successor for it.
     fn delete_pods(&self, pods: &[usize]) -> Result<()> {
-        let pods = names("pod/db", pods);
-        self.namespace.kubectl(&format!("delete --ignore-not-found --timeout=3m {pods}")).map(drop)
+        let uids = || {
+            let all = self.pods()?.into_iter().map(|mut pod| pod["metadata"].take());
+            let named = all.filter(|pod| pods.iter().any(|n| pod["name"] == format!("db-{n}")));
+            anyhow::Ok(Vec::from_iter(named.map(|mut pod| pod["uid"].take())))
+        };
+        let (old, names) = (uids()?, names("pod/db", pods));
+        self.namespace.kubectl(&format!("delete --ignore-not-found --wait=false {names}"))?;
+        wait_for("the old pods to be gone", || {
+            ensure!(uids()?.iter().all(|uid| !old.contains(uid)), "one of {names} remains");
+            Ok(())
+        })
     }
 
     /// Keeps a pod pending, as if its node had failed.
