@@ -2,6 +2,7 @@
 
 mod active_agent;
 mod backfill;
+mod backoff;
 mod backup_requests;
 mod backup_run;
 mod clock;

@@ -6,13 +6,14 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use quorate_host::ServiceManager;
 use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+use super::backoff::{outage_ends, retry_pause};
 use super::backup_requests::BackupRequests;
 use super::clock::{WakeReason, wait_until};
 use super::election::Decision;
@@ -33,12 +34,8 @@ use crate::format::manifest::Manifest;
 use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
 use crate::store::{PinsAcrossStores, SnapshotStore, mark_unresponsive};
 
-/// Initial retry delay. It doubles after each failure.
-const RETRY_PAUSE: SignedDuration = SignedDuration::from_secs(60);
 /// The pause between reads of a store that is down.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(5);
-/// Longest pause after a failure.
-const RETRY_PAUSE_MAX: SignedDuration = SignedDuration::from_mins(15);
 
 const STILL_READING: &str = "cannot schedule a backup: still reading the store";
 
@@ -410,21 +407,6 @@ impl Daemon {
     }
 }
 
-/// Completes when the cluster regains its quorum, because the backoff that an outage has built up
-/// should not outlast it. A flapping cluster still gets the initial pause.
-async fn outage_ends(mut decisions: watch::Receiver<Decision>) {
-    let pause = tokio::time::sleep(RETRY_PAUSE.unsigned_abs());
-    let mut until = async |has_quorum: bool| {
-        let is_wanted = |now: &Decision| (now.reach == Reachability::Quorum) == has_quorum;
-        if decisions.wait_for(is_wanted).await.is_err() {
-            std::future::pending::<()>().await;
-        }
-    };
-    until(false).await;
-    pause.await;
-    until(true).await;
-}
-
 fn is_store_outage(error: &AgentError) -> bool {
     match error {
         AgentError::Store { retryable, .. } => *retryable,
@@ -435,11 +417,6 @@ fn is_store_outage(error: &AgentError) -> bool {
         ),
         _ => false,
     }
-}
-
-fn retry_pause(n_failures: u32) -> SignedDuration {
-    let doubled = RETRY_PAUSE * 2_i32.pow(n_failures.saturating_sub(1).min(8));
-    doubled.min(RETRY_PAUSE_MAX)
 }
 
 /// After a stop signal, lets a backup continue for `grace` before cancelling it.
@@ -460,32 +437,6 @@ pub(super) async fn with_grace<T>(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::daemon::status_file::Role;
-
-    #[test]
-    fn retry_backoff_doubles_up_to_a_limit() {
-        let pauses: Vec<_> = [1, 2, 3, 5, 50].map(|n| retry_pause(n).as_secs()).to_vec();
-        assert_eq!(pauses, [60, 120, 240, 900, 900]);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_retry_follows_the_end_of_an_outage() {
-        for (outage, expected) in [(0, None), (5, Some(60)), (200, Some(200))] {
-            let decision = |reach| Decision { reach, ..Decision::new(Role::Active) };
-            let (sender, receiver) = watch::channel(decision(Reachability::Quorum));
-            let start = tokio::time::Instant::now();
-            let retry = tokio::time::timeout(Duration::from_secs(900), outage_ends(receiver));
-            let cluster = async {
-                if outage > 0 {
-                    sender.send_replace(decision(Reachability::Nothing));
-                    tokio::time::sleep(Duration::from_secs(outage)).await;
-                    sender.send_replace(decision(Reachability::Quorum));
-                }
-            };
-            let (retried, ()) = tokio::join!(retry, cluster);
-            assert_eq!(retried.ok().map(|()| start.elapsed().as_secs()), expected);
-        }
-    }
 
     #[test]
     fn only_transient_errors_are_outages() {

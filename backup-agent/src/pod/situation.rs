@@ -39,12 +39,13 @@ impl From<&ClientError> for Unconfirmed {
         match (error, error.etcd()) {
             (_, Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty)) => Self::LoginRejected,
             (ClientError::Timeout { last: Some(last), .. }, _) => Self::from(&**last),
-            (ClientError::Connect { obstacle, .. }, _) => match obstacle {
-                CertificateExpired | CertificateName | CertificateUntrusted => {
-                    Self::CertificateRejected
-                }
-                _ => Self::Silence,
-            },
+            (
+                ClientError::Connect {
+                    obstacle: CertificateExpired | CertificateName | CertificateUntrusted,
+                    ..
+                },
+                _,
+            ) => Self::CertificateRejected,
             _ => Self::Silence,
         }
     }
