@@ -24,7 +24,7 @@ pub mod load;
 mod lock;
 mod maintenance;
 #[cfg(test)]
-#[path = "../../../crates/state/src/clock/manual.rs"]
+#[path = "../../../crates/server/state/src/clock/manual.rs"]
 mod manual_clock;
 mod metrics_endpoint;
 mod password;

@@ -29,7 +29,7 @@ pub enum Client {
     Node,
     /// API servers of Kubernetes 1.37.
     Kubernetes,
-    /// Encodes objects with Kubernetes' Go types, for `crates/kubernetes`.
+    /// Encodes objects with Kubernetes' Go types, for `crates/tools/kubernetes`.
     KubernetesTypes,
     /// kubeadm 1.37, which runs preflight checks against an external etcd.
     Kubeadm,
@@ -99,7 +99,7 @@ impl Client {
             Self::Java => "java",
             Self::Node => "node",
             Self::Kubernetes => "kubernetes",
-            Self::KubernetesTypes => return repository().join("crates/kubernetes/gotypes"),
+            Self::KubernetesTypes => return repository().join("crates/tools/kubernetes/gotypes"),
             Self::Kubeadm => "kubeadm",
             Self::Informer => "informer",
             Self::H2spec => "h2spec",

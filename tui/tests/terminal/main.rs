@@ -4,7 +4,7 @@
 
 mod actions;
 mod agent;
-#[path = "../../../crates/cluster/tests/model/cluster.rs"]
+#[path = "../../../crates/tools/cluster/tests/model/cluster.rs"]
 mod cluster;
 mod corrupt;
 mod idle;

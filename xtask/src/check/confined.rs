@@ -13,65 +13,65 @@ struct Restriction {
 }
 
 const DETERMINISTIC: &[&str] = &[
-    "crates/apply/src/",
-    "crates/mvcc/src/",
-    "crates/v2/src/",
-    "crates/state/src/lease/",
-    "crates/state/src/auth/",
-    "crates/state/src/cluster/",
-    "crates/state/src/alarm/",
+    "crates/server/apply/src/",
+    "crates/server/mvcc/src/",
+    "crates/shared/v2/src/",
+    "crates/server/state/src/lease/",
+    "crates/server/state/src/auth/",
+    "crates/server/state/src/cluster/",
+    "crates/server/state/src/alarm/",
 ];
 const SERVER: &[&str] = &[
     "server/src/",
-    "crates/storage/src/",
-    "crates/metrics/src/",
-    "crates/tls/src/",
-    "crates/mvcc/src/",
-    "crates/v2/src/",
-    "crates/state/src/",
-    "crates/raft/src/",
-    "crates/apply/src/",
-    "crates/http/src/",
+    "crates/shared/storage/src/",
+    "crates/server/metrics/src/",
+    "crates/server/tls/src/",
+    "crates/server/mvcc/src/",
+    "crates/shared/v2/src/",
+    "crates/server/state/src/",
+    "crates/server/raft/src/",
+    "crates/server/apply/src/",
+    "crates/server/http/src/",
 ];
 const CRATES: &[&str] = &[
     "server/src/",
-    "crates/storage/src/",
-    "crates/metrics/src/",
-    "crates/tls/src/",
-    "crates/mvcc/src/",
-    "crates/v2/src/",
-    "crates/state/src/",
-    "crates/raft/src/",
-    "crates/apply/src/",
-    "crates/http/src/",
+    "crates/shared/storage/src/",
+    "crates/server/metrics/src/",
+    "crates/server/tls/src/",
+    "crates/server/mvcc/src/",
+    "crates/shared/v2/src/",
+    "crates/server/state/src/",
+    "crates/server/raft/src/",
+    "crates/server/apply/src/",
+    "crates/server/http/src/",
     "ctl/src/",
     "tui/src/",
     "backup-agent/src/",
     "crates/client/src/",
-    "crates/cluster/src/",
-    "crates/etcd-files/src/",
+    "crates/tools/cluster/src/",
+    "crates/shared/etcd-files/src/",
     "proto/src/",
-    "crates/sled-sync/src/",
+    "crates/shared/sled-sync/src/",
 ];
 const MAINS: &[&str] =
     &["server/src/main.rs", "ctl/src/main.rs", "tui/src/main.rs", "backup-agent/src/main.rs"];
-const RAFT_ONLY: &str = "openraft may be used only in crates/raft/src, so that it can be replaced";
+const RAFT_ONLY: &str = "openraft may be used only in crates/server/raft/src, so that it can be replaced";
 const CLOCK: &str = "the state machine must be deterministic. Let the proposer put the time or random value into the entry";
 const OUTSIDE: &str = "the state machine must not use files, sockets or the environment. Pass the value in from the caller";
 const THREADS: &str = "use quorate_threads, so that the simulator can schedule it";
 /// The code that runs in the simulator.
 const SIMULATED: &[&str] = &[
-    "crates/raft/src/",
-    "crates/apply/src/",
-    "crates/state/src/",
-    "crates/mvcc/src/",
+    "crates/server/raft/src/",
+    "crates/server/apply/src/",
+    "crates/server/state/src/",
+    "crates/server/mvcc/src/",
     "server/src/api/",
     "server/src/tasks/",
 ];
 const UNBOUNDED: &str = "use a bounded queue with a named limit";
 
 const RESTRICTIONS: &[Restriction] = &[
-    Restriction { word: "openraft", within: SERVER, except: &["crates/raft/src/"], why: RAFT_ONLY },
+    Restriction { word: "openraft", within: SERVER, except: &["crates/server/raft/src/"], why: RAFT_ONLY },
     Restriction {
         word: "clap",
         within: &["backup-agent/src/recover/"],
@@ -83,12 +83,12 @@ const RESTRICTIONS: &[Restriction] = &[
         within: SERVER,
         except: &[
             "server/src/api/",
-            "crates/http/src/",
-            "crates/raft/src/",
+            "crates/server/http/src/",
+            "crates/server/raft/src/",
             "server/src/node/peer_listener.rs",
             "server/src/node/discovery.rs",
         ],
-        why: "tonic may be used only in server/src/api, crates/http/src, the peer transport and the discovery client",
+        why: "tonic may be used only in server/src/api, crates/server/http/src, the peer transport and the discovery client",
     },
     Restriction {
         word: "anyhow",
@@ -107,13 +107,13 @@ const RESTRICTIONS: &[Restriction] = &[
     Restriction {
         word: "task::spawn_blocking",
         within: SIMULATED,
-        except: &["crates/raft/src/grpc/"],
+        except: &["crates/server/raft/src/grpc/"],
         why: THREADS,
     },
     Restriction {
         word: "std::thread",
         within: SIMULATED,
-        except: &["crates/mvcc/src/open.rs", "crates/mvcc/src/parallel.rs"],
+        except: &["crates/server/mvcc/src/open.rs", "crates/server/mvcc/src/parallel.rs"],
         why: THREADS,
     },
     Restriction { word: "unbounded_channel", within: CRATES, except: &[], why: UNBOUNDED },
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn openraft_stays_in_its_crate() {
         assert_eq!(found("server/src/node/start.rs", "use openraft::Raft;"), 1);
-        assert_eq!(found("crates/raft/src/log.rs", "use openraft::Raft;"), 0);
+        assert_eq!(found("crates/server/raft/src/log.rs", "use openraft::Raft;"), 0);
         assert_eq!(found("server/src/node/start.rs", "// openraft would do this."), 0);
         assert_eq!(
             found("server/src/node/start.rs", "#[cfg(test)]\nmod tests { use openraft::A; }"),
@@ -198,18 +198,18 @@ mod tests {
 
     #[test]
     fn tonic_is_restricted_to_transport_code() {
-        assert_eq!(found("crates/mvcc/src/range.rs", "tonic::Status::ok()"), 1);
+        assert_eq!(found("crates/server/mvcc/src/range.rs", "tonic::Status::ok()"), 1);
         assert_eq!(found("server/src/api/kv.rs", "tonic::Status::ok()"), 0);
     }
 
     /// If two files use an engine, both are reported.
     #[test]
     fn an_engine_has_one_file() {
-        let one = Source::new("crates/storage/src/sled.rs", "use sled::Db;");
-        let own = Source::new("crates/storage/src/lib.rs", "mod sled;\npub use self::sled::Sled;");
-        let two = Source::new("crates/storage/src/backend.rs", "fn f(db: &sled::Db) {}");
+        let one = Source::new("crates/shared/storage/src/sled.rs", "use sled::Db;");
+        let own = Source::new("crates/shared/storage/src/lib.rs", "mod sled;\npub use self::sled::Sled;");
+        let two = Source::new("crates/shared/storage/src/backend.rs", "fn f(db: &sled::Db) {}");
         assert!(check(&[one, own]).is_empty());
-        let one = Source::new("crates/storage/src/sled.rs", "use sled::Db;");
+        let one = Source::new("crates/shared/storage/src/sled.rs", "use sled::Db;");
         assert_eq!(check(&[one, two]).len(), 2);
     }
 
@@ -222,7 +222,7 @@ mod tests {
             "use std::fs;",
             "std::env::var()",
         ] {
-            assert_eq!(found("crates/apply/src/put.rs", text), 1, "{text}");
+            assert_eq!(found("crates/server/apply/src/put.rs", text), 1, "{text}");
         }
         assert_eq!(found("server/src/tasks/tick.rs", "Instant::now()"), 0);
     }

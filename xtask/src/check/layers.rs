@@ -84,7 +84,7 @@ fn may_import(part: &str, target: &str) -> bool {
         || (row.contains(&"STATE") && STATE.contains(&target))
 }
 
-/// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `crates/metrics/src/set.rs` → `metrics`. The `lib.rs` of a
+/// `server/src/api/kv.rs` → `api`, `server/src/main.rs` → `main`, `crates/server/metrics/src/set.rs` → `metrics`. The `lib.rs` of a
 /// crate with several components belongs to none.
 fn part_of(path: &str) -> Option<&str> {
     let (dir, inside) = split_at_src(path)?;
@@ -96,9 +96,10 @@ fn part_of(path: &str) -> Option<&str> {
     (SHARED.contains(&dir) && part != "lib" && part != "bin").then_some(part)
 }
 
-/// `crates/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
+/// `crates/server/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
 fn split_at_src(path: &str) -> Option<(&str, &str)> {
-    path.strip_prefix("crates/").unwrap_or(path).split_once("/src/")
+    let inside = ["crates/server/", "crates/shared/"].iter().find_map(|dir| path.strip_prefix(dir));
+    inside.unwrap_or(path).split_once("/src/")
 }
 
 /// Whether the file is the `lib.rs` of one of the server's crates.
@@ -188,27 +189,27 @@ mod tests {
         let text = "use crate::raft::Propose;\nuse crate::{mvcc::{A, B}, types::C};\n";
         assert!(lines("server/src/api/kv.rs", text).is_empty());
         assert!(
-            lines("crates/apply/src/machine.rs", "use quorate_state::lease::Lessor;").is_empty()
+            lines("crates/server/apply/src/machine.rs", "use quorate_state::lease::Lessor;").is_empty()
         );
-        assert!(lines("crates/state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty());
-        assert!(lines("crates/apply/src/machine.rs", "use quorate_raft::Machine;").is_empty());
+        assert!(lines("crates/server/state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty());
+        assert!(lines("crates/server/apply/src/machine.rs", "use quorate_raft::Machine;").is_empty());
         assert!(lines("server/src/main.rs", "use quorate_server::cli;").is_empty());
     }
 
     #[test]
     fn imports_of_higher_layers_are_caught() {
         assert_eq!(lines("server/src/tasks/tick.rs", "//! x\nuse crate::node::run;"), [2]);
-        assert_eq!(lines("crates/state/src/types.rs", "fn f() { crate::lease::go() }"), [1]);
-        assert_eq!(lines("crates/raft/src/start.rs", "use quorate_state::auth::AuthView;"), [1]);
-        assert_eq!(lines("crates/apply/src/put.rs", "use quorate_server::config::Config;"), [1]);
+        assert_eq!(lines("crates/server/state/src/types.rs", "fn f() { crate::lease::go() }"), [1]);
+        assert_eq!(lines("crates/server/raft/src/start.rs", "use quorate_state::auth::AuthView;"), [1]);
+        assert_eq!(lines("crates/server/apply/src/put.rs", "use quorate_server::config::Config;"), [1]);
     }
 
     /// State components never import each other, nor do request handlers and background tasks.
     #[test]
     fn imports_within_a_layer_are_caught() {
-        assert_eq!(lines("crates/state/src/auth/view.rs", "use crate::{clock::X, lease::L};"), [1]);
+        assert_eq!(lines("crates/server/state/src/auth/view.rs", "use crate::{clock::X, lease::L};"), [1]);
         assert_eq!(
-            lines("crates/mvcc/src/put.rs", "use quorate_state::{clock::X, lease::L};"),
+            lines("crates/server/mvcc/src/put.rs", "use quorate_state::{clock::X, lease::L};"),
             [1]
         );
         assert_eq!(lines("server/src/tasks/tick.rs", "use crate::api::Kv;"), [1]);
@@ -216,15 +217,15 @@ mod tests {
 
     #[test]
     fn a_leaf_that_imports_is_caught() {
-        assert_eq!(lines("crates/state/src/clock.rs", "use crate::types::Time;"), [1]);
+        assert_eq!(lines("crates/server/state/src/clock.rs", "use crate::types::Time;"), [1]);
     }
 
     /// A `super::` chain counts only if it leaves its component.
     #[test]
     fn super_is_followed() {
-        assert_eq!(lines("crates/state/src/auth/view.rs", "use super::super::lease::L;"), [1]);
-        assert!(lines("crates/state/src/auth/view.rs", "use super::lease::L;").is_empty());
-        assert_eq!(lines("crates/state/src/auth/mod.rs", "use super::lease::L;"), [1]);
+        assert_eq!(lines("crates/server/state/src/auth/view.rs", "use super::super::lease::L;"), [1]);
+        assert!(lines("crates/server/state/src/auth/view.rs", "use super::lease::L;").is_empty());
+        assert_eq!(lines("crates/server/state/src/auth/mod.rs", "use super::lease::L;"), [1]);
     }
 
     #[test]
@@ -236,8 +237,8 @@ mod tests {
     fn whole_crates_are_components() {
         assert!(lines("server/src/api/pages.rs", "use quorate_metrics::Metrics;").is_empty());
         assert_eq!(lines("server/src/config/parse.rs", "use quorate_storage::Batch;"), [1]);
-        assert_eq!(lines("crates/metrics/src/set.rs", "use quorate_storage::Batch;"), [1]);
-        assert!(lines("crates/metrics/src/set.rs", "use crate::raft::Lag;").is_empty());
+        assert_eq!(lines("crates/server/metrics/src/set.rs", "use quorate_storage::Batch;"), [1]);
+        assert!(lines("crates/server/metrics/src/set.rs", "use crate::raft::Lag;").is_empty());
     }
 
     #[test]

@@ -4,183 +4,52 @@ use std::collections::BTreeSet;
 
 use super::source::Violation;
 
-/// Each crate's directory, with the workspace crates that it may list in `[dependencies]`. Dev-dependencies are not restricted.
-const ALLOWED: &[(&str, &[&str])] = &[
-    ("proto", &[]),
-    ("crates/input", &[]),
-    ("crates/files", &[]),
-    ("crates/host", &[]),
-    ("crates/installation", &["quorate-input", "quorate-host"]),
-    (
-        "crates/connection",
-        &["quorate-input", "quorate-host", "quorate-client", "quorate-installation"],
-    ),
-    ("crates/threads", &[]),
-    ("crates/openraft-histogram", &[]),
-    ("crates/sled-sync", &[]),
-    ("crates/v2", &["quorate-proto"]),
-    ("crates/etcd-files", &["quorate-proto", "quorate-input", "quorate-files", "quorate-v2"]),
-    ("crates/client", &["quorate-proto", "quorate-input", "quorate-host"]),
-    (
-        "crates/cluster",
-        &["quorate-proto", "quorate-input", "quorate-files", "quorate-host", "quorate-client"],
-    ),
-    (
-        "crates/storage",
-        &["quorate-files", "quorate-etcd-files", "quorate-sled-sync", "quorate-threads"],
-    ),
-    (
-        "crates/keyspace",
-        &[
-            "quorate-proto",
-            "quorate-files",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-client",
-            "quorate-kubernetes",
-        ],
-    ),
-    ("crates/kubernetes", &["quorate-input"]),
-    ("crates/metrics", &["quorate-proto"]),
-    ("crates/tls", &["quorate-metrics", "quorate-host"]),
-    ("crates/mvcc", &["quorate-proto", "quorate-etcd-files", "quorate-storage", "quorate-threads"]),
-    ("crates/state", &["quorate-proto", "quorate-etcd-files", "quorate-storage"]),
-    (
-        "crates/raft",
-        &[
-            "quorate-proto",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-tls",
-            "quorate-state",
-            "quorate-threads",
-        ],
-    ),
-    (
-        "crates/apply",
-        &[
-            "quorate-proto",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-state",
-            "quorate-mvcc",
-            "quorate-v2",
-            "quorate-raft",
-            "quorate-threads",
-        ],
-    ),
-    ("crates/http", &["quorate-proto", "quorate-threads", "quorate-metrics", "quorate-tls"]),
-    (
-        "server",
-        &[
-            "quorate-proto",
-            "quorate-input",
-            "quorate-host",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-metrics",
-            "quorate-tls",
-            "quorate-mvcc",
-            "quorate-v2",
-            "quorate-state",
-            "quorate-raft",
-            "quorate-apply",
-            "quorate-http",
-            "quorate-threads",
-        ],
-    ),
-    (
-        "ctl",
-        &[
-            "quorate-proto",
-            "quorate-input",
-            "quorate-files",
-            "quorate-host",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-keyspace",
-            "quorate-client",
-            "quorate-installation",
-            "quorate-connection",
-            "quorate-cluster",
-        ],
-    ),
-    (
-        "tui",
-        &[
-            "quorate-proto",
-            "quorate-input",
-            "quorate-files",
-            "quorate-etcd-files",
-            "quorate-keyspace",
-            "quorate-kubernetes",
-            "quorate-client",
-            "quorate-installation",
-            "quorate-connection",
-            "quorate-cluster",
-        ],
-    ),
-    ("kubectl-plugin", &["quorate-client", "quorate-host", "quorate-installation"]),
-    (
-        "backup-agent",
-        &[
-            "quorate-proto",
-            "quorate-input",
-            "quorate-files",
-            "quorate-host",
-            "quorate-etcd-files",
-            "quorate-storage",
-            "quorate-keyspace",
-            "quorate-kubernetes",
-            "quorate-client",
-            "quorate-installation",
-            "quorate-connection",
-            "quorate-cluster",
-        ],
-    ),
-    ("testing/fuzz", &["quorate-proto", "quorate-etcd-files", "quorate-http"]),
-    (
-        "testing/simulator",
-        &[
-            "quorate-proto",
-            "quorate-etcd-files",
-            "quorate-http",
-            "quorate-server",
-            "quorate-threads",
-        ],
-    ),
-    ("testing/testbed", &[]),
-    ("packaging/licences", &[]),
-    ("xtask/launcher", &[]),
-    (
-        "xtask",
-        &["testbed", "quorate-proto", "quorate-etcd-files", "quorate-client", "quorate-server"],
-    ),
-];
-
 /// Test programs for third-party clients, which are not workspace members.
 const THIRD_PARTY: &str = "server/tests/clients/";
 
 /// The start of the comment that justifies crate-specific lints.
 const OWN_LINTS: &str = "# The workspace's lints, but";
 
+/// The product that a crate belongs to, which its directory shows.
+#[derive(Clone, Copy, PartialEq)]
+enum Product {
+    Server,
+    Tools,
+    Both,
+    /// Tests, packaging and `xtask`.
+    Neither,
+}
+
+impl Product {
+    fn of(manifest: &str) -> Product {
+        let mut dirs = manifest.split('/').skip_while(|dir| *dir == "crates");
+        match dirs.next().unwrap_or_default() {
+            "server" => Product::Server,
+            "tools" | "client" | "ctl" | "tui" | "backup-agent" | "kubectl-plugin" => Product::Tools,
+            "shared" | "proto" => Product::Both,
+            _ => Product::Neither,
+        }
+    }
+
+    fn may_use(self, other: Product) -> bool {
+        self == other || self == Product::Neither || other == Product::Both
+    }
+}
+
 /// `manifests`: the path and text of each crate's `Cargo.toml`.
 pub fn check(manifests: &[(String, String)]) -> Vec<Violation> {
     let ours = manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY));
-    ours.flat_map(|(path, text)| crate_manifest(path, text)).collect()
+    ours.flat_map(|(path, text)| crate_manifest(path, text, manifests)).collect()
 }
 
-fn crate_manifest(path: &str, text: &str) -> Vec<Violation> {
-    let dir = path.trim_end_matches("/Cargo.toml");
-    let Some((_, allowed)) = ALLOWED.iter().find(|(name, _)| *name == dir) else {
-        let message = "the crate is not in docs/ARCHITECTURE.md. Add a row there and in xtask/src/check/manifests.rs.";
-        return vec![Violation::new(path, 0, message)];
-    };
+fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let mut found = Vec::new();
     for (line, name) in entries(text, "[dependencies]") {
-        if name.starts_with("quorate-") && !allowed.contains(&name.as_str()) {
+        let declaration = format!("[package]\nname = \"{name}\"");
+        let used = manifests.iter().find(|(_, text)| text.contains(&declaration));
+        if used.is_some_and(|(used, _)| !Product::of(path).may_use(Product::of(used))) {
             let message = format!(
-                "`{dir}` may not depend on `{name}`; see the layering in docs/ARCHITECTURE.md."
+                "`{name}` belongs to another product. Move what both need to crates/shared."
             );
             found.push(Violation::new(path, line, message));
         }
@@ -240,17 +109,26 @@ pub fn entries(text: &str, section: &str) -> Vec<(usize, String)> {
 mod tests {
     use super::*;
 
+    /// The lines of the violations in one manifest, beside a crate of each product.
     fn lines(path: &str, text: &str) -> Vec<usize> {
-        check(&[(path.to_owned(), text.to_owned())]).iter().map(|found| found.line).collect()
+        let known = [("proto", "proto"), ("crates/client", "client"), ("server", "server")];
+        let known = known.map(|(dir, name)| {
+            (format!("{dir}/Cargo.toml"), format!("[package]\nname = \"quorate-{name}\"\n"))
+        });
+        crate_manifest(path, text, &known).iter().map(|found| found.line).collect()
     }
 
     #[test]
-    fn dependencies_follow_the_layering() {
-        let good = "[lints]\nworkspace = true\n[dependencies]\nquorate-proto.workspace = true\n";
-        assert!(lines("crates/etcd-files/Cargo.toml", good).is_empty());
-        let bad = good.replace("quorate-proto", "quorate-client");
-        assert_eq!(lines("crates/etcd-files/Cargo.toml", &bad), [4]);
-        let tests = format!("{good}[dev-dependencies]\nquorate-server.workspace = true\n");
+    fn the_products_share_only_shared_crates() {
+        let using = |name: &str| {
+            format!("[lints]\nworkspace = true\n[dependencies]\nquorate-{name}.workspace = true\n")
+        };
+        assert!(lines("crates/shared/etcd-files/Cargo.toml", &using("proto")).is_empty());
+        assert_eq!(lines("crates/shared/etcd-files/Cargo.toml", &using("client")), [4]);
+        assert_eq!(lines("crates/server/raft/Cargo.toml", &using("client")), [4]);
+        assert_eq!(lines("ctl/Cargo.toml", &using("server")), [4]);
+        assert!(lines("testing/simulator/Cargo.toml", &using("server")).is_empty());
+        let tests = using("client") + "[dev-dependencies]\nquorate-server.workspace = true\n";
         assert!(lines("ctl/Cargo.toml", &tests).is_empty());
     }
 
@@ -258,18 +136,18 @@ mod tests {
     fn documented_dependencies_match_the_manifests() {
         let text = "[dependencies]\nquorate-proto.workspace = true\nbytes.workspace = true\n";
         let found = |table: &str| {
-            plan(table, &[("crates/tls/Cargo.toml".to_owned(), text.to_owned())]).len()
+            plan(table, &[("crates/server/tls/Cargo.toml".to_owned(), text.to_owned())]).len()
         };
-        assert_eq!(found("| `crates/tls` | `quorate-tls` | `proto` | certificates |"), 0);
-        assert_eq!(found("| `crates/tls` | `quorate-tls` | – | certificates |"), 1);
-        assert_eq!(found("| `crates/tls` | `quorate-tls` | `proto`, `input` | certificates |"), 1);
-        assert_eq!(found("| `crates/mvcc` | `quorate-mvcc` | `proto` | keys |"), 1);
+        assert_eq!(found("| `crates/server/tls` | `quorate-tls` | `proto` | certificates |"), 0);
+        assert_eq!(found("| `crates/server/tls` | `quorate-tls` | – | certificates |"), 1);
+        assert_eq!(found("| `crates/server/tls` | `quorate-tls` | `proto`, `input` | certificates |"), 1);
+        assert_eq!(found("| `crates/server/mvcc` | `quorate-mvcc` | `proto` | keys |"), 1);
     }
 
     #[test]
-    fn crates_must_be_documented_and_linted() {
-        assert_eq!(lines("ctl/Cargo.toml", "[dependencies]\n"), [0]);
-        assert_eq!(lines("extra/Cargo.toml", "[lints]\nworkspace = true\n"), [0]);
-        assert!(lines("server/tests/clients/rust/Cargo.toml", "[dependencies]\n").is_empty());
+    fn crates_must_be_linted() {
+        let found = |path: &str| check(&[(path.to_owned(), "[dependencies]\n".to_owned())]).len();
+        assert_eq!(found("ctl/Cargo.toml"), 1);
+        assert_eq!(found("server/tests/clients/rust/Cargo.toml"), 0);
     }
 }

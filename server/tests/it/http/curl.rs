@@ -13,7 +13,7 @@ const STREAM_TIME: &str = "8";
 
 /// Reads the paths from the server's route table, so that none can be missed.
 fn paths() -> Vec<&'static str> {
-    let lines = include_str!("../../../../crates/http/src/gateway/routes.rs").lines();
+    let lines = include_str!("../../../../crates/server/http/src/gateway/routes.rs").lines();
     let path = |line: &'static str| line.trim().strip_prefix("(\"")?.split('"').next();
     lines.filter_map(path).collect()
 }

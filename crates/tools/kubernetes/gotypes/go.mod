@@ -1,4 +1,4 @@
-module quorate/crates/kubernetes/gotypes
+module quorate/crates/tools/kubernetes/gotypes
 
 go 1.25.0
 

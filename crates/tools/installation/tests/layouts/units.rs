@@ -5,7 +5,7 @@ use testbed::Leaf;
 
 use crate::fixture::{Fixture, Running, assert_contains};
 
-const QUORATE_UNIT: &str = include_str!("../../../../packaging/server/quorate-server.service");
+const QUORATE_UNIT: &str = include_str!("../../../../../packaging/server/quorate-server.service");
 
 /// The settings of the unit in Debian 12's `etcd-server`.
 pub fn add_debian_package(host: &Fixture) {

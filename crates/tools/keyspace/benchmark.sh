@@ -1,8 +1,8 @@
 #!/bin/sh
 # Measures time and peak memory on generated snapshots. Needs GNU time and 5 GiB in TMPDIR.
-# Usage: crates/keyspace/benchmark.sh [DIRECTORY-WITH-BINARIES]    Without a directory, it builds them in release mode.
+# Usage: crates/tools/keyspace/benchmark.sh [DIRECTORY-WITH-BINARIES]    Without a directory, it builds them in release mode.
 set -eu
-cd "$(dirname "$0")/../.."
+cd "$(dirname "$0")/../../.."
 [ $# -gt 0 ] || cargo build --release --workspace --bins --example sample_snapshot
 bin=${1:-target/release}
 work=$(mktemp -d)

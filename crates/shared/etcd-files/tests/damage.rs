@@ -19,7 +19,7 @@ const VERSIONS: [&str; 3] = ["3.4.23", "3.5.1", "3.7.1"];
 
 /// A file from the fuzz corpus. `wal` and `snap` files start with a control byte for the fuzzer.
 fn corpus(kind: &str, version: &str) -> Vec<u8> {
-    let path = format!("../../testing/fuzz/corpus/{kind}/etcd-{version}");
+    let path = format!("../../../testing/fuzz/corpus/{kind}/etcd-{version}");
     let bytes = std::fs::read(&path).unwrap_or_else(|error| panic!("{path}: {error}"));
     if ["wal", "snap"].contains(&kind) { bytes[1..].to_vec() } else { bytes }
 }
