@@ -82,12 +82,14 @@ pub enum AgentError {
     Cancelled,
 }
 
-impl From<quorate_connection::TargetError> for AgentError {
-    fn from(error: quorate_connection::TargetError) -> Self {
+impl From<quorate_cluster::connection::TargetError> for AgentError {
+    fn from(error: quorate_cluster::connection::TargetError) -> Self {
         let (what, hint) = error.message_and_hint();
         match error {
-            quorate_connection::TargetError::Untrusted { .. }
-            | quorate_connection::TargetError::PortTaken { .. } => Self::Refused { what, hint },
+            quorate_cluster::connection::TargetError::Untrusted { .. }
+            | quorate_cluster::connection::TargetError::PortTaken { .. } => {
+                Self::Refused { what, hint }
+            }
             _ => Self::Configuration { what, hint },
         }
     }

@@ -6,7 +6,7 @@ use crate::failure::{Failure, Outcome, exit};
 use crate::print::Printer;
 use crate::terminal::print_error;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
-use quorate_connection::Target;
+use quorate_cluster::connection::Target;
 use std::path::{Path, PathBuf};
 
 /// The context of every online command. The client connects on first use.

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use clap::{ArgAction, Args};
 use quorate_client::{Config, Credentials, Tls};
-use quorate_connection::etcdctl_variable;
+use quorate_cluster::connection::etcdctl_variable;
 
 /// Like etcdctl, the dashboard ignores a variable whose value is invalid.
 #[derive(Debug, Clone, Args)]

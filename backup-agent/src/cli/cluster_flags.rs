@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use quorate_client::{Client, Config, Credentials, Patience, Tls};
-use quorate_connection::{EtcdctlVariables, Target};
+use quorate_cluster::connection::{EtcdctlVariables, Target};
 use tokio::sync::OnceCell;
 
 use crate::error::{AgentError, Result};

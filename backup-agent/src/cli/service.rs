@@ -10,7 +10,7 @@ use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
 use clap::{ArgMatches, Command, FromArgMatches};
-use quorate_connection::{EtcdctlVariables, includes};
+use quorate_cluster::connection::{EtcdctlVariables, includes};
 use quorate_input::{split_list, tidy};
 use quorate_installation::syntax::{parse_environment_file, parse_flags, parse_unit};
 use quorate_installation::{Problem, ServiceSettings, host_root, read_service, read_trusted};

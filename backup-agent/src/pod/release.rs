@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Config};
-use quorate_connection::EtcdctlVariables;
+use quorate_cluster::connection::EtcdctlVariables;
 
 use crate::error::{AgentError, Result};
 

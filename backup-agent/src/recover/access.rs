@@ -1,7 +1,7 @@
 //! TLS settings and credentials for connecting to members.
 
 use quorate_client::{Client, ClientError, Config, Credentials, Tls};
-use quorate_connection::with_detected_tls;
+use quorate_cluster::connection::with_detected_tls;
 use quorate_installation::Installation;
 
 use crate::error::{AgentError, Result};

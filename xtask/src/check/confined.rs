@@ -55,7 +55,8 @@ const CRATES: &[&str] = &[
 ];
 const MAINS: &[&str] =
     &["server/src/main.rs", "ctl/src/main.rs", "tui/src/main.rs", "backup-agent/src/main.rs"];
-const RAFT_ONLY: &str = "openraft may be used only in crates/server/raft/src, so that it can be replaced";
+const RAFT_ONLY: &str =
+    "openraft may be used only in crates/server/raft/src, so that it can be replaced";
 const CLOCK: &str = "the state machine must be deterministic. Let the proposer put the time or random value into the entry";
 const OUTSIDE: &str = "the state machine must not use files, sockets or the environment. Pass the value in from the caller";
 const THREADS: &str = "use quorate_threads, so that the simulator can schedule it";
@@ -71,7 +72,12 @@ const SIMULATED: &[&str] = &[
 const UNBOUNDED: &str = "use a bounded queue with a named limit";
 
 const RESTRICTIONS: &[Restriction] = &[
-    Restriction { word: "openraft", within: SERVER, except: &["crates/server/raft/src/"], why: RAFT_ONLY },
+    Restriction {
+        word: "openraft",
+        within: SERVER,
+        except: &["crates/server/raft/src/"],
+        why: RAFT_ONLY,
+    },
     Restriction {
         word: "clap",
         within: &["backup-agent/src/recover/"],
@@ -206,7 +212,8 @@ mod tests {
     #[test]
     fn an_engine_has_one_file() {
         let one = Source::new("crates/shared/storage/src/sled.rs", "use sled::Db;");
-        let own = Source::new("crates/shared/storage/src/lib.rs", "mod sled;\npub use self::sled::Sled;");
+        let own =
+            Source::new("crates/shared/storage/src/lib.rs", "mod sled;\npub use self::sled::Sled;");
         let two = Source::new("crates/shared/storage/src/backend.rs", "fn f(db: &sled::Db) {}");
         assert!(check(&[one, own]).is_empty());
         let one = Source::new("crates/shared/storage/src/sled.rs", "use sled::Db;");

@@ -64,7 +64,10 @@ mod tests {
         assert_eq!(lines("server/src/api/mod.rs", &format!("{interface}pub fn go() {{}}\n")), [5]);
         let tests = format!("{interface}#[cfg(test)]\nmod tests {{\nfn go() {{}}\n}}\n");
         assert!(lines("server/src/api/mod.rs", &tests).is_empty());
-        assert_eq!(lines("crates/server/raft/src/lib.rs", &format!("{interface}pub fn go() {{}}\n")), [5]);
+        assert_eq!(
+            lines("crates/server/raft/src/lib.rs", &format!("{interface}pub fn go() {{}}\n")),
+            [5]
+        );
         assert!(
             lines("crates/shared/sled-sync/src/lib.rs", &format!("{interface}pub fn go() {{}}\n"))
                 .is_empty()

@@ -189,10 +189,15 @@ mod tests {
         let text = "use crate::raft::Propose;\nuse crate::{mvcc::{A, B}, types::C};\n";
         assert!(lines("server/src/api/kv.rs", text).is_empty());
         assert!(
-            lines("crates/server/apply/src/machine.rs", "use quorate_state::lease::Lessor;").is_empty()
+            lines("crates/server/apply/src/machine.rs", "use quorate_state::lease::Lessor;")
+                .is_empty()
         );
-        assert!(lines("crates/server/state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty());
-        assert!(lines("crates/server/apply/src/machine.rs", "use quorate_raft::Machine;").is_empty());
+        assert!(
+            lines("crates/server/state/src/lease/lessor.rs", "use crate::clock::Clock;").is_empty()
+        );
+        assert!(
+            lines("crates/server/apply/src/machine.rs", "use quorate_raft::Machine;").is_empty()
+        );
         assert!(lines("server/src/main.rs", "use quorate_server::cli;").is_empty());
     }
 
@@ -200,14 +205,23 @@ mod tests {
     fn imports_of_higher_layers_are_caught() {
         assert_eq!(lines("server/src/tasks/tick.rs", "//! x\nuse crate::node::run;"), [2]);
         assert_eq!(lines("crates/server/state/src/types.rs", "fn f() { crate::lease::go() }"), [1]);
-        assert_eq!(lines("crates/server/raft/src/start.rs", "use quorate_state::auth::AuthView;"), [1]);
-        assert_eq!(lines("crates/server/apply/src/put.rs", "use quorate_server::config::Config;"), [1]);
+        assert_eq!(
+            lines("crates/server/raft/src/start.rs", "use quorate_state::auth::AuthView;"),
+            [1]
+        );
+        assert_eq!(
+            lines("crates/server/apply/src/put.rs", "use quorate_server::config::Config;"),
+            [1]
+        );
     }
 
     /// State components never import each other, nor do request handlers and background tasks.
     #[test]
     fn imports_within_a_layer_are_caught() {
-        assert_eq!(lines("crates/server/state/src/auth/view.rs", "use crate::{clock::X, lease::L};"), [1]);
+        assert_eq!(
+            lines("crates/server/state/src/auth/view.rs", "use crate::{clock::X, lease::L};"),
+            [1]
+        );
         assert_eq!(
             lines("crates/server/mvcc/src/put.rs", "use quorate_state::{clock::X, lease::L};"),
             [1]
@@ -223,7 +237,10 @@ mod tests {
     /// A `super::` chain counts only if it leaves its component.
     #[test]
     fn super_is_followed() {
-        assert_eq!(lines("crates/server/state/src/auth/view.rs", "use super::super::lease::L;"), [1]);
+        assert_eq!(
+            lines("crates/server/state/src/auth/view.rs", "use super::super::lease::L;"),
+            [1]
+        );
         assert!(lines("crates/server/state/src/auth/view.rs", "use super::lease::L;").is_empty());
         assert_eq!(lines("crates/server/state/src/auth/mod.rs", "use super::lease::L;"), [1]);
     }

@@ -25,7 +25,9 @@ impl Product {
         let mut dirs = manifest.split('/').skip_while(|dir| *dir == "crates");
         match dirs.next().unwrap_or_default() {
             "server" => Product::Server,
-            "tools" | "client" | "ctl" | "tui" | "backup-agent" | "kubectl-plugin" => Product::Tools,
+            "tools" | "client" | "ctl" | "tui" | "backup-agent" | "kubectl-plugin" => {
+                Product::Tools
+            }
             "shared" | "proto" => Product::Both,
             _ => Product::Neither,
         }
@@ -140,7 +142,10 @@ mod tests {
         };
         assert_eq!(found("| `crates/server/tls` | `quorate-tls` | `proto` | certificates |"), 0);
         assert_eq!(found("| `crates/server/tls` | `quorate-tls` | – | certificates |"), 1);
-        assert_eq!(found("| `crates/server/tls` | `quorate-tls` | `proto`, `input` | certificates |"), 1);
+        assert_eq!(
+            found("| `crates/server/tls` | `quorate-tls` | `proto`, `input` | certificates |"),
+            1
+        );
         assert_eq!(found("| `crates/server/mvcc` | `quorate-mvcc` | `proto` | keys |"), 1);
     }
 

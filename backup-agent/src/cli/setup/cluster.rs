@@ -4,9 +4,9 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_client::{Client, Config, Credentials, HttpEndpoint};
+use quorate_cluster::connection::{EtcdctlVariables, Target};
 use quorate_cluster::model::Collector;
 use quorate_cluster::plan::is_quorate;
-use quorate_connection::{EtcdctlVariables, Target};
 
 use super::command::Dialogue;
 use crate::backup::Survey;

@@ -2,8 +2,8 @@
 //! heal automatically, so the release may have moved on since the journal was written.
 
 use futures::future::join_all;
+use quorate_cluster::connection::EtcdctlVariables;
 use quorate_cluster::model::ClusterId;
-use quorate_connection::EtcdctlVariables;
 use serde::{Deserialize, Serialize};
 
 use crate::error::{AgentError, Result};

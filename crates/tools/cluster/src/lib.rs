@@ -23,6 +23,7 @@
 //! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
 pub mod audit;
+pub mod connection;
 pub mod findings;
 pub mod membership;
 pub mod model;

@@ -8,7 +8,7 @@ use quorate_installation::{
     foreign_listener, host_root, is_held_by_recovery, untrusted_listener,
 };
 
-use crate::etcdctl::EtcdctlVariables;
+use crate::connection::etcdctl::EtcdctlVariables;
 
 /// The default endpoint is on loopback, where a response takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
