@@ -2,6 +2,7 @@
 //! one small object. A missing or damaged one is treated as empty.
 
 use jiff::Timestamp;
+pub use quorate_cluster::agent_json::PassedDrill;
 use serde::{Deserialize, Serialize};
 
 use crate::error::Result;
@@ -44,13 +45,6 @@ pub struct Restored {
 pub struct Failure {
     pub since: Timestamp,
     pub error: String,
-}
-
-/// A drill that passed.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PassedDrill {
-    pub id: String,
-    pub at: Timestamp,
 }
 
 pub fn notes_object(timeline: &str) -> String {

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
+use quorate_cluster::agent_json::Checked;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -45,13 +46,9 @@ pub struct HealthFlags {
 }
 
 #[derive(Serialize)]
-struct Checked<'a> {
-    /// Why the check fails. The dashboard reads this.
-    problem: Option<String>,
-    id: &'a BackupId,
-    cluster_id: &'a str,
-    revision: i64,
-    age_seconds: i64,
+struct Report<'a> {
+    #[serde(flatten)]
+    checked: Checked,
     max_age_seconds: i64,
     /// Backups dated in the future. They are ignored for the age check.
     from_future: Vec<&'a BackupId>,
@@ -84,10 +81,13 @@ impl CheckCommand {
         let newest = &health.newest;
         let checked = Checked {
             problem: health.problem(),
-            id: &newest.id,
-            cluster_id: &newest.cluster_id,
+            id: newest.id.to_string(),
+            cluster_id: newest.cluster_id.clone(),
             revision: newest.snapshot.revision,
             age_seconds: Timestamp::now().duration_since(taken_at).as_secs(),
+        };
+        let report = Report {
+            checked,
             max_age_seconds: self.flags.max_age.as_secs(),
             from_future: catalogue.from_future(Some(&newest.cluster_id)).map(|it| &it.id).collect(),
             pruning_fails: health.notes.pruning_fails.as_ref(),
@@ -97,23 +97,22 @@ impl CheckCommand {
             key_loss: health.key_loss.as_ref(),
         };
         match output {
-            Output::Json => print::json(&checked),
-            Output::Table => print_checked(&checked),
+            Output::Json => print::json(&report),
+            Output::Table => print_report(&report),
         }
         health.into_result()
     }
 }
 
-fn print_checked(checked: &Checked<'_>) {
-    let Checked { id, revision, .. } = checked;
-    let [age, limit] =
-        [checked.age_seconds, checked.max_age_seconds].map(SignedDuration::from_secs);
+fn print_report(report: &Report<'_>) {
+    let Checked { id, revision, age_seconds, .. } = &report.checked;
+    let [age, limit] = [*age_seconds, report.max_age_seconds].map(SignedDuration::from_secs);
     println!("newest backup {id}, revision {revision}, {age:#} old (limit {limit:#})");
-    if let Some(at) = checked.recorded_at {
+    if let Some(at) = report.recorded_at {
         println!("all changes are recorded up to {}", print::time(at));
     }
-    checked.stores.iter().for_each(|summary| println!("{summary}"));
-    for id in &checked.from_future {
+    report.stores.iter().for_each(|summary| println!("{summary}"));
+    for id in &report.from_future {
         println!("dated in the future: {id}; check the clocks of the agents' hosts");
     }
 }

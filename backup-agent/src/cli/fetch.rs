@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
-use jiff::Timestamp;
+use quorate_cluster::agent_json::Fetched;
 use serde::Serialize;
 
 use super::flags::{Output, StoreFlags};
@@ -30,17 +30,6 @@ pub struct FetchCommand {
     included: bool,
     #[command(flatten)]
     store: StoreFlags,
-}
-
-#[derive(Serialize)]
-struct Fetched<'a> {
-    id: &'a BackupId,
-    file: &'a Path,
-    size_bytes: u64,
-    revision: i64,
-    timeline: String,
-    as_of: Timestamp,
-    warnings: &'a [String],
 }
 
 #[derive(Serialize)]
@@ -86,13 +75,13 @@ impl FetchCommand {
         seal_file(&state.file, &self.file)?;
         let size = std::fs::metadata(&self.file).map_err(AgentError::io("read", &self.file))?;
         let fetched = Fetched {
-            id: &state.base.id,
-            file: &self.file,
+            id: state.base.id.to_string(),
+            file: self.file.clone(),
             size_bytes: size.len(),
             revision: state.content.revision,
             timeline: selector(&state.base.cluster_id),
             as_of: state.as_of,
-            warnings: &state.warnings,
+            warnings: state.warnings.clone(),
         };
         match output {
             Output::Json => print::json(&fetched),

@@ -1,21 +1,19 @@
 //! `list`: what the store holds.
 
 use clap::Args;
-use serde::Serialize;
+use quorate_cluster::agent_json::{DamagedObject, Listing, Timeline};
 
 use super::backup::verdict;
 use super::flags::{Output, StoreFlags};
-use super::print;
-use super::timelines::{self, TimelineSummary};
+use super::{print, timelines};
 use crate::catalogue::Catalogue;
-use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::succession::live_clusters;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::Manifest;
+use crate::format::origin::Origin;
 use crate::format::timeline_name::is_of;
-use crate::health::{StoreSummary, store_summaries};
-use crate::resolve::Window;
+use crate::health::store_summaries;
 
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
 const KEY_WIDTH: usize = 62;
@@ -29,31 +27,6 @@ pub struct ListCommand {
     cluster_id: Option<String>,
 }
 
-#[derive(Serialize)]
-struct Listing<'a> {
-    backups: Vec<&'a Manifest>,
-    /// The listed backups that are disputed or were found damaged. Commands use such a backup only if it is named by
-    /// its ID.
-    invalid: Vec<&'a BackupId>,
-    damaged: Vec<Damaged<'a>>,
-    unfinished: Vec<&'a str>,
-    /// Clusters of recoveries that were undone.
-    undone: Vec<&'a str>,
-    /// The ranges available for point-in-time restore.
-    recorded: Vec<&'a Window>,
-    timelines: &'a [TimelineSummary],
-    pinned: Vec<&'a BackupId>,
-    key_losses: &'a [KeyLoss],
-    /// Each store's summary, if there are several.
-    stores: Vec<StoreSummary>,
-}
-
-#[derive(Serialize)]
-struct Damaged<'a> {
-    object: &'a str,
-    reason: &'a str,
-}
-
 impl ListCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
@@ -64,30 +37,27 @@ impl ListCommand {
         let backups: Vec<_> = backups.collect();
         let timelines = timelines::summaries(&catalogue, is_selected);
         let windows = timelines.iter().flat_map(|timeline| &timeline.windows);
-        let pinned = backups.iter().map(|backup| &backup.id);
-        let pinned: Vec<_> = pinned.filter(|id| catalogue.pins(id).next().is_some()).collect();
+        let ids_where = |is_wanted: &dyn Fn(&Manifest) -> bool| -> Vec<String> {
+            let wanted = backups.iter().filter(|backup| is_wanted(backup));
+            wanted.map(|backup| backup.id.to_string()).collect()
+        };
+        let pinned = ids_where(&|backup| catalogue.pins(&backup.id).next().is_some());
+        let invalid = ids_where(&|backup| !catalogue.is_valid(backup));
         let live = live_clusters(&catalogue).into_iter().filter(|timeline| is_selected(timeline));
         let key_losses: Vec<_> = live.filter_map(|timeline| catalogue.key_loss(timeline)).collect();
         let stores = store_summaries(&store, &catalogue, self.cluster_id.as_deref()).await;
+        let damaged = catalogue.damaged.iter().cloned();
         match output {
             Output::Json => print::json(&Listing {
                 undone: undone(&backups, &catalogue),
-                invalid: backups
-                    .iter()
-                    .filter(|backup| !catalogue.is_valid(backup))
-                    .map(|backup| &backup.id)
-                    .collect(),
+                invalid,
                 backups,
-                damaged: catalogue
-                    .damaged
-                    .iter()
-                    .map(|(object, reason)| Damaged { object, reason })
-                    .collect(),
-                unfinished: catalogue.unfinished.iter().map(|o| o.name.as_str()).collect(),
-                recorded: windows.filter(|window| window.has_deltas).collect(),
-                timelines: &timelines,
+                damaged: damaged.map(|(object, reason)| DamagedObject { object, reason }).collect(),
+                unfinished: catalogue.unfinished.iter().map(|object| object.name.clone()).collect(),
+                recorded: windows.filter(|window| window.has_deltas).cloned().collect(),
+                timelines,
                 pinned,
-                key_losses: &key_losses,
+                key_losses,
                 stores,
             }),
             Output::Table if backups.is_empty() && catalogue.is_empty() => {
@@ -105,9 +75,10 @@ impl ListCommand {
 }
 
 /// The listed clusters that `recover --undo` has rolled back. Their backups may be the newest.
-fn undone<'a>(backups: &[&Manifest], catalogue: &'a Catalogue) -> Vec<&'a str> {
+fn undone(backups: &[&Manifest], catalogue: &Catalogue) -> Vec<String> {
     let is_listed = |id: &&str| backups.iter().any(|backup| backup.cluster_id == *id);
-    catalogue.timelines().filter(|it| catalogue.is_undone(it)).filter(is_listed).collect()
+    let undone = catalogue.timelines().filter(|timeline| catalogue.is_undone(timeline));
+    undone.filter(is_listed).map(str::to_owned).collect()
 }
 
 /// Which backups need which keys, in the order of the listing.
@@ -130,7 +101,7 @@ fn encrypted<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>)> {
     groups
 }
 
-fn print_listing(backups: &[&Manifest], timelines: &[TimelineSummary], catalogue: &Catalogue) {
+fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogue: &Catalogue) {
     let row = |backup: &&Manifest| {
         [
             backup.id.to_string(),

@@ -1,11 +1,9 @@
 //! The table of timelines that `list` and `recover` show.
 
-use jiff::Timestamp;
-use serde::Serialize;
+use quorate_cluster::agent_json::Timeline;
 
 use super::print;
 use crate::catalogue::Catalogue;
-use crate::catalogue::notes::PassedDrill;
 use crate::format::origin::Origin;
 use crate::format::timeline_name::{cluster_of, number, selector};
 use crate::resolve::{Window, windows};
@@ -13,36 +11,19 @@ use crate::resolve::{Window, windows};
 /// The maximum number of point-in-time restore windows shown per timeline. The newest are shown.
 const WINDOWS_SHOWN: usize = 5;
 
-#[derive(Debug, Serialize)]
-pub struct TimelineSummary {
-    /// The value for `--cluster-id`.
-    id: String,
-    is_current: bool,
-    origin: Option<Origin>,
-    /// The origin as the table shows it.
-    origin_text: Option<String>,
-    began_at: Option<Timestamp>,
-    n_backups: usize,
-    /// Keys in the newest backup.
-    total_keys: Option<u64>,
-    /// The last drill that passed.
-    last_drill: Option<PassedDrill>,
-    pub windows: Vec<Window>,
-}
-
 pub fn summaries(
     catalogue: &Catalogue,
     is_selected: impl Fn(&str) -> bool,
-) -> Vec<TimelineSummary> {
-    let mut timelines: Vec<_> = catalogue.timelines().filter(|it| is_selected(it)).collect();
+) -> Vec<Timeline<Origin>> {
+    let mut timelines: Vec<_> = catalogue.timelines().filter(|name| is_selected(name)).collect();
     timelines.sort_by_key(|timeline| (cluster_of(timeline), number(timeline)));
-    let summary = |timeline: &str| TimelineSummary {
+    let summary = |timeline: &str| Timeline {
         id: selector(timeline),
         is_current: catalogue.current_timeline(cluster_of(timeline)) == Some(timeline),
         origin: catalogue.origin(timeline).cloned(),
         origin_text: catalogue.origin(timeline).map(Origin::to_string),
         began_at: catalogue.began_at(timeline),
-        n_backups: catalogue.valid_backups(Some(timeline)).count(),
+        n_backups: catalogue.valid_backups(Some(timeline)).count() as u64,
         total_keys: catalogue.newest_of(timeline).map(|newest| newest.snapshot.total_keys),
         last_drill: catalogue.last_drill(timeline).cloned(),
         windows: windows(catalogue, timeline),
@@ -50,9 +31,9 @@ pub fn summaries(
     timelines.into_iter().map(summary).collect()
 }
 
-pub fn table(timelines: &[TimelineSummary]) -> String {
+pub fn table(timelines: &[Timeline<Origin>]) -> String {
     let or_dash = |cell: Option<String>| cell.unwrap_or_else(|| "-".to_owned());
-    let row = |timeline: &TimelineSummary| {
+    let row = |timeline: &Timeline<Origin>| {
         [
             timeline.id.clone(),
             or_dash(timeline.began_at.map(print::time)),

@@ -314,7 +314,19 @@ impl StatusFile {
 
 #[cfg(test)]
 mod tests {
+    use quorate_cluster::agent_json::StatusSummary;
+
     use super::*;
+
+    #[test]
+    fn doctor_finds_its_fields() {
+        let (at, text) = (Some(Timestamp::UNIX_EPOCH), Some("ab.1".to_owned()));
+        let mut status = Status { starting: true, last_success_at: at, ..Status::default() };
+        (status.updated_at, status.problem, status.timeline) = (at, text.clone(), text.clone());
+        let read: StatusSummary = serde_json::from_value(serde_json::json!(status)).unwrap();
+        assert_eq!((read.starting, read.last_success_at, read.updated_at), (true, at, at));
+        assert_eq!((read.problem, read.timeline), (text.clone(), text));
+    }
 
     #[test]
     fn an_agent_is_starting_until_its_first_backup_or_failure() {

@@ -1,56 +1,14 @@
 //! Summarizes each store separately, because the combined view hides a store that is empty.
 
-use std::fmt;
 use std::sync::Arc;
 
-use jiff::{SignedDuration, Timestamp};
-use serde::Serialize;
+pub use quorate_cluster::agent_json::StoreSummary;
 
 use crate::catalogue::Catalogue;
 use crate::error::AgentError;
 use crate::format::timeline_name::is_of;
 use crate::resolve::{restorable_revision, select_timeline};
 use crate::store::{SnapshotStore, replicas};
-
-#[derive(Clone, Debug, Serialize)]
-pub struct StoreSummary {
-    /// The store, without secrets.
-    pub store: String,
-    pub n_backups: usize,
-    /// Start of its newest valid backup.
-    pub newest_at: Option<Timestamp>,
-    /// The newest revision that it can restore by itself.
-    pub restorable_revision: Option<i64>,
-    /// Why it could not be read.
-    pub error: Option<String>,
-}
-
-impl StoreSummary {
-    /// Whether its newest backup is at most `max_age` old.
-    pub fn is_recent(&self, max_age: SignedDuration) -> bool {
-        self.newest_at.is_some_and(|at| Timestamp::now().duration_since(at) <= max_age)
-    }
-}
-
-impl fmt::Display for StoreSummary {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match (&self.error, self.newest_at) {
-            (Some(error), _) => write!(f, "{}: cannot be read: {error}", self.store),
-            (None, None) => write!(f, "{}: no backup", self.store),
-            (None, Some(at)) => {
-                write!(
-                    f,
-                    "{}: {} backups, newest {}",
-                    self.store,
-                    self.n_backups,
-                    at.strftime("%Y-%m-%d %H:%M:%SZ")
-                )?;
-                self.restorable_revision
-                    .map_or(Ok(()), |revision| write!(f, "; restores up to revision {revision}"))
-            }
-        }
-    }
-}
 
 /// Summarizes the backups in `scope`, a `--cluster-id` value, for each store. Returns nothing if there is only one
 /// store. `all` is their combined catalogue.

@@ -1,23 +1,8 @@
 //! Restore windows: the ranges of revisions that a timeline can restore.
 
-use jiff::Timestamp;
-use serde::Serialize;
+pub use quorate_cluster::agent_json::Window;
 
 use crate::catalogue::Catalogue;
-
-/// Revisions that can all be restored: a backup, and the deltas that follow it without a gap.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
-pub struct Window {
-    /// The timeline.
-    pub cluster_id: String,
-    pub from: i64,
-    pub to: i64,
-    pub since: Timestamp,
-    pub until: Timestamp,
-    /// False if the window consists only of backups of one revision.
-    #[serde(skip)]
-    pub has_deltas: bool,
-}
 
 /// A timeline's windows, oldest first.
 pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {

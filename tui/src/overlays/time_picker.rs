@@ -2,6 +2,7 @@
 
 use crossterm::event::KeyEvent;
 use jiff::Timestamp;
+use quorate_cluster::agent_json::Window;
 use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 
@@ -9,7 +10,6 @@ use super::frame::{Dialog, text_width};
 use crate::app::{Overlay, Request, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
-use crate::past::Window;
 use crate::style::ago;
 use crate::widgets::Scroll;
 

@@ -10,7 +10,7 @@ mod restore_plan;
 mod state;
 
 pub use agent::{AGENT, Agent};
-pub use backups::{Backup, Backups, Drill, Timeline, Window};
+pub use backups::{Backup, Backups, alerts, backups_of};
 pub use query::{Activity, Comparison, DifferenceKind, KeyDifference, PastQuery, PastReply};
 pub use restore::{Impact, KeyRestore, KeySample, KeySelection, Restore};
 pub use restore_plan::{PreparedRestore, resume_command};

@@ -3,10 +3,10 @@
 use std::path::PathBuf;
 
 use jiff::Timestamp;
+use quorate_cluster::agent_json::cluster_of;
 use quorate_cluster::model::ClusterId;
 
 use super::Agent;
-use super::backups::cluster_of;
 use crate::app::Location;
 
 /// Where the keys on a screen come from.

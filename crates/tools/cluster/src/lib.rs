@@ -22,6 +22,7 @@
 //!
 //! `model::samples` (feature `samples`) has snapshots for tests. This crate has no terminal code and prints nothing.
 
+pub mod agent_json;
 pub mod audit;
 pub mod connection;
 pub mod findings;

@@ -1,7 +1,9 @@
 //! The rows of the backups screen.
 
+use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
+
 use crate::app::World;
-use crate::past::{Backup, Backups, Timeline, Window};
+use crate::past::{Backup, Backups, backups_of};
 use crate::style::{ago, bytes, count, printable};
 use crate::widgets::{Cell, Column, Row};
 
@@ -34,14 +36,15 @@ pub enum Point<'a> {
 /// The displayed cluster's timelines first, and the newest first among them.
 pub fn timelines<'a>(backups: &'a Backups, world: &World) -> Vec<&'a Timeline> {
     let mut timelines: Vec<&Timeline> = backups.timelines.iter().rev().collect();
-    timelines
-        .sort_by_key(|timeline| timeline.cluster().as_ref() != world.cluster.cluster_id.last());
+    timelines.sort_by_key(|timeline| {
+        cluster_of(&timeline.id).as_ref() != world.cluster.cluster_id.last()
+    });
     timelines
 }
 
 pub fn timeline_row(timeline: &Timeline, world: &World) -> Row {
     let theme = &world.look.theme;
-    let state = match (timeline.cluster(), world.cluster.cluster_id.last()) {
+    let state = match (cluster_of(&timeline.id), world.cluster.cluster_id.last()) {
         (None, _) => Cell::text("imported", theme.quiet),
         (Some(its), Some(own)) if its != *own => Cell::text("other cluster", theme.quiet),
         (_, None) if timeline.is_current => Cell::text("newest", theme.text),
@@ -72,7 +75,7 @@ pub fn origin(timeline: &Timeline) -> String {
 /// omitted, because it is the same as its full backup.
 pub fn points<'a>(backups: &'a Backups, timeline: &'a Timeline) -> Vec<Point<'a>> {
     let windows = timeline.windows.iter().rev().filter(|window| window.from < window.to);
-    let full = backups.of_timeline(timeline).into_iter().map(Point::Backup);
+    let full = backups_of(timeline, backups).into_iter().map(Point::Backup);
     windows.map(Point::Window).chain(full).collect()
 }
 
@@ -90,7 +93,7 @@ impl Point<'_> {
         let age = |at| number(world.age(Some(at)).as_secs(), ago(world.age(Some(at))));
         let revision = |revision: i64| count(revision.unsigned_abs());
         let cells = match self {
-            Self::Window(Window { from, to, since, until }) => {
+            Self::Window(Window { from, to, since, until, .. }) => {
                 let [start, end] =
                     [since, until].map(|at| world.format_time(*at, "%b %d %H:%M:%S"));
                 vec![

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use jiff::Timestamp;
+use quorate_cluster::agent_json::{Timeline, cluster_of};
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
@@ -14,7 +15,7 @@ use crate::app::{Effect, Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{TimePicker, activity_line};
-use crate::past::{Activity, Backups, PastQuery, PastReply, Timeline};
+use crate::past::{Activity, Backups, PastQuery, PastReply, alerts};
 use crate::query::Reply;
 use crate::screens::past_banner::facts;
 use crate::style::{Area, ago};
@@ -99,7 +100,7 @@ impl BackupsScreen {
         let id = self.points.row(&self.point_rows(world))?.id.clone();
         Some(match points(backups, timeline).into_iter().find(|point| point.id() == id)? {
             Point::Window(window) => {
-                Request::OpenOverlay(Box::new(TimePicker::new(timeline.id.clone(), *window)))
+                Request::OpenOverlay(Box::new(TimePicker::new(timeline.id.clone(), window.clone())))
             }
             Point::Backup(backup) => {
                 Request::Run(format!("open --from-backup {}", quoted(&backup.id)))
@@ -118,11 +119,11 @@ impl BackupsScreen {
         let (look, theme) = (&world.look, &world.look.theme);
         let mut area = Area::new(buffer, rect, &look.symbols);
         let own = world.cluster.cluster_id.last();
-        let lacks_own =
-            own.filter(|own| backups.timelines.iter().all(|it| it.cluster() != Some(**own)));
+        let mut clusters = backups.timelines.iter().filter_map(|timeline| cluster_of(&timeline.id));
+        let lacks_own = own.filter(|own| clusters.all(|cluster| cluster != **own));
         let lacks_own =
             lacks_own.map(|own| format!("the store has no backups of this cluster, {own}"));
-        for alert in lacks_own.into_iter().chain(backups.alerts()) {
+        for alert in lacks_own.into_iter().chain(alerts(backups)) {
             area.message(
                 1,
                 &Line::styled(format!("{} {alert}", look.symbols.warning), theme.warning),

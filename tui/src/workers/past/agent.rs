@@ -3,9 +3,8 @@
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
-use jiff::Timestamp;
+use quorate_cluster::agent_json::Fetched;
 use quorate_cluster::audit::background_command;
-use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
 use crate::past::{AGENT, Agent, Backups};
@@ -19,16 +18,6 @@ pub enum AgentError {
     NoStore(String),
     InvalidSettings(String),
     Failed(String),
-}
-
-/// The output of `fetch`.
-#[derive(Deserialize)]
-pub struct Fetched {
-    /// The full backup that the state is built on.
-    pub id: String,
-    pub timeline: String,
-    pub as_of: Timestamp,
-    pub warnings: Vec<String>,
 }
 
 pub async fn list(agent: &Agent) -> Result<Backups, AgentError> {

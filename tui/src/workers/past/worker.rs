@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use quorate_client::{Client, Config};
+use quorate_cluster::agent_json::Fetched;
 use quorate_cluster::model::ClusterId;
 use quorate_keyspace::Progress;
 use quorate_keyspace::restore::{Journal, Safeguards};
@@ -193,7 +194,7 @@ impl Task {
             Err(error) => return agent_failure(error),
         };
         let index = Index::open(&file, scratch, &self.reporter).await?;
-        let agent::Fetched { id: backup, timeline, as_of, warnings } = fetched;
+        let Fetched { id: backup, timeline, as_of, warnings, .. } = fetched;
         Ok(self.opened(index, Source::Store { agent, backup, timeline, as_of }, &warnings))
     }
 

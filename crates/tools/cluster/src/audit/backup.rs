@@ -7,10 +7,10 @@ use std::time::Duration;
 
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::{Config, http_get};
-use serde::Deserialize;
 use tokio::process::Command;
 
 use super::{BackupStatus, Gap, GapKind};
+use crate::agent_json::{Checked, StatusSummary, cluster_of};
 use crate::model::{ClusterId, without_user};
 use crate::plugin::Plugin;
 use crate::text::printable;
@@ -176,26 +176,13 @@ fn in_status(
     text: &str,
     now: Timestamp,
 ) -> Result<(BackupStatus, Option<ClusterId>), String> {
-    #[derive(Deserialize)]
-    struct Status {
-        // Required, so that an unrelated JSON file does not read as "no backup".
-        #[serde(deserialize_with = "Option::deserialize")]
-        last_success_at: Option<Timestamp>,
-        problem: Option<String>,
-        timeline: Option<String>,
-        updated_at: Option<Timestamp>,
-        #[serde(default)]
-        starting: bool,
-    }
-    let status: Status = serde_json::from_str(text).map_err(|error| error.to_string())?;
+    let status: StatusSummary = serde_json::from_str(text).map_err(|error| error.to_string())?;
     let stopped_at = status.updated_at.filter(|at| now.duration_since(*at) > STATUS_STALE_AFTER);
     let problem = match stopped_at {
         Some(at) => Some(format!("the agent has not updated its status since {at:.0}")),
         None => status.problem.map(|problem| printable(problem.as_bytes())),
     };
-    // A timeline's name is the cluster ID, optionally followed by a dot and a number.
-    let cluster = status.timeline.as_deref().and_then(|name| name.split('.').next());
-    let cluster = cluster.and_then(|id| u64::from_str_radix(id, 16).ok()).map(ClusterId);
+    let cluster = status.timeline.as_deref().and_then(cluster_of);
     let (last_success, is_agent_healthy) = (status.last_success_at, Some(problem.is_none()));
     let is_agent_starting = status.starting && stopped_at.is_none();
     Ok((
@@ -234,11 +221,6 @@ pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> C
 
 /// Returns the time of the last backup, and the reason if the check fails.
 async fn by_command(command: &[String]) -> Result<(Option<Timestamp>, Option<String>), String> {
-    #[derive(Deserialize)]
-    struct Checked {
-        age_seconds: i64,
-        problem: Option<String>,
-    }
     let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
     let mut command = background_command(program, arguments);
     let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
@@ -248,7 +230,7 @@ async fn by_command(command: &[String]) -> Result<(Option<Timestamp>, Option<Str
         return Ok((None, None));
     }
     match serde_json::from_slice::<Checked>(&output.stdout) {
-        Ok(Checked { age_seconds, problem }) => {
+        Ok(Checked { age_seconds, problem, .. }) => {
             let age = SignedDuration::from_secs(age_seconds);
             let at = Timestamp::now().checked_sub(age).map_err(|error| error.to_string())?;
             Ok((Some(at), problem.map(|problem| printable(problem.as_bytes()))))
