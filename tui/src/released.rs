@@ -4,7 +4,7 @@
 use quorate_cluster::model::{MemberSnapshot, MemberState};
 
 use crate::app::World;
-use crate::style::ago;
+use crate::style::short_age;
 use crate::widgets::{Listing, Row};
 
 /// Pairs of (text on the screen, released text).
@@ -117,7 +117,7 @@ fn member_state(member: &MemberSnapshot) -> String {
         MemberState::Unreachable { .. } | MemberState::NotReady { .. } => "unreachable",
         state => translated(state.word(), STATE),
     };
-    let with_duration = member.state.silence().map(|since| format!("{word} {}", ago(since)));
+    let with_duration = member.state.silence().map(|since| format!("{word} {}", short_age(since)));
     with_duration.filter(|text| text.len() <= STATE_WIDTH).unwrap_or_else(|| word.to_owned())
 }
 

@@ -2,6 +2,7 @@
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
+pub use quorate_cluster::text::bytes;
 use quorate_cluster::text::is_drawn;
 use serde::Serialize;
 
@@ -60,18 +61,6 @@ pub fn wrap(label: &str, text: &str) -> String {
     wrapped + "\n"
 }
 
-/// Formats a size, such as `20.5 KiB`.
-pub fn bytes(size: u64) -> String {
-    const UNITS: [&str; 5] = ["B", "KiB", "MiB", "GiB", "TiB"];
-    let mut unit = 0;
-    let mut value = size as f64;
-    while value >= 1024.0 && unit + 1 < UNITS.len() {
-        value /= 1024.0;
-        unit += 1;
-    }
-    if unit == 0 { format!("{size} B") } else { format!("{value:.1} {}", UNITS[unit]) }
-}
-
 /// A time to the second, in UTC.
 pub fn time(at: Timestamp) -> String {
     at.to_zoned(TimeZone::UTC).strftime("%Y-%m-%d %H:%M:%SZ").to_string()
@@ -94,12 +83,5 @@ mod tests {
             wrap("To  ", &format!("a b {path} \x1bc")),
             format!("To  a b\n    {path}\n    c\n")
         );
-    }
-
-    #[test]
-    fn formats_sizes() {
-        assert_eq!(bytes(512), "512 B");
-        assert_eq!(bytes(20_992), "20.5 KiB");
-        assert_eq!(bytes(3 << 30), "3.0 GiB");
     }
 }

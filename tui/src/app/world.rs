@@ -15,7 +15,7 @@ use crate::actions::{Draft, Interrupted, Jobs, Replaced};
 use crate::keymap::Keymap;
 use crate::past::{Agent, Origin, PastQuery, PastState};
 use crate::query::Query;
-use crate::style::{Appearance, ago, printable_path};
+use crate::style::{Appearance, printable_path, short_age};
 
 /// Write mode ends after this long without a key press.
 const WRITE_LIMIT: Duration = Duration::from_mins(30);
@@ -271,7 +271,7 @@ impl World {
     pub fn not_read(&self, error: &str, read: Option<Timestamp>) -> String {
         match read {
             Some(_) => {
-                format!("read failed: {error}. Showing data from {} ago", ago(self.age(read)))
+                format!("read failed: {error}. Showing data from {} ago", short_age(self.age(read)))
             }
             None => format!("read failed: {error}"),
         }

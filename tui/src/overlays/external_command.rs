@@ -9,7 +9,7 @@ use super::frame::{Dialog, paragraph, text_width};
 use crate::app::{Effect, Mode, Overlay, Request, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
-use crate::style::ago;
+use crate::style::short_age;
 use crate::widgets::{Input, Scroll};
 
 const WIDTH: u16 = 96;
@@ -67,7 +67,7 @@ fn last_backup(world: &World) -> String {
         Some(Err(reason)) => format!("The time of the last backup is unknown: {reason}"),
         Some(Ok(None)) => "There is no backup yet.".into(),
         Some(Ok(Some(at))) => {
-            let age = ago(world.now.duration_since(*at).unsigned_abs());
+            let age = short_age(world.now.duration_since(*at).unsigned_abs());
             format!("The last backup is {age} old.")
         }
     }

@@ -15,7 +15,7 @@ use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::past::{Activity, PastQuery, PastReply, PreparedRestore, Restore};
 use crate::query::Reply;
-use crate::style::{ago, printable_path, progress_bar};
+use crate::style::{printable_path, progress_bar, short_age};
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 76;
@@ -83,7 +83,10 @@ pub fn activity_line(activity: &Activity, began: Timestamp, world: &World) -> Li
     Line::from(vec![
         Span::styled(bar.unwrap_or_default(), theme.info),
         Span::styled(activity.text.clone(), theme.text),
-        Span::styled(format!(" {} {}", symbols.cut, ago(world.age(Some(began)))), theme.quiet),
+        Span::styled(
+            format!(" {} {}", symbols.cut, short_age(world.age(Some(began)))),
+            theme.quiet,
+        ),
     ])
 }
 

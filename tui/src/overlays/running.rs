@@ -13,7 +13,7 @@ use crate::actions::{Job, JobOutcome, JobStep, StepState};
 use crate::app::{Effect, Overlay, Request, World, votes};
 use crate::keymap::Action;
 use crate::past::Restore;
-use crate::style::{ago, clip, wrap};
+use crate::style::{clip, short_age, wrap};
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 100;
@@ -36,7 +36,7 @@ impl Running {
             let (sign, style, more) = match state {
                 StepState::Waiting => (" ", theme.quiet, String::new()),
                 StepState::Running(since, text) => {
-                    let age = ago(world.now.duration_since(*since).unsigned_abs());
+                    let age = short_age(world.now.duration_since(*since).unsigned_abs());
                     let more = match &**text {
                         "" => age,
                         text => format!("{text} {} {age}", symbols.cut),
@@ -150,7 +150,7 @@ impl Overlay for Running {
         let theme = &world.look.theme;
         let (n_done, n_steps) = job.count();
         let last = job.ended.as_ref().map_or(world.now, |(at, _)| *at);
-        let took = ago(last.duration_since(job.begun).unsigned_abs());
+        let took = short_age(last.duration_since(job.begun).unsigned_abs());
         let width = text_width(buffer.area, WIDTH);
         let steps = format!(": {n_done} of {n_steps} steps, {took}");
         let room = width.saturating_sub(steps.width());

@@ -10,7 +10,7 @@ use super::frame::{Dialog, text_width};
 use crate::app::{Overlay, Request, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
-use crate::style::ago;
+use crate::style::short_age;
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 72;
@@ -99,7 +99,7 @@ impl Overlay for TimePicker {
         let lines = [
             Line::from(vec![
                 Span::styled(world.date_and_time(self.at), theme.strong),
-                Span::styled(format!("   {} ago", ago(world.age(Some(self.at)))), theme.text),
+                Span::styled(format!("   {} ago", short_age(world.age(Some(self.at)))), theme.text),
             ]),
             Line::default(),
             self.slider(world, width),

@@ -11,7 +11,7 @@ use crate::app::{Hint, Location, Request, Screen, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
-use crate::style::{Align, Area, ago};
+use crate::style::{Align, Area, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
@@ -127,8 +127,10 @@ impl Screen for Alarms {
                     (look.symbols.unknown, theme.quiet, format!("unknown: {reason}"))
                 }
                 Value::Stale { age, .. } => {
-                    let text =
-                        format!("no member is responding; there were no alarms {} ago", ago(*age));
+                    let text = format!(
+                        "no member is responding; there were no alarms {} ago",
+                        short_age(*age)
+                    );
                     (look.symbols.unknown, theme.warning, text)
                 }
                 Value::Known(_) => (look.symbols.good, theme.good, "no active alarms".into()),
@@ -140,7 +142,7 @@ impl Screen for Alarms {
         draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, 8);
         area.skip();
         if let Value::Stale { age, .. } = alarms {
-            let text = format!("   Last known state, from {} ago.", ago(*age));
+            let text = format!("   Last known state, from {} ago.", short_age(*age));
             area.line(&Line::styled(text, theme.warning));
         }
         let width = area.width().saturating_sub(6);

@@ -8,7 +8,7 @@ use quorate_cluster::timeline::{Event, Source};
 
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
-use crate::style::{Align, Area, ago, wrap_line};
+use crate::style::{Align, Area, short_age, wrap_line};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
 
 const COLUMNS: [Column; 3] =
@@ -27,7 +27,7 @@ fn id(event: &Event) -> String {
 pub(super) fn time(event: &Event, world: &World) -> String {
     let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
-        Source::Metrics => format!("{} ago", ago(age)),
+        Source::Metrics => format!("{} ago", short_age(age)),
         Source::Seen | Source::Here => world.clock(event.at),
     }
 }

@@ -14,7 +14,9 @@ use super::members::{severity_style, severity_symbol};
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
-use crate::style::{Area, ago, heading, highlighted, measure_title, printable, wrap, wrap_line};
+use crate::style::{
+    Area, heading, highlighted, measure_title, printable, short_age, wrap, wrap_line,
+};
 use crate::widgets::{
     Cell, Column, List, Listing, Panel, Plot, Row, Scroll, draw_table, split_left, split_top,
 };
@@ -69,7 +71,7 @@ impl Findings {
                     Cell::text(title, theme.text),
                     since.map_or_else(
                         || Cell::text(look.symbols.unknown, theme.quiet),
-                        |since| Cell::number(since.as_secs_f64(), ago(since), theme.quiet),
+                        |since| Cell::number(since.as_secs_f64(), short_age(since), theme.quiet),
                     ),
                 ],
             }

@@ -18,7 +18,7 @@ use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin, PastReply};
 use crate::query::{Deleted, Found, KeyValue, Query, Reply};
-use crate::style::{Align, Area, ago, bytes, clip, count, printable};
+use crate::style::{Align, Area, bytes, clip, count, printable, short_age};
 use crate::value::View;
 use crate::widgets::{Panel, Scroll, split_left};
 
@@ -116,7 +116,7 @@ impl KeyScreen {
         let local = match (value.is_local, self.began_at) {
             (true, _) => ", local read, may be stale".to_owned(),
             (false, 0) if self.origin == Origin::Live && self.at == 0 && age >= OLD => {
-                format!(", read {} ago", ago(age))
+                format!(", read {} ago", short_age(age))
             }
             (false, 0) => String::new(),
             (false, revision) => format!(", as of revision {}", count(revision.unsigned_abs())),

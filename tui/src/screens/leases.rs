@@ -8,7 +8,7 @@ use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Lease, Leases, Query, Reply};
-use crate::style::{Align, Area, ago, count, printable, several};
+use crate::style::{Align, Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// Reload only every this many rounds, because each lease takes a separate request.
@@ -55,7 +55,7 @@ impl LeaseScreen {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let time = |seconds: i64| {
             let duration = std::time::Duration::from_secs(seconds.unsigned_abs());
-            Cell::number(-(seconds as f64), ago(duration), theme.text)
+            Cell::number(-(seconds as f64), short_age(duration), theme.text)
         };
         let row = |lease: &Lease| {
             let first = lease.keys.first();

@@ -19,7 +19,7 @@ use super::members::{
 use crate::app::{Hint, Location, Request, Screen, World};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
-use crate::style::{Area, ago, bytes, count, milliseconds, rate, wrap, wrap_line};
+use crate::style::{Area, bytes, count, milliseconds, rate, short_age, wrap, wrap_line};
 use crate::widgets::{Cell, Listing, Plot, Row, Scroll, grid, split_top};
 
 /// From this width on, the values are shown in two columns.
@@ -133,7 +133,7 @@ fn state(member: &MemberSnapshot) -> String {
         state => state.word().to_owned(),
     };
     match state.silence() {
-        Some(since) => format!("{word} for {}", ago(since)),
+        Some(since) => format!("{word} for {}", short_age(since)),
         None => word,
     }
 }
@@ -163,7 +163,7 @@ fn peers(world: &World, member: &MemberSnapshot) -> Fields {
         let name = peer.map_or_else(|| report.peer.to_string(), |member| member.label());
         let says = match report.says {
             PeerContact::Hears => "in contact with this member".to_owned(),
-            PeerContact::HasLost { since } => format!("lost contact {} ago", ago(since)),
+            PeerContact::HasLost { since } => format!("lost contact {} ago", short_age(since)),
             PeerContact::CannotTell => "unknown".to_owned(),
         };
         ("peer", format!("{name}: {says}"))
@@ -191,11 +191,11 @@ fn identity(world: &World, member: &MemberSnapshot) -> Fields {
 }
 
 fn since(world: &World, at: Timestamp) -> String {
-    ago(world.now.duration_since(at).unsigned_abs())
+    short_age(world.now.duration_since(at).unsigned_abs())
 }
 
 fn ends(world: &World, at: Timestamp) -> String {
-    let left = ago(at.duration_since(world.now).unsigned_abs());
+    let left = short_age(at.duration_since(world.now).unsigned_abs());
     if at > world.now { format!("expires in {left}") } else { format!("expired {left} ago") }
 }
 
@@ -251,7 +251,7 @@ fn behind(n_entries: u64) -> String {
 fn shown<T>(value: &Value<T>, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
-        Value::Stale { value, age } => format!("{}  ({} ago)", text(value), ago(*age)),
+        Value::Stale { value, age } => format!("{}  ({} ago)", text(value), short_age(*age)),
         Value::Unknown(reason) => format!("unknown: {reason}"),
     }
 }

@@ -11,14 +11,14 @@ mod symbols;
 mod text;
 mod theme;
 
-pub use quorate_cluster::text::{is_drawn, printable};
+pub use quorate_cluster::text::{bytes, is_drawn, milliseconds, printable, short_age};
 
 pub use appearance::Appearance;
 pub use draw::{Align, Area, highlighted, joined, printable_path, progress_bar};
 pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title, measure_unit};
 pub use names::distinct;
-pub use quantity::{ago, bytes, count, milliseconds, percent, rate, several};
+pub use quantity::{count, percent, rate, several};
 pub use scale::Unit;
 pub use symbols::Symbols;
 pub use text::{clip, clip_middle, clip_start, wrap, wrap_line, wrapped_ranges};

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
-use indicatif::BinaryBytes;
+use quorate_cluster::text::bytes;
 
 use crate::advice::{self, on_host_or_in_pod};
 use crate::error::{AgentError, Result};
@@ -29,7 +29,7 @@ fn check(place: impl Display, free: u64, needed: u64) -> Result<()> {
         return Ok(());
     }
     Err(AgentError::refused(
-        format!("{place} has {} free, but needs {}", BinaryBytes(free), BinaryBytes(needed)),
+        format!("{place} has {} free, but needs {}", bytes(free), bytes(needed)),
         on_host_or_in_pod(
             "Free space there, but keep the old data. On this host, --work-dir moves the \
              temporary files to another disk.",

@@ -31,14 +31,33 @@ pub fn is_drawn(letter: char) -> bool {
         && !matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }
 
-/// Formats a duration in a single unit.
+/// A duration in a sentence: `1.5 s`, `90s`, `36h`. It never rounds down to `1m`, `1h` or `1d`, which would be vague.
 pub fn short_duration(span: Duration) -> String {
     match span.as_secs() {
         0..10 => format!("{:.1} s", span.as_secs_f64()),
-        seconds @ 10..120 => format!("{seconds}s"),
-        seconds @ 120..7_200 => format!("{}m", seconds / 60),
-        seconds @ 7_200..172_800 => format!("{}h", seconds / 3_600),
-        seconds => format!("{}d", seconds / 86_400),
+        seconds => in_largest_unit(seconds, 2),
+    }
+}
+
+/// An age in a narrow column: `9s`, `1m`, `2h`, `5d`.
+pub fn short_age(age: Duration) -> String {
+    in_largest_unit(age.as_secs(), 1)
+}
+
+/// Uses the largest unit of which there are `at_least` so many.
+fn in_largest_unit(seconds: u64, at_least: u64) -> String {
+    let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
+    let (length, unit) = units.find(|(length, _)| seconds / length >= at_least).unwrap_or((1, 's'));
+    format!("{}{unit}", seconds / length)
+}
+
+/// A latency to the millisecond, so that noise does not flicker: `<1 ms`, `12 ms`, `1.5 s`.
+pub fn milliseconds(duration: Duration) -> String {
+    match duration.as_secs_f64() * 1e3 {
+        ms if ms < 1.0 => "<1 ms".into(),
+        ms if ms < 999.5 => format!("{ms:.0} ms"),
+        ms if ms < 99_950.0 => format!("{:.1} s", ms / 1e3),
+        ms => format!("{:.0} s", ms / 1e3),
     }
 }
 
@@ -70,6 +89,20 @@ pub fn bytes(number: u64) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The units change before a fourth digit appears.
+    #[test]
+    fn sizes_and_durations_stay_short() {
+        assert_eq!(
+            [0, 999, 1000, 20 << 10, 999 << 10, 1023 << 10, 2 << 30, 150 << 30].map(bytes),
+            ["0 B", "999 B", "1.0 KiB", "20 KiB", "999 KiB", "1.0 MiB", "2.0 GiB", "150 GiB"]
+        );
+        let latencies = [480, 1_400, 999_400, 999_600, 123_000_000].map(Duration::from_micros);
+        assert_eq!(latencies.map(milliseconds), ["<1 ms", "1 ms", "999 ms", "1.0 s", "123 s"]);
+        let spans = [9, 90, 7200, 200_000].map(Duration::from_secs);
+        assert_eq!(spans.map(short_age), ["9s", "1m", "2h", "2d"]);
+        assert_eq!(spans.map(short_duration), ["9.0 s", "90s", "2h", "2d"]);
+    }
 
     /// Escape sequences and text direction overrides are neutralised.
     #[test]

@@ -16,7 +16,8 @@ use crate::model::{
     Alarm, ClusterSnapshot, Measure, MemberId, MemberSnapshot, MemberState, Series, Value,
 };
 use crate::plan::AuditRecord;
-use labels::{change, format_duration};
+use crate::text::short_duration;
+use labels::change;
 
 const EVENTS_MAX: usize = 2_000;
 
@@ -250,7 +251,8 @@ impl Timeline {
         };
         let present = (leader, cluster.term.known().copied().unwrap_or_default());
         let gap = last.leaderless_since.take().map_or_else(String::new, |since| {
-            format!("; no leader for {}", format_duration(cluster.at.duration_since(since)))
+            let span = cluster.at.duration_since(since).unsigned_abs();
+            format!("; no leader for {}", short_duration(span))
         });
         if let Some((before, term)) = last.leader.filter(|before| *before != present) {
             let name = |id| cluster.member(id).map_or_else(|| id.to_string(), |m| m.label());

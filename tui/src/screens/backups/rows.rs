@@ -4,7 +4,7 @@ use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
 
 use crate::app::World;
 use crate::past::{Backup, Backups, backups_of};
-use crate::style::{ago, bytes, count, printable};
+use crate::style::{bytes, count, printable, short_age};
 use crate::widgets::{Cell, Column, Row};
 
 pub const TIMELINE_COLUMNS: [Column; 5] = [
@@ -53,7 +53,7 @@ pub fn timeline_row(timeline: &Timeline, world: &World) -> Row {
     };
     let drill = match &timeline.last_drill {
         Some(drill) => {
-            Cell::text(format!("passed {} ago", ago(world.age(Some(drill.at)))), theme.text)
+            Cell::text(format!("passed {} ago", short_age(world.age(Some(drill.at)))), theme.text)
         }
         None => Cell::text("none passed", theme.warning),
     };
@@ -90,7 +90,7 @@ impl Point<'_> {
     pub fn row(self, backups: &Backups, timeline: &Timeline, world: &World) -> Row {
         let theme = &world.look.theme;
         let number = |number: u64, text: String| Cell::number(number as f64, text, theme.text);
-        let age = |at| number(world.age(Some(at)).as_secs(), ago(world.age(Some(at))));
+        let age = |at| number(world.age(Some(at)).as_secs(), short_age(world.age(Some(at))));
         let revision = |revision: i64| count(revision.unsigned_abs());
         let cells = match self {
             Self::Window(Window { from, to, since, until, .. }) => {

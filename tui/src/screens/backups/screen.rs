@@ -18,7 +18,7 @@ use crate::overlays::{TimePicker, activity_line};
 use crate::past::{Activity, Backups, PastQuery, PastReply, alerts};
 use crate::query::Reply;
 use crate::screens::past_banner::facts;
-use crate::style::{Area, ago};
+use crate::style::{Area, short_age};
 use crate::widgets::{List, Listing, Panel, Row, draw_table, place_columns, split_top};
 
 /// More timelines than this scroll.
@@ -133,7 +133,8 @@ impl BackupsScreen {
         let (top, bottom) = split_top(area.rest(), rows.len().min(TIMELINES_SHOWN) as u16 + 3);
         let mut panel = Panel::new("TIMELINES", look).focused(self.is_in_timelines, look);
         panel.note =
-            Span::styled(format!("listed {} ago", ago(world.age(Some(at)))), theme.quiet).into();
+            Span::styled(format!("listed {} ago", short_age(world.age(Some(at)))), theme.quiet)
+                .into();
         // The origin is the last column, so it is the first to be cut off or dropped.
         let shown = place_columns(&TIMELINE_COLUMNS, top.width.saturating_sub(2).into());
         let origin = self.timeline(world).map(origin).unwrap_or_default();

@@ -15,7 +15,7 @@ use crate::keymap::Action;
 use crate::overlays::{Menu, activity_line};
 use crate::past::{Activity, Comparison, DifferenceKind, KeySelection, PastQuery, PastReply};
 use crate::query::{Reply, reason};
-use crate::style::{Area, ago, count, printable, several};
+use crate::style::{Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, Filter, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 4] = [
@@ -304,7 +304,7 @@ impl Screen for Changes {
             let footer = format!(
                 "live revision {}, read {} ago {} {} unchanged",
                 count(comparison.live_revision.unsigned_abs()),
-                ago(world.age(Some(*at))),
+                short_age(world.age(Some(*at))),
                 look.symbols.dot,
                 several(comparison.n_unchanged, "key"),
             );

@@ -12,8 +12,8 @@ use quorate_cluster::model::{Measure, MemberId, MemberSnapshot};
 use crate::app::World;
 use crate::screens::members::{percentile_window, rated};
 use crate::style::{
-    ago, bytes, distinct, heading, highlighted, measure_text, measure_title, measure_unit,
-    milliseconds,
+    bytes, distinct, heading, highlighted, measure_text, measure_title, measure_unit, milliseconds,
+    short_age,
 };
 use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
 
@@ -143,7 +143,7 @@ fn database_notes(world: &World) -> (Option<f64>, Vec<String>) {
     {
         let left = Duration::try_from_secs_f64(free as f64 / slope).unwrap_or(Duration::MAX);
         if left < Duration::from_hours(24 * 365) {
-            notes.push(format!("full in about {}", ago(left)));
+            notes.push(format!("full in about {}", short_age(left)));
         }
         notes.push(format!("grows {}/h", bytes((slope * 3600.0) as u64)));
     }

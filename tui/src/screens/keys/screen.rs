@@ -16,7 +16,7 @@ use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin};
 use crate::query::{Reply, reason};
-use crate::style::{Align, Area, ago, count, printable, several};
+use crate::style::{Align, Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// From this width on, the tree and the space pane are side by side.
@@ -191,7 +191,7 @@ impl Keys {
         };
         // The rows do not refresh automatically, so show their age.
         let age = world.age(self.read.filter(|_| is_live));
-        let age = if age < OLD { String::new() } else { format!("   read {} ago", ago(age)) };
+        let age = if age < OLD { String::new() } else { format!("   read {} ago", short_age(age)) };
         area.message(
             1,
             &Line::from(vec![

@@ -11,7 +11,7 @@ use super::pane::Table;
 use super::scope::Scope;
 use crate::app::World;
 use crate::query::{SampledPrefix, WriteSample};
-use crate::style::{ago, printable, several};
+use crate::style::{printable, several, short_age};
 use crate::widgets::{Column, Row};
 
 const fn usage_columns(name: &'static str, heaviest: &'static str) -> [Column; 6] {
@@ -203,7 +203,7 @@ pub fn sampled_prefixes(sample: Option<&Result<WriteSample, String>>, world: &Wo
             "writes only; a sample of {} in {:.1} s, {} ago",
             several(sample.writes, "write"),
             sample.duration.as_secs_f64(),
-            ago(world.age(Some(sample.at))),
+            short_age(world.age(Some(sample.at))),
         ),
         why_empty: "no writes in the sample. etcd does not report reads by prefix or client."
             .into(),

@@ -10,7 +10,7 @@ use super::columns::{Column, STATE_WIDTH};
 use super::rating::{mark, severity};
 use super::severity_style;
 use crate::app::World;
-use crate::style::{Appearance, ago, bytes, count, milliseconds, percent};
+use crate::style::{Appearance, bytes, count, milliseconds, percent, short_age};
 
 /// The STATE cell: the role of a healthy member, otherwise the problem and its duration.
 pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
@@ -21,7 +21,7 @@ pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
         MemberState::NeverStarted if width < STATE_WIDTH => "not started",
         state => state.word(),
     };
-    match state.silence().map(|since| format!("{word} {}", ago(since))) {
+    match state.silence().map(|since| format!("{word} {}", short_age(since))) {
         // In a narrow column, drop the duration.
         Some(text) if text.len() <= width => text,
         _ => word.to_owned(),

@@ -11,7 +11,7 @@ use super::cells::figure;
 use super::rating::mark;
 use super::trends::request_rate;
 use crate::app::{World, verdict, votes};
-use crate::style::{Align, Appearance, Area, ago, count, distinct, rate};
+use crate::style::{Align, Appearance, Area, count, distinct, rate, short_age};
 use crate::widgets::Panel;
 
 /// On shorter screens, labels and values share one row.
@@ -173,8 +173,8 @@ fn backup(world: &World) -> (String, Style) {
         Some(Ok(Some(at))) => {
             let age = world.now.duration_since(*at).unsigned_abs();
             match age > world.settings.thresholds.backup_age {
-                true => (format!("{} {} old", symbols.warning, ago(age)), theme.warning),
-                false => (format!("{} old", ago(age)), theme.text),
+                true => (format!("{} {} old", symbols.warning, short_age(age)), theme.warning),
+                false => (format!("{} old", short_age(age)), theme.text),
             }
         }
     }
@@ -188,7 +188,7 @@ fn leader(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
         }
         Value::Known(Some(id)) => (name(cluster, *id, look), look.theme.strong),
         Value::Stale { value: Some(id), age } => (
-            format!("{}{} {}", look.symbols.stale, name(cluster, *id, look), ago(*age)),
+            format!("{}{} {}", look.symbols.stale, name(cluster, *id, look), short_age(*age)),
             look.theme.quiet,
         ),
     }

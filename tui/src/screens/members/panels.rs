@@ -12,7 +12,7 @@ use super::gauge;
 use super::rating::{mark, percentile_window, rated};
 use super::screen::{Members, rows};
 use crate::app::World;
-use crate::style::{Align, Area, ago, bytes, distinct, highlighted, joined};
+use crate::style::{Align, Area, bytes, distinct, highlighted, joined, short_age};
 use crate::widgets::{Drawn, Panel, grid};
 
 const PANEL_WIDTH_MIN: u16 = 32;
@@ -171,7 +171,7 @@ fn identity(member: &MemberSnapshot, world: &World) -> Vec<Span<'static>> {
     let version = format!("{program} {}", figure(&member.version, look, String::clone));
     let mut items = vec![Span::styled(version, theme.text)];
     if let Some(uptime) = member.uptime(world.cluster.at) {
-        items.push(Span::styled(format!("up {}", ago(uptime)), theme.text));
+        items.push(Span::styled(format!("up {}", short_age(uptime)), theme.text));
     }
     items.push(Span::styled(member.id.to_string(), theme.quiet));
     items

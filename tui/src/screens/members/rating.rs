@@ -9,7 +9,7 @@ use quorate_cluster::model::{Measure, MemberSnapshot, MemberState};
 
 use super::{severity_style, severity_symbol};
 use crate::app::World;
-use crate::style::{ago, measure_text};
+use crate::style::{measure_text, short_age};
 
 /// The rule that judges each metric.
 const RULES: [(Measure, &str); 5] = [
@@ -86,7 +86,8 @@ pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
 pub fn percentile_window<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> Option<String> {
     let measured = members.filter(|it| it.fsync_p99.known().or(it.commit_p99.known()).is_some());
     let windows: Vec<_> = measured.map(|member| member.latency_window).collect();
-    let (shortest, longest) = (ago(*windows.iter().min()?), ago(*windows.iter().max()?));
+    let (shortest, longest) =
+        (short_age(*windows.iter().min()?), short_age(*windows.iter().max()?));
     Some(match shortest == longest {
         true => format!("over {longest}"),
         false => format!("over {shortest} to {longest}"),

@@ -1,9 +1,10 @@
-//! The wording of member events and durations. `timeline.rs` decides when an event occurs.
+//! The wording of member events. `timeline.rs` decides when an event occurs.
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 
 use super::{EventSeverity, Known};
 use crate::model::{MemberSnapshot, MemberState};
+use crate::text::short_duration;
 
 /// The event for a member whose state has changed.
 pub(super) fn change(
@@ -12,7 +13,7 @@ pub(super) fn change(
     at: Timestamp,
 ) -> (EventSeverity, String) {
     let (label, word) = (member.label(), member.state.word());
-    let lasted = || format_duration(at.duration_since(known.since));
+    let lasted = || short_duration(at.duration_since(known.since).unsigned_abs());
     match &member.state {
         MemberState::Healthy if known.state == MemberState::NeverStarted => {
             (EventSeverity::Good, format!("{label} started for the first time"))
@@ -32,9 +33,4 @@ pub(super) fn change(
         }
         _ => (EventSeverity::Critical, format!("{label} is {word}")),
     }
-}
-
-/// Formats a duration in a single unit.
-pub(super) fn format_duration(span: SignedDuration) -> String {
-    crate::text::short_duration(span.unsigned_abs())
 }
