@@ -39,6 +39,14 @@ impl Cluster {
         Self::lay_out(plan, "http")?.started()
     }
 
+    /// Like [`Cluster::start`], for tests: creates `dir`, and panics on failure.
+    #[track_caller]
+    pub fn launch(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Self {
+        std::fs::create_dir_all(dir).expect("a directory for the cluster");
+        let extra: Vec<String> = extra.iter().map(|&flag| flag.to_owned()).collect();
+        Self::start(&Plan { program, members, dir, extra: &extra }).expect("the cluster starts")
+    }
+
     /// Like [`Cluster::start`], with extra environment variables for every member.
     pub fn start_with_variables(plan: &Plan<'_>, variables: &[(&str, &str)]) -> Result<Self> {
         let with_variables = |mut member: Member| {
@@ -78,20 +86,13 @@ impl Cluster {
         let initial = initial.join(",");
         let member = |n: usize| {
             let (name, client, peer) = (name(n), url(&client_ports[n]), url(&peer_ports[n]));
-            let data_dir = plan.dir.join(&name);
-            let flags = [
-                ("name", name.as_str()),
-                ("data-dir", &data_dir.to_string_lossy()),
-                ("listen-client-urls", &client),
-                ("advertise-client-urls", &client),
-                ("listen-peer-urls", &peer),
-                ("initial-advertise-peer-urls", &peer),
-                ("initial-cluster", &initial),
-                ("initial-cluster-state", "new"),
-                ("initial-cluster-token", "quorate-xtask"),
-            ]
-            .map(|(flag, value)| format!("--{flag}={value}"));
-            let arguments: Vec<_> = flags.into_iter().chain(plan.extra.iter().cloned()).collect();
+            let mut arguments = member_flags(&name, &plan.dir.join(&name), &client, &peer);
+            arguments.extend([
+                format!("--initial-cluster={initial}"),
+                "--initial-cluster-state=new".to_owned(),
+                "--initial-cluster-token=quorate-xtask".to_owned(),
+            ]);
+            arguments.extend_from_slice(plan.extra);
             let process = Process::new(&name, plan.dir, plan.program, &arguments);
             Member { process, client_url: client }
         };
@@ -133,4 +134,16 @@ impl Cluster {
         }
         outcome
     }
+}
+
+/// The flags of a member that advertises the URLs on which it listens. The caller adds `--initial-cluster`.
+pub fn member_flags(name: &str, data_dir: &Path, client_url: &str, peer_url: &str) -> Vec<String> {
+    vec![
+        format!("--name={name}"),
+        format!("--data-dir={}", data_dir.display()),
+        format!("--listen-client-urls={client_url}"),
+        format!("--advertise-client-urls={client_url}"),
+        format!("--listen-peer-urls={peer_url}"),
+        format!("--initial-advertise-peer-urls={peer_url}"),
+    ]
 }

@@ -6,7 +6,8 @@ use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 
-use super::output::{output, wait_for};
+use super::output::output;
+use super::wait::wait_for;
 use super::{Leaf, Pki, Process, free_ports, reference_home};
 
 /// The Kubernetes release. It is part of the directory name, so that a stale build is never run.

@@ -16,10 +16,20 @@ static N_TRIED: AtomicU32 = AtomicU32::new(0);
 
 /// `n` ports that were free when checked. No port is returned twice until the whole range has been used.
 pub fn free_ports(n: usize) -> Result<Vec<u16>> {
-    (0..n).map(|_| free_port()).collect()
+    (0..n).map(|_| next_free_port()).collect()
 }
 
-fn free_port() -> Result<u16> {
+/// Like [`free_ports`], for one port. Panics if none is free.
+pub fn free_port() -> u16 {
+    next_free_port().expect("a free port")
+}
+
+/// An HTTP URL on loopback, on which nothing listens yet. Panics if no port is free.
+pub fn free_url() -> String {
+    format!("http://127.0.0.1:{}", free_port())
+}
+
+fn next_free_port() -> Result<u16> {
     let first = std::process::id().wrapping_mul(STRIDE);
     let mut candidates = PORTS.map(|_| {
         let turn = first.wrapping_add(N_TRIED.fetch_add(1, Ordering::Relaxed));

@@ -103,6 +103,11 @@ impl Process {
         String::from_utf8_lossy(&bytes[start..]).into_owned()
     }
 
+    /// Succeeds if `text` has been logged since the last start. Otherwise returns the end of the log, for [`crate::wait`] to show.
+    pub fn has_logged(&self, text: &str) -> Result<(), String> {
+        if self.log_text().contains(text) { Ok(()) } else { Err(self.log_end()) }
+    }
+
     /// The last lines of the log, for an error message.
     pub fn log_end(&self) -> String {
         let log = self.log_text();
