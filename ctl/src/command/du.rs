@@ -4,12 +4,12 @@ use super::key;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::{Format, Printer, usage as print_usage};
-use crate::progress::{Progress, Unit};
+use crate::progress::Progress;
 use quorate_keyspace::usage::{self, Options, Usage};
 use quorate_keyspace::{DEFAULT_RATE, Error, FileView};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
-use std::sync::{Mutex, PoisonError};
+use std::sync::OnceLock;
 
 /// Bounds the memory for prefixes to about 20 MiB.
 const PREFIXES_MAX: usize = 100_000;
@@ -78,11 +78,9 @@ fn check_format(printer: &Printer) -> Outcome {
 
 /// A progress bar that is erased when the returned value is dropped.
 fn progress_bar() -> quorate_keyspace::Progress {
-    let bar = Mutex::new(None);
+    let bar = OnceLock::new();
     quorate_keyspace::Progress::new(move |unit, done, total| {
-        let unit = if unit == quorate_keyspace::Unit::Keys { Unit::Keys } else { Unit::Bytes };
-        let mut bar = bar.lock().unwrap_or_else(PoisonError::into_inner);
-        bar.get_or_insert_with(|| Progress::new("scanning", unit)).show(done, total);
+        bar.get_or_init(|| Progress::new("scanning", unit)).show(done, total);
     })
 }
 

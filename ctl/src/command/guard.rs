@@ -100,13 +100,14 @@ async fn settle(collector: &Collector) -> Outcome<Arc<ClusterSnapshot>> {
 
 /// The error for a cluster whose member list could not be fetched from any endpoint.
 fn no_member_list(cluster: &ClusterSnapshot) -> Failure {
-    let reasons = cluster.unmatched_endpoints.iter().filter_map(|stranger| match &stranger.state {
-        UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } => {
-            Some(format!("{}: {reason}", stranger.endpoint))
-        }
-        // These endpoints respond, so they are not why the member list is missing.
-        UnmatchedState::OtherCluster { .. } | UnmatchedState::NotListed { .. } => None,
-    });
+    let reasons =
+        cluster.unmatched_endpoints.iter().filter_map(|unmatched| match &unmatched.state {
+            UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } => {
+                Some(format!("{}: {reason}", unmatched.endpoint))
+            }
+            // These endpoints respond, so they are not why the member list is missing.
+            UnmatchedState::OtherCluster { .. } | UnmatchedState::NotListed { .. } => None,
+        });
     let reasons: Vec<String> = reasons.collect();
     let text = format!(
         "cannot plan the change: failed to fetch the member list ({}). Check --endpoints and \

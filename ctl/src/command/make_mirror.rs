@@ -3,13 +3,14 @@
 use super::key::text;
 use crate::connect::{Session, user_password};
 use crate::failure::{Failure, Outcome};
-use crate::progress::{Progress, Unit};
+use crate::progress::Progress;
 use crate::terminal::print_line;
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
 use quorate_client::{Client, Config, Tls, WatchOptions, prefix_end};
+use quorate_keyspace::Unit;
 use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -176,7 +177,7 @@ impl Mirror {
     async fn copy(&self, copied: &mut u64) -> Outcome<i64> {
         let (mut key, range_end) = self.interval();
         let (mut revision, mut total) = (0, 0);
-        let mut progress = Progress::new("copying", Unit::Keys);
+        let progress = Progress::new("copying", Unit::Keys);
         loop {
             let request = pb::RangeRequest {
                 key: key.clone(),

@@ -7,10 +7,11 @@ use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::go::{format_duration, format_size, io_text};
 use crate::print::Output;
-use crate::progress::{Progress, Unit};
+use crate::progress::Progress;
 use crate::terminal::log;
 use quorate_client::ClientError;
 use quorate_files::OwnerOnly;
+use quorate_keyspace::Unit;
 use std::ffi::OsString;
 use std::fs::{File, OpenOptions};
 use std::io::Write;
@@ -120,7 +121,7 @@ async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(Str
     };
     let mut stream = session.client.maintenance().snapshot().await.map_err(failed)?;
     let mut file = quorate_client::PacedFile::new(&part.file);
-    let mut progress = Progress::new("saving", Unit::Bytes);
+    let progress = Progress::new("saving", Unit::Bytes);
     while let Some(chunk) = stream.next().await.map_err(failed)? {
         file.write_all(&chunk).map_err(|error| part.failed("write", &error))?;
         let received = stream.received();

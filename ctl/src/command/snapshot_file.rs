@@ -5,7 +5,7 @@ use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
 use crate::offline::{export, files_failure, stopped_failure, warn_of_lost};
 use crate::print::{Output, Printer};
-use crate::progress::FileProgress;
+use crate::progress::show_growth;
 use crate::terminal::log;
 use quorate_etcd_files::datadir::{
     Access, DataDir, FileLock, InitialCluster, Release, RestoreOptions, TailPolicy, UNFINISHED,
@@ -13,7 +13,7 @@ use quorate_etcd_files::datadir::{
 };
 use quorate_etcd_files::rescue::Findings;
 use quorate_etcd_files::snapfile::SnapshotFile;
-use quorate_storage::{Exported, StoppedError, StoppedMember};
+use quorate_storage::{EngineError, Exported, StoppedError, StoppedMember, StorageError};
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -178,14 +178,16 @@ fn export_or_salvage(
         return member.salvage(policy, None, false, &args.file).map_err(stopped_failure);
     }
     member.export(policy, &args.file).map_err(|error| {
-        let is_damage = match &error {
+        let lacks_hint = match &error {
             StoppedError::Files(error) => error.is_data_loss() || error.is_not_found(),
-            other => matches!(other, StoppedError::State(_)) && !other.is_in_use(),
+            // The message about a damaged value has the hint already.
+            StoppedError::State(StorageError::Engine { source, .. }) => {
+                !matches!(**source, EngineError::InUse | EngineError::DamagedValue(_))
+            }
+            StoppedError::State(_) => true,
+            StoppedError::Room(_) => false,
         };
-        match is_damage
-            && !error.to_string().contains("--skip-damaged")
-            && member.salvage_outline().is_ok()
-        {
+        match lacks_hint && member.salvage_outline().is_ok() {
             true => Failure::new(
                 exit::ERROR,
                 format!("{error}. To save what is readable, add --skip-damaged."),
@@ -241,14 +243,11 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     };
     // The restore builds its database here. It grows to at most the size of the input.
     let growing = data_dir.join(UNFINISHED).join("snap").join("db");
-    let watched = FileProgress::file("restoring", growing, size);
-    let restored = match args.for_etcd {
+    let restored = show_growth("restoring", &growing, size, || match args.for_etcd {
         Some(release) => restore_for(Path::new(file), &options, release),
         None => restore(Path::new(file), &options),
-    };
-    let restored = restored.map_err(files_failure);
-    drop(watched);
-    let restored = restored?;
+    });
+    let restored = restored.map_err(files_failure)?;
     // Scripts wait for these etcdutl log messages.
     for member in &members {
         let id = format!("{:x}", member.id);

@@ -100,6 +100,7 @@ fn on_terminal(arguments: &[&str], awaited: &str) -> String {
     let line: Vec<String> = args.iter().map(|word| format!("'{word}'")).collect();
     let mut script = Command::new("timeout")
         .args(["60", "script", "--quiet", "--flush", "--command", &line.join(" "), "/dev/null"])
+        .env("TERM", "xterm")
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()
@@ -145,7 +146,7 @@ fn version_is_a_flag_too() {
     assert_eq!(flag.stdout, command.stdout);
 }
 
-/// Every long transfer shows its amount and rate, and a bar if the total is known.
+/// Every long transfer shows a bar, its amount and its rate.
 #[test]
 fn terminals_see_progress() {
     let dir = tempfile::tempdir().unwrap();
@@ -155,16 +156,16 @@ fn terminals_see_progress() {
     let file = |name: &str| dir.path().join(name).display().to_string();
 
     let shown = on_terminal(&["--endpoints", &from, "snapshot", "save", &file("s.db")], "saved at");
-    assert!(shown.contains("\rsaving [#") && shown.contains("B/s"), "{shown:?}");
+    assert!(shown.contains("saving [#") && shown.contains("B/s"), "{shown:?}");
     let to = to.trim_start_matches("http://");
     let shown = on_terminal(&["--endpoints", &from, "make-mirror", to], "keys/s");
-    assert!(shown.contains("\rcopying "), "{shown:?}");
+    assert!(shown.contains("copying ["), "{shown:?}");
 
     large_snapshot(&dir.path().join("large.db"));
     let (file, data) = (file("large.db"), file("data"));
     let restore = ["snapshot", "restore", &file, "--skip-hash-check", "--data-dir", &data];
     let shown = on_terminal(&restore, "restored snapshot");
-    assert!(shown.contains("\rrestoring [#") && shown.contains("% "), "{shown:?}");
+    assert!(shown.contains("restoring [#") && shown.contains("% "), "{shown:?}");
     assert!(shown.contains("s left)"), "{shown:?}");
 }
 
