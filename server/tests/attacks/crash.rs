@@ -4,6 +4,7 @@ use super::fixture::{Caller, Fixture, TIMEOUT, ours, permission, range};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::time::{Duration, Instant};
+use testbed::wait::{require, until};
 
 async fn auth_revision(caller: &Caller) -> (bool, u64) {
     let request = caller.request(pb::AuthStatusRequest {});
@@ -75,26 +76,23 @@ async fn permissions_arrive_with_a_snapshot() {
     process.wait_ready(TIMEOUT).unwrap();
     let late = fixture.anonymous_at(2);
     let local = pb::RangeRequest { serializable: true, ..range("secret", "") };
-    let start = Instant::now();
-    loop {
+    until("the member to enable authentication", TIMEOUT, async || {
         match late.kv().range(late.request(local.clone())).await {
-            Err(status) if status.message() == "etcdserver: user name is empty" => break,
-            Ok(answer) => assert!(
-                answer.into_inner().kvs.is_empty(),
-                "served data before it had the permissions"
-            ),
-            Err(_) => {}
+            Err(status) => {
+                require(status.message() == "etcdserver: user name is empty", status.to_string())
+            }
+            Ok(answer) => {
+                let kvs = answer.into_inner().kvs;
+                assert!(kvs.is_empty(), "served data before it had the permissions");
+                Err("an anonymous read succeeds".to_owned())
+            }
         }
-        assert!(start.elapsed() < TIMEOUT, "the member never enabled authentication");
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    })
+    .await;
     check_permissions(&late).await;
     assert_eq!(auth_revision(&late).await, auth_revision(&root).await);
-    let (process, deadline) = (&fixture.cluster.members[2].process, Instant::now() + TIMEOUT);
-    while !process.log_text().contains("applied snapshot") {
-        assert!(Instant::now() < deadline, "{}", process.log_end());
-        tokio::time::sleep(Duration::from_millis(20)).await;
-    }
+    let process = &fixture.cluster.members[2].process;
+    until("a snapshot", TIMEOUT, async || process.has_logged("applied snapshot")).await;
 }
 
 /// A simple token stays valid after a leader change, unless its user was deleted.

@@ -3,20 +3,12 @@
 use super::fixture::{Fixture, TIMEOUT, always, nested, ours, put, range};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
-use std::time::{Duration, Instant};
+use testbed::wait::{Polling, until};
 
 /// Retries until the request is served, because it may be rejected under load.
 async fn until_served<T, F: Future<Output = Result<T, tonic::Status>>>(call: impl Fn() -> F) -> T {
-    let start = Instant::now();
-    loop {
-        match call().await {
-            Ok(answer) => return answer,
-            Err(status) if start.elapsed() > TIMEOUT => {
-                panic!("requests are no longer served: {status}")
-            }
-            Err(_) => tokio::time::sleep(Duration::from_millis(100)).await,
-        }
-    }
+    until("a request to be served", Polling::new(TIMEOUT).every_ms(100), async || call().await)
+        .await
 }
 
 /// The deepest accepted transaction can be decoded by followers and after a restart. An undecodable entry would freeze the

@@ -11,7 +11,7 @@ use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Request, Status};
 
@@ -36,10 +36,8 @@ pub struct Fixture {
 impl Fixture {
     pub fn start(program: &Path, members: usize, extra: &[&str]) -> Fixture {
         let dir = tempfile::tempdir().unwrap();
-        let mut all = vec!["--bcrypt-cost=4".to_owned()];
-        all.extend(extra.iter().map(|flag| (*flag).to_owned()));
-        let plan = Plan { program, members, dir: dir.path(), extra: &all };
-        Fixture { cluster: Cluster::start(&plan).unwrap(), _dir: dir }
+        let extra = [&["--bcrypt-cost=4"], extra].concat();
+        Fixture { cluster: Cluster::launch(program, dir.path(), members, &extra), _dir: dir }
     }
 
     /// An anonymous client of a member.

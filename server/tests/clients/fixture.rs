@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use testbed::{Client, Cluster, Pki, Plan, Process, Version, free_ports, reference};
+use testbed::{Client, Cluster, Pki, Plan, Process, Version, free_url, member_flags, reference};
 
 /// Timeout for a member to serve again on a loaded host.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -113,8 +113,7 @@ impl Fixture<'_> {
     fn restore(&mut self, file: &str) -> anyhow::Result<String> {
         let name = format!("restored-{}", self.restored.len());
         let data_dir = self.dir.join(&name);
-        let ports = free_ports(2)?;
-        let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
+        let (client, peer) = (free_url(), free_url());
         let common = [
             format!("--name={name}"),
             format!("--data-dir={}", data_dir.display()),
@@ -128,12 +127,8 @@ impl Fixture<'_> {
             "{}",
             String::from_utf8_lossy(&restore_output.stderr)
         );
-        let urls = [
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls={peer}"),
-        ];
-        let flags = [&common[..], &urls].concat();
+        let mut flags = member_flags(&name, &data_dir, &client, &peer);
+        flags.push(format!("--initial-cluster={name}={peer}"));
         let etcd = reference(Version::V3_7_4, "etcd");
         let mut process = Process::new(&name, self.dir, &etcd, &flags);
         process.start()?;

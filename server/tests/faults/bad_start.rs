@@ -10,7 +10,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use testbed::{Process, free_ports};
+use testbed::{Process, free_ports, free_url, member_flags};
 
 use super::disk::Tmpfs;
 use super::fixture::{READY_MAX, SERVER};
@@ -26,19 +26,9 @@ pub struct SingleNode {
 impl SingleNode {
     pub fn new() -> SingleNode {
         let dir = tempfile::tempdir().unwrap();
-        let ports = free_ports(2).unwrap();
-        let (client, peer) =
-            (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
-        let flags = [
-            ("name", "m1".to_owned()),
-            ("data-dir", dir.path().join("data").to_string_lossy().into_owned()),
-            ("listen-client-urls", client.clone()),
-            ("advertise-client-urls", client),
-            ("listen-peer-urls", peer.clone()),
-            ("initial-advertise-peer-urls", peer.clone()),
-            ("initial-cluster", format!("m1={peer}")),
-        ];
-        let flags = flags.map(|(flag, value)| format!("--{flag}={value}")).into();
+        let (client, peer) = (free_url(), free_url());
+        let mut flags = member_flags("m1", &dir.path().join("data"), &client, &peer);
+        flags.push(format!("--initial-cluster=m1={peer}"));
         SingleNode { dir, flags }
     }
 

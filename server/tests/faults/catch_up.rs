@@ -11,6 +11,7 @@ use quorate_proto::v3electionpb::election_client::ElectionClient;
 use quorate_proto::v3lockpb::LockRequest;
 use quorate_proto::v3lockpb::lock_client::LockClient;
 use rustix::process::Signal;
+use testbed::wait::until;
 use tonic::Streaming;
 
 use super::disk::Tmpfs;
@@ -27,7 +28,7 @@ const ROOT: &str = "root";
 /// Writes until the leader has purged the entries that the stopped member needs. Until then, it would catch up from the log.
 async fn wait_for_the_purge(fixture: &Fixture, leader: usize) {
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
-    query::until("the purge", TIMEOUT, async || {
+    until("the purge", TIMEOUT, async || {
         kv.put(rpc::put_request("purge", "")).await.ok()?;
         let mut logs = fixture.cluster.members.iter().map(|member| member.process.log_text());
         logs.any(|log| log.contains("no longer keeping the log")).then_some(())
@@ -59,13 +60,13 @@ async fn shutdown_interrupts_a_snapshot_install() {
         };
         let success = (0..KEYS_PER_TXN).map(put).collect();
         let request = TxnRequest { success, ..TxnRequest::default() };
-        query::until("a txn", TIMEOUT, async || kv.txn(request.clone()).await.ok()).await;
+        until("a txn", TIMEOUT, async || kv.txn(request.clone()).await).await;
     }
     wait_for_the_purge(&fixture, leader).await;
     let process = &mut fixture.cluster.members[behind].process;
     process.start().unwrap();
     let has_begun = async || process.log_text().contains("applying snapshot").then_some(());
-    query::until("the install", TIMEOUT, has_begun).await;
+    until("the install", TIMEOUT, has_begun).await;
     process.signal(Signal::TERM).unwrap();
     assert_eq!(process.wait().unwrap().signal(), Some(Signal::TERM.as_raw()));
     let log = process.log_text();
@@ -91,14 +92,14 @@ async fn a_member_without_room_for_the_snapshot_exits() {
     for n in 0..40 {
         let (key, value) = (format!("{n}").into(), vec![b'v'; 1 << 20].into());
         let put = PutRequest { key, value, ..PutRequest::default() };
-        query::until("a put", TIMEOUT, async || kv.put(put.clone()).await.ok()).await;
+        until("a put", TIMEOUT, async || kv.put(put.clone()).await).await;
     }
     wait_for_the_purge(&fixture, leader).await;
     let process = &mut fixture.cluster.members[behind].process;
     let disk =
         Tmpfs::mount_with_contents(&process.log.with_extension("").join("member/snap"), "16m");
     process.start().unwrap();
-    query::until("the exit", TIMEOUT, async || (!process.is_running()).then_some(())).await;
+    until("the exit", TIMEOUT, async || !process.is_running()).await;
     assert_eq!(process.wait().unwrap().code(), Some(1));
     let log = process.log_text();
     assert!(log.contains("cannot save the leader's snapshot") && log.contains("No space"), "{log}");
@@ -123,8 +124,8 @@ async fn start_with_short_log() -> Fixture {
 /// Pauses member 0 once it has `n_watchers`, so that it learns of `changes` only through a snapshot.
 async fn miss(fixture: &Fixture, n_watchers: usize, changes: impl AsyncFnOnce(&str)) {
     let metric = format!("etcd_debugging_mvcc_watcher_total {n_watchers}\n");
-    query::until("the watchers", TIMEOUT, async || {
-        rpc::http(&fixture.urls[0], "GET", "/metrics", "").await.1.contains(&metric).then_some(())
+    until("the watchers", TIMEOUT, async || {
+        rpc::http(&fixture.urls[0], "GET", "/metrics", "").await.1.contains(&metric)
     })
     .await;
     let n_installed = fixture.logged(0, "applied snapshot").len();
@@ -138,7 +139,7 @@ async fn miss(fixture: &Fixture, n_watchers: usize, changes: impl AsyncFnOnce(&s
     changes(&fixture.urls[1]).await;
     fixture.process(0).signal(Signal::CONT).unwrap();
     let is_installed = || fixture.logged(0, "applied snapshot").len() > n_installed;
-    query::until("the install", TIMEOUT, async || is_installed().then_some(())).await;
+    until("the install", TIMEOUT, async || is_installed()).await;
 }
 
 async fn next<T>(stream: &mut Streaming<T>) -> T {

@@ -8,10 +8,10 @@ use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 use tempfile::TempDir;
-use testbed::{Cluster, Member, Plan, Process, free_ports};
+use testbed::wait::until;
+use testbed::{Cluster, Member, Plan, Process, free_url, member_flags};
 
 use super::disk::{self, Component, Disk};
-use super::query;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for a member to serve again on a loaded host.
@@ -98,17 +98,11 @@ impl Fixture {
             let name = if member.id == new.id { &name } else { &member.name };
             format!("{name}={}", member.peer_ur_ls[0])
         });
-        let client_url = unused_url();
-        let mut flags = vec![
-            format!("--name={name}"),
-            format!("--data-dir={}", self.dir.path().join(&name).display()),
-            format!("--listen-client-urls={client_url}"),
-            format!("--advertise-client-urls={client_url}"),
-            format!("--listen-peer-urls={}", new.peer_ur_ls[0]),
-            format!("--initial-advertise-peer-urls={}", new.peer_ur_ls[0]),
-            format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")),
-            "--initial-cluster-state=existing".to_owned(),
-        ];
+        let client_url = free_url();
+        let data_dir = self.dir.path().join(&name);
+        let mut flags = member_flags(&name, &data_dir, &client_url, &new.peer_ur_ls[0]);
+        flags.push(format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")));
+        flags.push("--initial-cluster-state=existing".to_owned());
         flags.extend(extra.iter().map(|&flag| flag.to_owned()));
         let mut process = Process::new(&name, self.dir.path(), &program(), &flags);
         process.start().unwrap();
@@ -127,7 +121,7 @@ impl Fixture {
     /// Waits until member `n` has logged `message`, and returns the first such record.
     pub async fn wait_for_log(&self, n: usize, message: &str) -> Value {
         let what = format!("{} to log `{message}`", self.process(n).name);
-        query::until(&what, TIMEOUT, async || self.logged(n, message).into_iter().next()).await
+        until(&what, TIMEOUT, async || self.logged(n, message).into_iter().next()).await
     }
 
     pub fn kill(&mut self, members: &[usize]) {
@@ -156,9 +150,4 @@ impl Drop for Fixture {
             }
         }
     }
-}
-
-/// A loopback URL on which nothing listens yet.
-pub fn unused_url() -> String {
-    format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0])
 }

@@ -9,6 +9,7 @@ use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{MoveLeaderRequest, PutRequest};
 use rustix::process::Signal;
+use testbed::wait::until;
 
 use super::fixture::{Fixture, STABLE_LEADER};
 use super::query;
@@ -23,7 +24,7 @@ const GONE_MAX: Duration = Duration::from_millis(4500);
 
 /// Waits until the members agree on a leader other than `old`; returns it with its term.
 async fn next_leader(urls: &[String], old: u64) -> (u64, u64) {
-    query::until("a new leader", Duration::from_secs(10), async || {
+    until("a new leader", Duration::from_secs(10), async || {
         let mut seen = Vec::new();
         for url in urls {
             let status = query::status(url).await?;
@@ -96,8 +97,8 @@ async fn a_stopping_member_completes_accepted_requests() {
                 ))
             })
             .collect();
-        query::until("some writes", Duration::from_secs(30), async || {
-            (n_written.load(Ordering::Relaxed) > 100).then_some(())
+        until("some writes", Duration::from_secs(30), async || {
+            n_written.load(Ordering::Relaxed) > 100
         })
         .await;
         fixture.cluster.members[follower].process.signal(Signal::TERM).unwrap();

@@ -9,6 +9,7 @@ use quorate_proto::v3electionpb::{CampaignRequest, ResignRequest};
 use quorate_proto::v3lockpb::LockRequest;
 use quorate_proto::v3lockpb::lock_client::LockClient;
 use rustix::process::Signal;
+use testbed::wait::until;
 use tokio::time::{sleep, timeout};
 use tonic::transport::Channel;
 
@@ -27,7 +28,7 @@ async fn hang_wal(fixture: &Fixture, leader: usize) {
     disk.hang();
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     tokio::spawn(async move { kv.put(rpc::put_request("k", "hung")).await });
-    query::until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
+    until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
 }
 
 /// Fails if a keep-alive or TimeToLive reports a revoked lease as alive. Errors and timeouts are allowed.
@@ -77,7 +78,7 @@ async fn a_lock_has_one_holder_when_the_leaders_disk_hangs() {
         hang_wal(&fixture, leader).await;
         let mut client = LockClient::new(second);
         let lock = async || client.lock(request(second_lease)).await.ok();
-        query::until("the lock", RENEWING + TIMEOUT, lock).await;
+        until("the lock", RENEWING + TIMEOUT, lock).await;
         Instant::now()
     };
     let (held_until, acquired) = tokio::join!(first_holder, second_holder);
@@ -190,12 +191,12 @@ async fn a_candidate_whose_lease_expired_does_not_win() {
     let range = RangeRequest { key: format!("office/{lease:x}").into(), ..RangeRequest::default() };
     let is_queued =
         async || query::kv(url, TIMEOUT).range(range.clone()).await.unwrap().get_ref().count == 1;
-    query::until("the candidate's key", TIMEOUT, async || {
+    until("the candidate's key", TIMEOUT, async || {
         rpc::renew(channel.clone(), lease).await.unwrap();
-        is_queued().await.then_some(())
+        is_queued().await
     })
     .await;
-    query::until("the lease to expire", TIMEOUT, async || (!is_queued().await).then_some(())).await;
+    until("the lease to expire", TIMEOUT, async || !is_queued().await).await;
 
     client.resign(ResignRequest { leader: won.leader }).await.unwrap();
     let error = campaign.await.unwrap().expect_err("a candidate without a lease won the election");

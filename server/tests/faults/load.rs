@@ -14,6 +14,7 @@ use quorate_proto::etcdserverpb::{
 };
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
+use testbed::wait::until;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 
@@ -66,7 +67,7 @@ impl Load {
     pub async fn more_writes(&self, n: usize) {
         let before = self.history.acknowledged();
         let expected = async || (self.history.acknowledged() >= before + n).then_some(());
-        query::until("acknowledged writes", Duration::from_secs(60), expected).await;
+        until("acknowledged writes", Duration::from_secs(60), expected).await;
     }
 
     /// Stops the clients after their current request.

@@ -10,12 +10,14 @@ use quorate_proto::etcdserverpb::{
     MemberListRequest, MemberPromoteRequest, MemberRemoveRequest, MemberUpdateRequest, RangeRequest,
 };
 use rustix::process::Signal;
+use testbed::free_url;
+use testbed::wait::until;
 use tokio::net::TcpListener;
 use tokio::time::{sleep, timeout};
 use tonic::Status;
 
 use super::disk::Component;
-use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT, unused_url};
+use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::pause::put;
 use super::{query, rpc};
 
@@ -41,7 +43,7 @@ async fn start_learner(fixture: &mut Fixture, leader: usize, flags: &[&str]) -> 
     // The new member compares its flags with the member list of any peer.
     for url in &fixture.urls {
         let is_listed = async || member_ids(url).await.contains(&id).then_some(());
-        query::until("the learner to be listed", TIMEOUT, is_listed).await;
+        until("the learner to be listed", TIMEOUT, is_listed).await;
     }
     let n = fixture.join(&added, flags);
     fixture.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
@@ -97,12 +99,12 @@ async fn replace_one_of_two(kills_leader: bool) {
     let (killed, survivor) = if kills_leader { (leader, 1 - leader) } else { (1 - leader, leader) };
     let added = rpc::add_member(&fixture.urls[leader], false).await;
     let is_listed = async || (member_ids(&fixture.urls[survivor]).await.len() == 3).then_some(());
-    query::until("the new member to be listed", TIMEOUT, is_listed).await;
+    until("the new member to be listed", TIMEOUT, is_listed).await;
     fixture.kill(&[killed]);
     fixture.join(&added, FLAGS);
     let mut kv = query::kv(&fixture.urls[survivor], rpc::ATTEMPT);
     let write = async || kv.put(rpc::put_request("k", "v")).await.ok();
-    query::until("a write with two of three voters running", TIMEOUT, write).await;
+    until("a write with two of three voters running", TIMEOUT, write).await;
     query::members_agree(&fixture.urls_except(killed)).await;
 }
 
@@ -126,7 +128,7 @@ async fn a_promoted_member_can_lead_at_once() {
         let (n, id) = start_learner(&mut fixture, leader, &flags).await;
         let mut client = rpc::cluster(&fixture.urls[leader]);
         let promote = async || client.member_promote(MemberPromoteRequest { id }).await.ok();
-        query::until("the promotion", TIMEOUT, promote).await;
+        until("the promotion", TIMEOUT, promote).await;
         rpc::move_leader(&fixture.urls[leader], id).await.unwrap();
         assert_eq!(query::leader(&fixture.urls, TIMEOUT).await.0, n);
     }
@@ -189,7 +191,7 @@ async fn assert_not_contacted(peer_url: &str) {
 async fn an_update_does_not_bring_back_a_removed_member() {
     let fixture = Fixture::with_faulty_disks(1, FLAGS);
     let id = rpc::add_member(&fixture.urls[0], true).await.member.unwrap().id;
-    let peer_url = unused_url();
+    let peer_url = free_url();
     let update = MemberUpdateRequest { id, peer_ur_ls: vec![peer_url.clone()] };
     race_with_removal(&fixture, id, rpc::cluster(&fixture.urls[0]).member_update(update)).await;
     let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;

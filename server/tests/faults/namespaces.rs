@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testbed::Process;
+use testbed::{Process, member_flags};
 
 use super::fixture::{READY_MAX, SERVER};
 
@@ -114,23 +114,12 @@ impl IsolatedCluster {
         client: &str,
     ) -> Process {
         let dir = self._dir.path();
-        let data_dir = dir.join(format!("m{n}"));
-        let flags = [
-            ("name", format!("m{n}")),
-            ("data-dir", data_dir.to_string_lossy().into_owned()),
-            ("listen-client-urls", client.to_owned()),
-            ("advertise-client-urls", client.to_owned()),
-            ("listen-peer-urls", peer.to_owned()),
-            ("initial-advertise-peer-urls", peer.to_owned()),
-            ("initial-cluster", initial.to_owned()),
-        ];
+        let name = format!("m{n}");
         // `ip netns exec` execs the server, so signals reach it.
-        let enter = ["netns", "exec", namespace, SERVER].map(str::to_owned);
-        let arguments: Vec<String> = enter
-            .into_iter()
-            .chain(flags.iter().map(|(flag, value)| format!("--{flag}={value}")))
-            .collect();
-        Process::new(&format!("m{n}"), dir, Path::new("ip"), &arguments)
+        let mut arguments = Vec::from(["netns", "exec", namespace, SERVER].map(str::to_owned));
+        arguments.extend(member_flags(&name, &dir.join(&name), client, peer));
+        arguments.push(format!("--initial-cluster={initial}"));
+        Process::new(&name, dir, Path::new("ip"), &arguments)
     }
 
     /// Drops all packets between the member and its peers.

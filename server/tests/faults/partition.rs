@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use testbed::wait::until;
+
 use super::fixture::seeded_rng;
 use super::load::Load;
 use super::namespaces::IsolatedCluster;
@@ -31,7 +33,7 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
         let (leader, term) = query::leader(&all.urls, Duration::from_secs(20)).await;
         let minority = if is_leader { leader } else { (leader + 1) % 3 };
         put(&all.urls[leader], "canary", "before").await;
-        query::until("the canary key on every member", Duration::from_secs(10), async || {
+        until("the canary key on every member", Duration::from_secs(10), async || {
             let found =
                 query::get(&all.urls[minority], "canary", true, REJECT_TIMEOUT).await.ok()?;
             (found.as_deref() == Some("before")).then_some(())
@@ -51,16 +53,12 @@ async fn the_minority_fails_requests_and_the_majority_continues() {
         assert_no_quorum(&all.urls[minority]).await;
         load.more_writes(50).await;
         all.heal(minority);
-        query::until(
-            "the healed member's linearizable read",
-            Duration::from_secs(30),
-            async || {
-                let found =
-                    query::get(&all.urls[minority], "canary", false, REJECT_TIMEOUT).await.ok()?;
-                assert_eq!(found.as_deref(), Some("after"), "a stale linearizable read");
-                Some(())
-            },
-        )
+        until("the healed member's linearizable read", Duration::from_secs(30), async || {
+            let found =
+                query::get(&all.urls[minority], "canary", false, REJECT_TIMEOUT).await.ok()?;
+            assert_eq!(found.as_deref(), Some("after"), "a stale linearizable read");
+            Some(())
+        })
         .await;
     }
     load.more_writes(50).await;

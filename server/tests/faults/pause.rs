@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
+use testbed::wait::until;
 
 use super::fixture::{Fixture, seeded_rng};
 use super::load::Load;
@@ -67,8 +68,8 @@ pub async fn put(url: &str, key: &str, value: &str) {
         value: value.to_owned().into(),
         ..Default::default()
     };
-    query::until("a put", Duration::from_secs(30), async || {
-        query::kv(url, Duration::from_secs(5)).put(request.clone()).await.ok()
+    until("a put", Duration::from_secs(30), async || {
+        query::kv(url, Duration::from_secs(5)).put(request.clone()).await
     })
     .await;
 }

@@ -21,10 +21,10 @@ use quorate_server::storage::{Backend, BackendOptions, SyncPolicy};
 use quorate_server::tasks::COMPACTION_QUEUE;
 use quorate_server::tls::TlsDialer;
 use rand::Rng as _;
+use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::fixture::seeded_rng;
-use super::query;
 
 const WAL: &str = "/data/member/wal";
 const SNAP: &str = "/data/member/snap";
@@ -179,7 +179,7 @@ async fn lose_power(is_sync_off: bool) -> Result<usize, String> {
         let writers = write(&member.raft, round, &count);
         let enough = rng.random_range(20..200);
         let reached = async || (count.load(Ordering::Relaxed) > enough).then_some(());
-        query::until("writes", Duration::from_secs(60), reached).await;
+        until("writes", Duration::from_secs(60), reached).await;
         let is_whole = rng.random_bool(0.3);
         disk.power_loss(if is_whole {
             PowerLoss::All

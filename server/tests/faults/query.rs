@@ -1,6 +1,6 @@
 //! Queries for running members: the leader, whether the members agree, and the history since revision 1.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
@@ -9,10 +9,10 @@ use quorate_proto::etcdserverpb::{
     HashKvRequest, RangeRequest, StatusRequest, StatusResponse, WatchCreateRequest, WatchRequest,
     WatchResponse, watch_request,
 };
+use testbed::wait::until;
 use tokio_stream::StreamExt as _;
 use tonic::transport::{Channel, Endpoint};
 
-const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// Hashing reads the whole database, which takes seconds for a large one on a loaded host.
 const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 const MESSAGE_MAX: usize = 256 << 20;
@@ -33,18 +33,6 @@ fn maintenance(url: &str) -> MaintenanceClient<Channel> {
 
 pub async fn status(url: &str) -> Option<StatusResponse> {
     Some(maintenance(url).status(StatusRequest::default()).await.ok()?.into_inner())
-}
-
-/// Waits for a condition. On timeout, panics with `what`.
-pub async fn until<T>(what: &str, limit: Duration, mut poll: impl AsyncFnMut() -> Option<T>) -> T {
-    let start = Instant::now();
-    loop {
-        if let Some(found) = poll().await {
-            return found;
-        }
-        assert!(start.elapsed() < limit, "waited {limit:?} for {what}");
-        tokio::time::sleep(POLL_INTERVAL).await;
-    }
 }
 
 /// The member that claims leadership in the highest term.

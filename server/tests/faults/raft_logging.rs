@@ -5,6 +5,7 @@ use std::time::Duration;
 use quorate_proto::etcdserverpb::MemberRemoveRequest;
 use rustix::process::Signal;
 use serde_json::{Value, json};
+use testbed::wait::until;
 use tokio::time::sleep;
 
 use super::disk::Component;
@@ -43,7 +44,7 @@ async fn wait_for_message(fixture: &Fixture, n: usize, start: &str, ends: &[Stri
         message.starts_with(start) && ends.iter().any(|end| message.ends_with(end))
     };
     let is_logged = async || fixture.process(n).log_text().lines().any(matches).then_some(());
-    query::until(&format!("`{start}` with one of {ends:?}"), TIMEOUT, is_logged).await;
+    until(&format!("`{start}` with one of {ends:?}"), TIMEOUT, is_logged).await;
 }
 
 /// Waits until the current leader and the `running` members have logged its election. Returns the leader.
@@ -118,7 +119,7 @@ async fn a_late_heartbeat_is_logged() {
     let fixture = Fixture::start(&[]);
     let ids = hex_ids(&fixture).await;
     // Repeated because a loaded host can stretch the pause until the leader is replaced.
-    let (leader, record) = query::until(&format!("`{LATE}`"), TIMEOUT, async || {
+    let (leader, record) = until(&format!("`{LATE}`"), TIMEOUT, async || {
         let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
         sleep(Duration::from_millis(300)).await;
         fixture.process(leader).signal(Signal::STOP).unwrap();

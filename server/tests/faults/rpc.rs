@@ -10,13 +10,15 @@ use quorate_proto::etcdserverpb::{
     LeaseGrantRequest, LeaseKeepAliveRequest, LeaseRevokeRequest, LeaseTimeToLiveRequest,
     MemberAddRequest, MemberAddResponse, MoveLeaderRequest, PutRequest, StatusRequest,
 };
+use testbed::free_url;
+use testbed::wait::until;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
-use super::fixture::{TIMEOUT, unused_url};
+use super::fixture::TIMEOUT;
 use super::query;
 
 /// Time limit of one attempt of a request that is retried.
@@ -30,7 +32,7 @@ pub async fn connect(url: &str) -> Channel {
 }
 
 pub async fn member_id(url: &str) -> u64 {
-    query::until("a status", TIMEOUT, async || query::status(url).await?.header).await.member_id
+    until("a status", TIMEOUT, async || query::status(url).await?.header).await.member_id
 }
 
 pub fn put_request(key: &str, value: impl Into<Bytes>) -> PutRequest {
@@ -41,14 +43,14 @@ pub fn put_request(key: &str, value: impl Into<Bytes>) -> PutRequest {
 pub async fn grant(url: &str, ttl: i64) -> i64 {
     let mut client = LeaseClient::new(query::channel(url, ATTEMPT));
     let request = LeaseGrantRequest { ttl, id: 0 };
-    let granted = query::until("a lease", TIMEOUT, async || client.lease_grant(request).await.ok());
+    let granted = until("a lease", TIMEOUT, async || client.lease_grant(request).await);
     granted.await.into_inner().id
 }
 
 /// Returns once the lease no longer exists, whether it was revoked or had expired.
 pub async fn revoke(url: &str, id: i64) {
     let mut client = LeaseClient::new(query::channel(url, ATTEMPT));
-    query::until("a revocation", TIMEOUT, async || {
+    until("a revocation", TIMEOUT, async || {
         match client.lease_revoke(LeaseRevokeRequest { id }).await {
             Ok(_) => Some(()),
             Err(status) => (status.code() == Code::NotFound).then_some(()),
@@ -77,7 +79,7 @@ pub fn cluster(url: &str) -> ClusterClient<Channel> {
 
 /// Adds a member with an unused peer URL, without starting it.
 pub async fn add_member(url: &str, is_learner: bool) -> MemberAddResponse {
-    let request = MemberAddRequest { peer_ur_ls: vec![unused_url()], is_learner };
+    let request = MemberAddRequest { peer_ur_ls: vec![free_url()], is_learner };
     cluster(url).member_add(request).await.unwrap().into_inner()
 }
 
@@ -89,7 +91,7 @@ pub async fn move_leader(leader_url: &str, target_id: u64) -> Result<(), Status>
 /// Transfers leadership to member `n` unless it already leads.
 pub async fn make_leader(urls: &[String], n: usize) {
     let id = member_id(&urls[n]).await;
-    query::until("a leadership transfer", TIMEOUT, async || {
+    until("a leadership transfer", TIMEOUT, async || {
         let (leader, _) = query::leader(urls, TIMEOUT).await;
         if leader != n {
             move_leader(&urls[leader], id).await.ok()?;

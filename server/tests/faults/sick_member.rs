@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use quorate_proto::etcdserverpb::{MemberAddRequest, RangeRequest};
+use testbed::free_url;
+use testbed::wait::until;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
 use super::disk::Component;
-use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT, unused_url};
+use super::fixture::{Fixture, READY_MAX, STABLE_LEADER, TIMEOUT};
 use super::{query, rpc};
 
 const MIB: usize = 1 << 20;
@@ -19,7 +21,7 @@ const SENDING: &str = "sending a snapshot";
 async fn put(url: &str, key: &str, bytes: usize) {
     let mut kv = query::kv(url, TIMEOUT);
     let write = async || kv.put(rpc::put_request(key, vec![b'v'; bytes])).await.ok();
-    query::until("a put", READY_MAX, write).await;
+    until("a put", READY_MAX, write).await;
 }
 
 fn count_logged(fixture: &Fixture, message: &str) -> usize {
@@ -46,7 +48,7 @@ async fn a_hung_follower_does_not_stop_the_leader_from_purging() {
         put(&fixture.urls[leader], "small", 1).await;
         healthy.iter().all(|n| !first_segment(&fixture, *n).exists()).then_some(())
     };
-    query::until("the purge", 2 * READY_MAX, is_purged).await;
+    until("the purge", 2 * READY_MAX, is_purged).await;
 
     disk.recover();
     query::same_revision(&fixture.urls, READY_MAX).await;
@@ -108,7 +110,7 @@ async fn a_learner_on_a_slow_link_catches_up_with_one_snapshot_while_clients_wri
     fixture.cluster.members[0].process.stop(TIMEOUT).unwrap();
     fixture.start_again(&[0]);
     let writer = rpc::keep_writing(&url);
-    let (listener, behind_proxy) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), unused_url());
+    let (listener, behind_proxy) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), free_url());
     let peer_ur_ls = vec![format!("http://{}", listener.local_addr().unwrap())];
     let mut proxy = JoinSet::new();
     proxy.spawn(throttle(listener, behind_proxy.clone(), 250_000));
@@ -119,7 +121,7 @@ async fn a_learner_on_a_slow_link_catches_up_with_one_snapshot_while_clients_wri
 
     // A member serves once it has applied an entry that it proposed after joining.
     let is_serving = async || query::status(&fixture.urls[learner]).await;
-    query::until("the learner to serve", 2 * READY_MAX, is_serving).await;
+    until("the learner to serve", 2 * READY_MAX, is_serving).await;
     drop(writer);
     query::same_revision(&fixture.urls, READY_MAX).await;
     assert_eq!(count_logged(&fixture, SENDING), 1);
@@ -129,7 +131,7 @@ async fn local_keys(url: &str) -> Vec<String> {
     let (key, range_end) = ("a".into(), "z".into());
     let all = RangeRequest { key, range_end, serializable: true, ..RangeRequest::default() };
     let mut kv = query::kv(url, TIMEOUT);
-    let response = query::until("a read", READY_MAX, async || kv.range(all.clone()).await.ok());
+    let response = until("a read", READY_MAX, async || kv.range(all.clone()).await);
     let kvs = response.await.into_inner().kvs;
     kvs.iter().map(|kv| String::from_utf8_lossy(&kv.key).into_owned()).collect()
 }
@@ -151,7 +153,7 @@ async fn members_of_different_foundings_reject_each_other() {
     fixture.cluster.members[2].process.start().unwrap();
     for n in 0..3 {
         let says_so = async || fixture.process(n).log_text().find("founded with the same flags");
-        query::until("the rejection", TIMEOUT, says_so).await;
+        until("the rejection", TIMEOUT, says_so).await;
     }
     put(&fixture.urls[0], "newer", 1).await;
     assert_eq!(local_keys(&fixture.urls[0]).await, ["new", "newer"]);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use quorate_proto::etcdserverpb::PutRequest;
+use testbed::wait::until;
 
 use super::disk::Component;
 use super::fixture::{Fixture, READY_MAX, TIMEOUT};
@@ -15,13 +16,13 @@ const MIB: u64 = 1 << 20;
 async fn assert_leases_work(url: &str) {
     let mut kv = query::kv(url, rpc::ATTEMPT);
     // On a loaded host a short lease can expire before its first use.
-    query::until("a lease to be renewed", TIMEOUT, async || {
+    until("a lease to be renewed", TIMEOUT, async || {
         let lease = rpc::grant(url, 2).await;
         kv.put(PutRequest { lease, ..rpc::put_request("leased", "v") }).await.ok()?;
         rpc::renew(query::channel(url, rpc::ATTEMPT), lease).await.ok().filter(|ttl| *ttl > 0)
     })
     .await;
-    query::until("the lease to expire", TIMEOUT, async || {
+    until("the lease to expire", TIMEOUT, async || {
         query::get(url, "leased", false, rpc::ATTEMPT).await.ok()?.is_none().then_some(())
     })
     .await;
@@ -29,7 +30,7 @@ async fn assert_leases_work(url: &str) {
 
 async fn wait_until_ready(url: &str) {
     let is_ready = async || (rpc::http(url, "GET", "/readyz", "").await.0 == 200).then_some(());
-    query::until("/readyz to succeed", READY_MAX, is_ready).await;
+    until("/readyz to succeed", READY_MAX, is_ready).await;
 }
 
 async fn leader_steps_down_and_recovers(component: Component) {
@@ -45,13 +46,13 @@ async fn leader_steps_down_and_recovers(component: Component) {
     let _ = kv.put(rpc::put_request("large", vec![b'x'; MIB as usize])).await;
     let writer = rpc::keep_writing(&healthy[0]);
 
-    query::until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
+    until("a blocked sync", TIMEOUT, async || disk.delayed_syncs().pop()).await;
     let is_replaced = async || {
         let status = query::status(&healthy[0]).await?;
         let ids = [status.header?.member_id, rpc::member_id(&healthy[1]).await];
         ids.contains(&status.leader).then_some(())
     };
-    query::until("the stalled leader to give up leadership", TIMEOUT, is_replaced).await;
+    until("the stalled leader to give up leadership", TIMEOUT, is_replaced).await;
     let record = fixture.wait_for_log(stalled, "disk is stalled").await;
     assert_eq!(record["level"], "warn", "{record}");
     assert_eq!(record["component"], component.name(), "{record}");
@@ -86,7 +87,7 @@ async fn write_mebibytes(url: &str, count: u64) {
     let value = Bytes::from(vec![b'x'; MIB as usize]);
     for _ in 0..count {
         let write = async || kv.put(rpc::put_request("large", value.clone())).await.ok();
-        query::until("a large write", TIMEOUT, write).await;
+        until("a large write", TIMEOUT, write).await;
     }
 }
 

@@ -9,7 +9,7 @@ use quorate_proto::etcdserverpb::range_request::{SortOrder, SortTarget};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
 use std::path::Path;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 /// Requests, each with a label for the report.
 type Table = Vec<(&'static str, Call)>;
@@ -685,9 +685,7 @@ async fn differences(ours: &Wire, theirs: &Wire, table: Table) -> (usize, Vec<St
 }
 
 fn start(program: &Path, dir: &Path) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let plan = Plan { program, members: 1, dir, extra: &[] };
-    Cluster::start(&plan).unwrap()
+    Cluster::launch(program, dir, 1, &[])
 }
 
 /// More than 200 requests of all kinds get the same responses from Quorate and from etcd 3.7.4.

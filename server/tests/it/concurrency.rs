@@ -10,20 +10,16 @@ use std::fmt::Debug;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::wait::{Polling, require, until};
+use testbed::{Cluster, Version, reference};
 use tonic::transport::Channel;
 use tonic::{Request, Response, Status};
 
 /// Timeout for any single step on a loaded host.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
-fn start(program: &Path, dir: &Path, members: usize) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members, dir, extra: &[] }).unwrap()
-}
-
 fn ours(dir: &Path, members: usize) -> Cluster {
-    start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members)
+    Cluster::launch(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members, &[])
 }
 
 /// Clients of the services on one channel.
@@ -58,13 +54,11 @@ impl Client {
     }
 
     async fn wait_keys(&self, expected: &[&str]) {
-        let reached = async {
-            while self.keys().await != expected {
-                tokio::time::sleep(Duration::from_millis(20)).await;
-            }
-        };
-        let reached = tokio::time::timeout(TIMEOUT, reached).await;
-        assert!(reached.is_ok(), "expected {expected:?}, found {:?}", self.keys().await);
+        until(&format!("the keys {expected:?}"), TIMEOUT, async || {
+            let keys = self.keys().await;
+            require(keys == expected, keys.join(" "))
+        })
+        .await;
     }
 }
 
@@ -127,7 +121,8 @@ async fn answers(client: &Client) -> Vec<String> {
 async fn responses_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let quorate = ours(&dir.path().join("quorate"), 1);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1);
+    let etcd =
+        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1, &[]);
     let our = answers(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = answers(&Client::open(&etcd.client_urls()[0]).await).await;
     assert!(our.len() > 20);
@@ -214,7 +209,8 @@ async fn an_expired_waiter_gets_an_error() {
 async fn observers_follow_leaders() {
     let dir = tempfile::tempdir().unwrap();
     let quorate = ours(&dir.path().join("quorate"), 1);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1);
+    let etcd =
+        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 1, &[]);
     let our = observed(&Client::open(&quorate.client_urls()[0]).await).await;
     let their = observed(&Client::open(&etcd.client_urls()[0]).await).await;
     assert_eq!(our, their);
@@ -278,12 +274,8 @@ async fn waiters_outlive_the_leader() {
     let waiter = lock(2);
     client.wait_keys(&["l/1", "l/2"]).await;
     cluster.members[leading].process.kill().unwrap();
-    let released = async {
-        while client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await.is_err() {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, released).await.unwrap();
+    let unlock = async || client.lock().unlock(lpb::UnlockRequest { key: b("l/1") }).await;
+    until("the unlock", Polling::new(TIMEOUT).every_ms(100), unlock).await;
     let owned = tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap().unwrap();
     assert_eq!(owned.into_inner().key, "l/2");
 }
@@ -337,7 +329,8 @@ fn etcdctl(endpoints: &str, args: &[&str]) -> Child {
 fn etcdctl_locks_and_elects() {
     let dir = tempfile::tempdir().unwrap();
     let quorate = ours(&dir.path().join("quorate"), 3);
-    let etcd = start(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3);
+    let etcd =
+        Cluster::launch(&reference(Version::V3_7_4, "etcd"), &dir.path().join("etcd"), 3, &[]);
     let lines: [&[&str]; 4] = [
         &["lock", "l", "echo", "owned"],
         &["lock", "l", "--ttl", "5", "false"],

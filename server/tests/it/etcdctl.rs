@@ -2,7 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 /// etcdctl's arguments and standard input.
 pub struct Line {
@@ -15,8 +15,7 @@ pub fn line(args: &str) -> Line {
 }
 
 pub fn start(program: &Path, dir: &Path) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members: 3, dir, extra: &[] }).unwrap()
+    Cluster::launch(program, dir, 3, &[])
 }
 
 /// Runs etcdctl and returns its exit code, standard output and standard error.

@@ -3,11 +3,10 @@
 use crate::wire::{Call, Wire, b, mask};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 fn start(program: &Path, dir: &Path) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    Cluster::start(&Plan { program, members: 1, dir, extra: &[] }).unwrap()
+    Cluster::launch(program, dir, 1, &[])
 }
 
 fn requests() -> Vec<pb::RangeRequest> {

@@ -1,6 +1,6 @@
 //! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::fixture::{CommandOutput, SingleNode, etcd, etcdctl, ours, run, until};
+use super::fixture::{CommandOutput, POLLING, SingleNode, etcd, etcdctl, ours, run};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -9,6 +9,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
+use testbed::wait::block_until;
 use testbed::{Leaf, Pki, Version};
 
 /// The limit on a member's peak resident memory.
@@ -282,7 +283,7 @@ fn half_open_connections_do_not_block_other_clients() {
     }
     etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     // The server has already closed all but the newest connections, and the newest ones time out soon.
-    until("the half-open connections are closed", || {
+    block_until("the half-open connections to close", POLLING, || {
         held.retain_mut(|stream| {
             stream.set_read_timeout(Some(Duration::from_millis(1))).unwrap();
             let end = stream.read(&mut [0; 64]);
@@ -291,9 +292,7 @@ fn half_open_connections_do_not_block_other_clients() {
         });
         held.is_empty()
     });
-    until("the timeout is logged", || {
-        member.process.log_text().contains("TLS handshake timed out")
-    });
+    block_until("the timeout", POLLING, || member.process.has_logged("TLS handshake timed out"));
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     assert!(member.process.is_running() && peak < PEAK_MAX, "{} MiB", peak >> 20);
 }

@@ -2,7 +2,7 @@
 
 use super::fixture::{SingleNode, etcd, etcdctl, flags, ours, run, secure_cluster};
 use std::path::Path;
-use testbed::{Pki, Version};
+use testbed::{Pki, Version, free_port};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];
 
@@ -91,7 +91,7 @@ fn one_port_serves_plaintext_and_tls() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let server = pki.issue(&testbed::Leaf { file: "server", ..Default::default() }).unwrap();
-    let metrics = testbed::free_ports(1).unwrap()[0];
+    let metrics = free_port();
     let ca = pki.ca();
     let ca = ca.to_str().unwrap();
     for program in [ours(), etcd()] {
@@ -152,7 +152,7 @@ fn grpc_and_http_can_use_separate_ports() {
     let ca = pki.ca();
     for program in [ours(), etcd()] {
         let kind = if program == ours() { "ours" } else { "etcd" };
-        let http = testbed::free_ports(1).unwrap()[0];
+        let http = free_port();
         let mut args = vec![
             "--listen-client-urls=https://127.0.0.1:{client}".to_owned(),
             "--advertise-client-urls=https://127.0.0.1:{client}".to_owned(),

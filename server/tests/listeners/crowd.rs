@@ -1,7 +1,7 @@
 //! Scale tests: 10,000 idle connections, 100,000 watchers and many leases. The member must stay up with bounded memory. The
 //! measurements are printed.
 
-use super::fixture::{SingleNode, etcdctl, ours, until};
+use super::fixture::{POLLING, SingleNode, etcdctl, ours};
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::watch_client::WatchClient;
@@ -12,6 +12,7 @@ use quorate_proto::etcdserverpb::{
 };
 use std::net::TcpStream;
 use testbed::Version;
+use testbed::wait::block_until;
 
 const CONNECTIONS: usize = 10_000;
 const WATCHERS: usize = 100_000;
@@ -60,7 +61,7 @@ fn idle_connections() {
         let dir = format!("/proc/{}/fd", member.process.pid().unwrap());
         std::fs::read_dir(dir).unwrap().count()
     };
-    until("all connections are accepted", || open() > expected);
+    block_until("all connections to be accepted", POLLING, || open() > expected);
     etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();
     let each = resident(&member).saturating_sub(before) / expected as u64;
     println!("{expected} idle connections: {} MiB before, {each} bytes each", before >> 20);

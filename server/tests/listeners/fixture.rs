@@ -4,8 +4,12 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use testbed::wait::Polling;
 use testbed::{Cluster, Pair, Pki, Plan, Process, Version, free_ports, reference};
+
+/// Generous, so that a slow host does not fail a test.
+pub const POLLING: Polling = Polling::secs(60).every_ms(50);
 
 pub fn ours() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
@@ -143,14 +147,4 @@ pub fn metric(port: u16, name: &str) -> u64 {
     socket.read_to_string(&mut text).unwrap();
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("{name} ")));
     line.unwrap_or_else(|| panic!("no {name}")).parse::<f64>().unwrap() as u64
-}
-
-/// Polls until the condition holds. The timeout is generous, so that a slow host does not trigger it.
-#[track_caller]
-pub fn until(what: &str, mut is_so: impl FnMut() -> bool) {
-    let start = Instant::now();
-    while !is_so() {
-        assert!(start.elapsed() < Duration::from_secs(60), "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }

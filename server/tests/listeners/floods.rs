@@ -2,7 +2,7 @@
 //! requests immediately, and serve large ones once the stalled clients have been dropped.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{SingleNode, metric, ours, until};
+use super::fixture::{POLLING, SingleNode, metric, ours};
 use bytes::Bytes;
 use h2::RecvStream;
 use h2::client::SendRequest;
@@ -16,7 +16,8 @@ use quorate_proto::etcdserverpb::{
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use testbed::wait::{Polling, block_until, require, until};
 
 /// `BUDGET` is the memory budget for in-flight requests or responses. `PEAK_MAX` limits the process's total memory.
 const BUDGET: usize = 32 << 20;
@@ -73,14 +74,11 @@ async fn call(port: u16, path: &str, message: &impl Message) -> (String, usize) 
 
 /// Retries until the RPC succeeds.
 async fn retry_until_ok(port: u16, path: &str, message: &impl Message) -> usize {
-    let start = Instant::now();
-    loop {
-        match call(port, path, message).await {
-            (status, bytes) if status == "0" => return bytes,
-            (status, _) => assert!(start.elapsed() < TIMEOUT, "{path} is still refused: {status}"),
-        }
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    until(&format!("{path} to be served"), Polling::new(TIMEOUT).every_ms(200), async || {
+        let (status, bytes) = call(port, path, message).await;
+        require(status == "0", status).map(|()| bytes)
+    })
+    .await
 }
 
 #[track_caller]
@@ -109,14 +107,14 @@ async fn grpc_requests_that_never_end() {
         calls.push((response, stream));
     }
     let refused = || metric(port, "quorate_requests_refused_total{reason=\"full\"}");
-    until("most requests are rejected", || refused() > 500);
+    block_until("most requests to be rejected", POLLING, || refused() > 500);
     assert!(metric(port, "quorate_request_bytes_in_flight") <= BUDGET as u64);
     assert_eq!(call(port, PUT, &put("small", 10)).await.0, "0");
     retry_until_ok(port, PUT, &put("large", 1_400_000)).await;
     assert!(metric(port, "quorate_requests_refused_total{reason=\"stalled\"}") > 0);
     assert_memory_bounded(&mut member, "unfinished gRPC requests");
     drop(held);
-    until("no request bytes are in flight", || {
+    block_until("no request bytes in flight", POLLING, || {
         metric(port, "quorate_request_bytes_in_flight") == 0
     });
 }
@@ -133,7 +131,7 @@ async fn rpcs_without_a_message() {
         held.push(open(&client, PUT, &[]).await);
     }
     let refused = || metric(port, "quorate_requests_refused_total{reason=\"full\"}");
-    until("the remaining requests are rejected", || refused() > 3000);
+    block_until("the other requests to be rejected", POLLING, || refused() > 3000);
     retry_until_ok(port, PUT, &put("small", 10)).await;
     assert_memory_bounded(&mut member, "calls without a request");
 }
@@ -170,9 +168,9 @@ fn json_that_never_ends() {
         .collect();
     assert_memory_bounded(&mut member, "unfinished JSON");
     // Which requests are rejected depends on timing: those that found the budget full, or those that were evicted.
-    until("a request is rejected", || posts.iter().any(is_refused));
+    block_until("a rejected request", POLLING, || posts.iter().any(is_refused));
     drop(posts);
-    until("no request bytes are in flight", || {
+    block_until("no request bytes in flight", POLLING, || {
         metric(port, "quorate_request_bytes_in_flight") == 0
     });
     let sockets: Vec<_> = (0..30)
@@ -193,7 +191,7 @@ fn json_that_never_ends() {
         .collect();
     assert_memory_bounded(&mut member, "unfinished websocket messages");
     drop(sockets);
-    until("no request bytes are in flight", || {
+    block_until("no request bytes in flight", POLLING, || {
         metric(port, "quorate_request_bytes_in_flight") == 0
     });
 }
@@ -228,7 +226,7 @@ async fn unread_responses() {
             }));
         }
         let taken = || metric(port, "quorate_answer_bytes_in_flight");
-        until("the budget is full", || taken() as usize > BUDGET - (5 << 20));
+        block_until("a full budget", POLLING, || taken() as usize > BUDGET - (5 << 20));
         let whole = retry_until_ok(port, "/etcdserverpb.KV/Range", &all()).await;
         assert!(whole > 4_000_000, "{whole}");
         assert!(retry_until_ok(port, "/etcdserverpb.KV/RangeStream", &all()).await > 4_000_000);
@@ -239,7 +237,7 @@ async fn unread_responses() {
     }
     // The previous values of a delete count too, and reach a client that reads them.
     assert!(retry_until_ok(port, "/etcdserverpb.KV/DeleteRange", &delete).await > 400_000);
-    until("no response bytes are in flight", || {
+    block_until("no response bytes in flight", POLLING, || {
         metric(port, "quorate_answer_bytes_in_flight") == 0
     });
 }
@@ -281,7 +279,9 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
             }
         }
     }
-    until("all watch", || metric(port, "etcd_debugging_mvcc_watcher_total") == n_streams);
+    block_until("all watchers", POLLING, || {
+        metric(port, "etcd_debugging_mvcc_watcher_total") == n_streams
+    });
     for _ in 0..n_events {
         assert_eq!(call(port, PUT, &put("w", value_bytes)).await.0, "0");
     }
@@ -300,5 +300,7 @@ async fn unread_events(n_streams: u64, n_events: usize, value_bytes: usize, peak
     println!("{n_streams} streams, events of {value_bytes} bytes: {} MiB at most", peak >> 20);
     assert!(member.process.is_running() && peak < peak_max, "{} MiB", peak >> 20);
     drop(held);
-    until("the watchers are removed", || metric(port, "etcd_debugging_mvcc_watcher_total") <= 1);
+    block_until("the watchers to be removed", POLLING, || {
+        metric(port, "etcd_debugging_mvcc_watcher_total") <= 1
+    });
 }

@@ -1,7 +1,7 @@
 //! The request headers that gRPC defines: `grpc-timeout`, `:method` and `content-type`.
 
 use super::calls::{connect, framed, open, send};
-use super::fixture::{SingleNode, both, etcdctl, metric, ours, run, until};
+use super::fixture::{POLLING, SingleNode, both, etcdctl, metric, ours, run};
 use bytes::Bytes;
 use h2::client::ResponseFuture;
 use quorate_proto::etcdserverpb::watch_request::RequestUnion;
@@ -11,6 +11,7 @@ use quorate_proto::v3lockpb::LockRequest;
 use std::path::Path;
 use std::time::{Duration, Instant};
 use testbed::Version;
+use testbed::wait::block_until;
 
 const PUT: &str = "/etcdserverpb.KV/Put";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -76,7 +77,7 @@ async fn an_expired_lock_or_campaign_leaves_the_queue() {
                     assert_eq!(call(timeout).await, "4", "{path}: {timeout}");
                 }
             }
-            until("only the holder's key is left", || count(&member, prefix) == 1);
+            block_until("only the holder's key", POLLING, || count(&member, prefix) == 1);
             assert!(started.elapsed() < TEST_TIMEOUT, "{kind}: {path}");
         }
         if kind == "ours" {
@@ -111,7 +112,7 @@ async fn every_kind_of_rpc_ends_at_its_deadline() {
             let status = outcome(response).await;
             assert!(kind == "etcd" || expected.contains(&status.as_str()), "{path}: {status}");
         }
-        until("the watchers are gone", || {
+        block_until("the watchers to be removed", POLLING, || {
             metric(member.client, "etcd_debugging_mvcc_watcher_total") == 0
         });
     }

@@ -15,7 +15,7 @@ use std::os::fd::OwnedFd;
 use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Leaf, Pki, Plan};
+use testbed::{Cluster, Leaf, Pki};
 
 const RANGE: &str = "/etcdserverpb.KV/Range";
 const WATCH: &str = "/etcdserverpb.Watch/Watch";
@@ -70,8 +70,7 @@ fn many_streams(first: u32) -> Vec<u32> {
 #[test]
 fn cancelling_many_reads_keeps_the_connection() {
     let dir = tempfile::tempdir().unwrap();
-    let plan = Plan { program: &ours(), members: 2, dir: dir.path(), extra: &[] };
-    let mut cluster = Cluster::start(&plan).unwrap();
+    let mut cluster = Cluster::launch(&ours(), dir.path(), 2, &[]);
     cluster.members[1].process.kill().unwrap();
     let (_, port) = cluster.members[0].client_url.rsplit_once(':').unwrap();
     let mut wire = Wire::established(port.parse().unwrap());

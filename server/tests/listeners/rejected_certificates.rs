@@ -1,6 +1,7 @@
 //! Certificates that must be rejected on the client port and between members.
 
-use super::fixture::{SingleNode, etcd, etcdctl, flags, ours, until};
+use super::fixture::{POLLING, SingleNode, etcd, etcdctl, flags, ours};
+use testbed::wait::block_until;
 use testbed::{Cluster, Leaf, Pki, Plan, Version};
 
 /// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
@@ -46,7 +47,7 @@ fn clients_with_bad_certificates_are_rejected() {
         ] {
             let answer = ask(pair);
             assert_ne!(answer.code, 0, "{kind}: {:?} was accepted: {answer:?}", pair.cert);
-            until(&format!("{kind} logs the rejection: {reason}"), || {
+            block_until(&format!("{kind} to log the rejection: {reason}"), POLLING, || {
                 member.process.log_text().lines().any(|line| {
                     line.contains("rejected connection on client endpoint") && line.contains(reason)
                 })
@@ -95,7 +96,7 @@ fn peers_with_bad_certificates_stay_outside() {
             cluster.members[2].process.add_argument(&flag);
         }
         cluster.members[2].process.start().unwrap();
-        until(&format!("a member rejects the certificate: {reason}"), || {
+        block_until(&format!("a member to reject the certificate: {reason}"), POLLING, || {
             cluster.members[..2].iter().any(|member| {
                 member.process.log_text().lines().any(|line| {
                     line.contains("rejected connection on peer endpoint") && line.contains(reason)
@@ -182,7 +183,7 @@ fn without_any_ca_no_peer_is_trusted() {
         member
     };
     let members = [start(0), start(1)];
-    until("a failed handshake", || {
+    block_until("a failed handshake", POLLING, || {
         members.iter().any(|it| it.log_text().contains("rejected connection on peer endpoint"))
     });
     assert!(members.iter().all(|it| !it.log_text().contains("peer became active")));

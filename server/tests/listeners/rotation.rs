@@ -1,7 +1,8 @@
 //! Rotates certificates and CAs while members and clients keep running.
 
-use super::fixture::{etcdctl, flags, ours, until};
+use super::fixture::{POLLING, etcdctl, flags, ours};
 use std::fs;
+use testbed::wait::block_until;
 use testbed::{Cluster, Leaf, Pki, Plan, Version};
 
 /// Rotates the certificates, keys and CAs of all members under load, without a failed request. Old and new clients are served
@@ -48,7 +49,7 @@ fn ca_rotation_fails_no_request() {
         (fs::read_to_string(&server).unwrap(), server.with_extension("key"));
     replace(&server, "this is no certificate\n");
     put(&old_client).assert_success();
-    until("the invalid file is reported", || {
+    block_until("a report of the invalid file", POLLING, || {
         let reported = "TLS files have changed and cannot be used";
         cluster.members.iter().all(|m| m.process.log_text().contains(reported))
     });

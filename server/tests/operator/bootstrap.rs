@@ -1,9 +1,9 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, ours, single_node, start};
+use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, ours, single_node};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use testbed::{Cluster, Dns, Process, Service, Version, free_ports, reference};
+use testbed::{Cluster, Dns, Process, Service, Version, free_port, free_ports, reference};
 
 fn member(dir: &Path, name: &str, service: &Cluster) -> SingleNode {
     let endpoints = service.client_urls().join(",");
@@ -51,7 +51,7 @@ async fn discover(service: &Cluster, dir: &Path) {
 async fn discovery_through_etcd() {
     let dir = tempfile::tempdir().unwrap();
     let etcd = reference(Version::V3_7_4, "etcd");
-    let service = start(&etcd, &dir.path().join("service"), 1, &[]);
+    let service = Cluster::launch(&etcd, &dir.path().join("service"), 1, &[]);
     discover(&service, &dir.path().join("members")).await;
 }
 
@@ -59,7 +59,7 @@ async fn discovery_through_etcd() {
 #[tokio::test]
 async fn discovery_can_skip_tls_verification() {
     let dir = tempfile::tempdir().unwrap();
-    let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let address = format!("127.0.0.1:{}", free_port());
     let (plain, secure) = (format!("http://{address}"), format!("https://{address}"));
     let flags = [
         format!("--listen-client-urls={plain},{secure}"),

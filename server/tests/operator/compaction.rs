@@ -1,9 +1,10 @@
 //! Compares automatic compaction with etcd 3.7.4: which revision is compacted, and when.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, start};
+use super::fixture::{Caller, SERVER, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::{Duration, Instant};
+use testbed::wait::{Polling, until};
 use testbed::{Cluster, Version, reference};
 
 const RETENTION: Duration = Duration::from_secs(4);
@@ -14,8 +15,8 @@ const COMPACTIONS: usize = 3;
 fn both(dir: &Path, flags: &[&str]) -> [(&'static str, Cluster); 2] {
     let etcd = reference(Version::V3_7_4, "etcd");
     [
-        ("ours", start(Path::new(SERVER), &dir.join("ours"), 1, flags)),
-        ("etcd", start(&etcd, &dir.join("etcd"), 1, flags)),
+        ("ours", Cluster::launch(Path::new(SERVER), &dir.join("ours"), 1, flags)),
+        ("etcd", Cluster::launch(&etcd, &dir.join("etcd"), 1, flags)),
     ]
 }
 
@@ -99,11 +100,8 @@ async fn revision_compaction_keeps_what_etcds_keeps() {
     }
     // 251 revisions, of which the last 101 can still be read.
     for (kind, caller) in &callers {
-        let begun = Instant::now();
-        while !is_compacted(caller, 1).await {
-            assert!(begun.elapsed() < Duration::from_secs(400), "{kind}: nothing was compacted");
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
+        let polling = Polling::secs(400).every_ms(1000);
+        until(&format!("{kind} to compact"), polling, async || is_compacted(caller, 1).await).await;
         let revisions = [149, 150, 151, 152];
         let mut gone = Vec::new();
         for revision in revisions {

@@ -5,8 +5,8 @@ use quorate_proto::etcdserverpb as pb;
 use std::fs;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::time::Instant;
 use testbed::Cluster;
+use testbed::wait::until;
 
 const MARKER: &str = "the value that rots";
 
@@ -30,11 +30,8 @@ async fn damaged_member(dir: &Path) -> (Cluster, Caller) {
 }
 
 async fn assert_stops_and_stays_down(mut cluster: Cluster) {
-    let (process, start) = (&mut cluster.members[0].process, Instant::now());
-    while process.is_running() {
-        assert!(start.elapsed() < TIMEOUT, "the member keeps running");
-        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
-    }
+    let process = &mut cluster.members[0].process;
+    until("the member to exit", TIMEOUT, async || !process.is_running()).await;
     let log = process.log_text();
     assert!(
         log.contains("wrong checksum for revision 102") && log.contains("--skip-damaged"),

@@ -1,11 +1,12 @@
 //! Peer URLs and certificates with host names, against a DNS server on loopback. Members run in a mount namespace, which
 //! requires root.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
+use testbed::wait::until;
 use testbed::{Dns, Leaf, Pki, Process, Version, free_ports, reference};
 
 /// A DNS server and up to three members that use it.
@@ -87,7 +88,7 @@ impl Network {
 
     async fn wait_for_write(&self, n: usize) {
         let caller = Caller::to(&self.client_url(n)).await;
-        until("a successful write", || async { caller.put("k", "v").await.ok() }).await;
+        until("a successful write", POLLING, async || caller.put("k", "v").await).await;
     }
 
     async fn restart_with_slow_dns(&self, members: &mut [Process], delay: Duration) {
@@ -159,7 +160,7 @@ async fn peer_urls_are_compared_by_address() {
         let cluster = format!("m0={}", network.by_name(0));
         let mut first = network.start(0, &network.by_address(0), &cluster, "new");
         let is_retrying = || first.log_text().contains("failed to resolve URL Host");
-        until("a failed lookup", || async { is_retrying().then_some(()) }).await;
+        until("a failed lookup", POLLING, async || is_retrying()).await;
         network.dns.set_empty(false);
         first.wait_ready(TIMEOUT).unwrap();
         let caller = Caller::to(&network.client_url(0)).await;

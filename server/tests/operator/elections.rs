@@ -1,10 +1,10 @@
 //! Compares the time of the first election after startup with etcd 3.7.4. The single-member case is tested in
 //! `raft`.
 
-use super::fixture::{SERVER, start};
+use super::fixture::SERVER;
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::{Version, reference};
+use testbed::{Cluster, Version, reference};
 
 const WAITS: &str = "--initial-election-tick-advance=false";
 
@@ -23,7 +23,7 @@ fn without_tick_advance_members_wait_a_full_election_timeout() {
             let (dir, timeout) = (dir.path().join(kind), &timeout);
             scope.spawn(move || {
                 let begun = Instant::now();
-                start(&program, &dir, 3, &[timeout, WAITS]);
+                Cluster::launch(&program, &dir, 3, &[timeout, WAITS]);
                 assert!(begun.elapsed() >= election, "{kind}: {:?}", begun.elapsed());
             });
         }

@@ -1,7 +1,7 @@
 //! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
 //! be provoked are listed with the reason.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, single_node, start, until, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node, until_logged};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -10,7 +10,8 @@ use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use std::path::{Path, PathBuf};
-use testbed::{Version, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Version, reference};
 use tonic::metadata::MetadataValue;
 use tonic::transport::Channel;
 use tonic::{Request, Status};
@@ -114,9 +115,9 @@ async fn maintenance_errors(on: &Caller) -> Outcomes {
     }
     let to = |target_id| pb::MoveLeaderRequest { target_id };
     outcomes.push((E::BadLeaderTransferee, error_text(maintenance.move_leader(to(99)).await)));
-    until("the cluster version", || async {
+    until("the cluster version", POLLING, async || {
         let version = pb::DowngradeRequest { action: 0, version: "3.6".to_owned() };
-        on.maintenance().downgrade(version).await.ok()
+        on.maintenance().downgrade(version).await
     })
     .await;
     for (action, version, error) in [
@@ -284,7 +285,7 @@ async fn permission_errors(on: &Caller) -> Outcomes {
 
 /// Kills one of three members, and then a second.
 async fn quorum(program: &Path, dir: &Path) -> Outcomes {
-    let mut cluster = start(program, dir, 3, &[]);
+    let mut cluster = Cluster::launch(program, dir, 3, &[]);
     let urls = cluster.client_urls();
     let mut outcomes = Vec::new();
     let mut following = Vec::new();
@@ -309,10 +310,7 @@ async fn quorum(program: &Path, dir: &Path) -> Outcomes {
     };
     outcomes.push((E::UnhealthyCluster, error_text(leader.cluster().member_add(add).await)));
     cluster.members[leading].process.kill().unwrap();
-    until("the end of leadership", || async {
-        (survivor.status().await.leader == 0).then_some(())
-    })
-    .await;
+    until("the end of leadership", POLLING, async || survivor.status().await.leader == 0).await;
     let mut led = Request::new(pb::StatusRequest {});
     led.metadata_mut().insert("hasleader", "true".parse().unwrap());
     outcomes.push((E::NoLeader, error_text(survivor.maintenance().status(led).await)));
@@ -324,12 +322,12 @@ async fn quorum(program: &Path, dir: &Path) -> Outcomes {
 }
 
 async fn all(program: PathBuf, dir: PathBuf) -> Outcomes {
-    let cluster = start(&program, &dir.join("one"), 1, &[]);
+    let cluster = Cluster::launch(&program, &dir.join("one"), 1, &[]);
     let on = Caller::to(&cluster.client_urls()[0]).await;
     let mut outcomes = keys(&on).await;
     outcomes.extend(members(&on).await);
     outcomes.extend(maintenance_errors(&on).await);
-    let second = start(&program, &dir.join("other"), 1, &[]);
+    let second = Cluster::launch(&program, &dir.join("other"), 1, &[]);
     let other = Caller::to(&second.client_urls()[0]).await;
     outcomes.extend(learner(&other, &program, &dir.join("learner")).await);
     outcomes.extend(permission_errors(&on).await);

@@ -1,28 +1,23 @@
-//! The fixture for operator tests: Quorate or etcd members with custom flags, a client, and polling with a timeout.
+//! The fixture for operator tests: Quorate or etcd members with custom flags, and a client.
 
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
-use std::future::Future;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Cluster, Plan, Process, free_ports};
+use testbed::wait::{Polling, until};
+use testbed::{Cluster, Process, free_ports, member_flags};
 use tonic::transport::Channel;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 /// Timeout for any single step on a loaded host.
 pub const TIMEOUT: Duration = Duration::from_secs(90);
-
-pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
-}
+pub const POLLING: Polling = Polling::new(TIMEOUT).every_ms(50);
 
 pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    start(Path::new(SERVER), dir, members, extra)
+    Cluster::launch(Path::new(SERVER), dir, members, extra)
 }
 
 /// A manually configured member, with every flag except those for bootstrap.
@@ -47,14 +42,7 @@ pub fn single_node_on(
     std::fs::create_dir_all(dir).unwrap();
     let (client, peer) =
         (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
-    let mut flags = vec![
-        format!("--name={name}"),
-        format!("--data-dir={}", dir.join(name).display()),
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-    ];
+    let mut flags = member_flags(name, &dir.join(name), &client, &peer);
     flags.extend_from_slice(extra);
     SingleNode { process: Process::new(name, dir, program, &flags), client, peer }
 }
@@ -103,20 +91,5 @@ impl Caller {
 
 /// Waits until the process has logged `text` at least `count` times since its last start.
 pub async fn until_logged(process: &Process, text: &str, count: usize) {
-    until(text, || async { (process.log_text().matches(text).count() >= count).then_some(()) })
-        .await;
-}
-
-/// Polls until `poll` returns a value.
-pub async fn until<T, F: Future<Output = Option<T>>>(what: &str, mut poll: impl FnMut() -> F) -> T {
-    let found = async {
-        loop {
-            if let Some(found) = poll().await {
-                return found;
-            }
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    let found = tokio::time::timeout(TIMEOUT, found).await;
-    found.unwrap_or_else(|_| panic!("timed out after {TIMEOUT:?} waiting for {what}"))
+    until(text, POLLING, async || process.log_text().matches(text).count() >= count).await;
 }

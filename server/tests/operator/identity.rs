@@ -1,9 +1,10 @@
 //! Member and cluster IDs compared with etcd 3.7.4: how they derive from the flags, and `--force-new-cluster`.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, start, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
-use testbed::{Process, Version, free_ports, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
 
 fn programs() -> [(&'static str, PathBuf); 2] {
     [("ours", SERVER.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
@@ -14,24 +15,15 @@ fn programs() -> [(&'static str, PathBuf); 2] {
 #[tokio::test]
 async fn ids_match_etcd() {
     let dir = tempfile::tempdir().unwrap();
-    let ports = free_ports(2).unwrap();
-    let (client, peer) =
-        (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
+    let (client, peer) = (free_url(), free_url());
     let mut ids = Vec::new();
     for token in ["etcd-cluster", "another"] {
         for (kind, program) in programs() {
             let dir = dir.path().join(token).join(kind);
             std::fs::create_dir_all(&dir).unwrap();
-            let flags = [
-                "--name=m1".to_owned(),
-                format!("--data-dir={}", dir.join("data").display()),
-                format!("--listen-client-urls={client}"),
-                format!("--advertise-client-urls={client}"),
-                format!("--listen-peer-urls={peer}"),
-                format!("--initial-advertise-peer-urls={peer}"),
-                format!("--initial-cluster=m1={peer}"),
-                format!("--initial-cluster-token={token}"),
-            ];
+            let mut flags = member_flags("m1", &dir.join("data"), &client, &peer);
+            flags.push(format!("--initial-cluster=m1={peer}"));
+            flags.push(format!("--initial-cluster-token={token}"));
             let mut process = Process::new("m1", &dir, &program, &flags);
             process.start().unwrap();
             process.wait_ready(TIMEOUT).unwrap();
@@ -57,7 +49,7 @@ async fn value_of(on: &Caller, key: &'static str) -> Option<Vec<u8>> {
 async fn force_new_cluster_keeps_data_and_ids() {
     let dir = tempfile::tempdir().unwrap();
     for (kind, program) in programs() {
-        let mut cluster = start(Path::new(&program), &dir.path().join(kind), 3, &[]);
+        let mut cluster = Cluster::launch(Path::new(&program), &dir.path().join(kind), 3, &[]);
         let url = cluster.members[0].client_url.clone();
         let before = {
             let caller = Caller::to(&url).await;
@@ -91,7 +83,7 @@ async fn force_new_cluster_keeps_data_and_ids() {
         survivor.start().unwrap();
         survivor.wait_ready(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
-        until("the member to serve its data", || async {
+        until("the member to serve its data", POLLING, async || {
             value_of(&caller, "new").await.filter(|v| v == b"too")
         })
         .await;

@@ -1,11 +1,12 @@
 //! Log lines about peers, startup warnings and fatal errors.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, single_node, single_node_on, start, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node, single_node_on};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::{Pki, Process, Version, free_ports, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Pki, Process, Version, free_ports, reference};
 
 const UNHEALTHY: &str = "prober detected unhealthy status";
 
@@ -25,7 +26,7 @@ fn lines(process: &Process, message: &str) -> Vec<Value> {
 async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) -> Value {
     let about_peer = |line: &Value| line["peer-id"] == peer || line["remote-peer-id"] == peer;
     let find = || lines(process, message).into_iter().filter(about_peer).nth(count - 1);
-    until(message, || async { find() }).await
+    until(message, POLLING, async || find()).await
 }
 
 /// A peer that stops and comes back is logged with etcd's messages and fields. Quorate also logs a `peer` field, as
@@ -34,7 +35,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
 async fn peer_outages_are_logged_as_by_etcd() {
     for program in both_servers() {
         let dir = tempfile::tempdir().unwrap();
-        let mut cluster = start(&program, dir.path(), 2, &[]);
+        let mut cluster = Cluster::launch(&program, dir.path(), 2, &[]);
         let status = Caller::to(&cluster.client_urls()[1]).await.status().await;
         let id = format!("{:x}", status.header.unwrap().member_id);
         let [observer, peer] = &mut cluster.members[..] else { unreachable!() };
@@ -70,7 +71,7 @@ async fn a_peer_that_never_responded_is_logged_as_by_etcd() {
             found.retain(|line| line["round-tripper-name"] == "ROUND_TRIPPER_RAFT_MESSAGE");
             (found.len() >= 2).then_some(found)
         };
-        let line = until(UNHEALTHY, || async { warnings() }).await.remove(1);
+        let line = until(UNHEALTHY, POLLING, async || warnings()).await.remove(1);
         assert!(started.elapsed() >= Duration::from_secs(10), "the warnings are not rate-limited");
         assert!(line["level"] == "warn" && line["rtt"] == "0s", "{line}");
         assert!(line["remote-peer-id"].is_string(), "{line}");

@@ -6,7 +6,8 @@ use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use testbed::wait::{Polling, block_until};
 use testbed::{Version, free_ports, reference};
 
 /// Fetches a page and returns its headers and body. Fails after `timeout`.
@@ -34,11 +35,8 @@ fn start_without_quorum(program: &Path, dir: &Path) -> (SingleNode, String) {
 
 /// The status line and body of every endpoint on the metrics port, once it responds.
 fn pages(metrics: &str) -> Vec<(String, String)> {
-    let start = Instant::now();
-    while page(metrics, "/livez", Duration::from_secs(20)).is_err() {
-        assert!(start.elapsed() < Duration::from_secs(60), "no metrics port");
-        std::thread::sleep(Duration::from_millis(50));
-    }
+    let is_live = || page(metrics, "/livez", Duration::from_secs(20)).is_ok();
+    block_until("the metrics port", Polling::secs(60).every_ms(50), is_live);
     let seen = ["/livez", "/readyz", "/health", "/version", "/readyz/non_learner"].map(|path| {
         let answer = page(metrics, path, Duration::from_secs(60)).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();

@@ -1,12 +1,13 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, ours, single_node};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
-use testbed::{Version, reference, thorough};
+use testbed::wait::until;
+use testbed::{Cluster, Version, reference, thorough};
 
 /// A quota of 16 MiB.
 const QUOTA: &str = "--quota-backend-bytes=16777216";
@@ -39,7 +40,7 @@ async fn large_values_fill_the_quota_as_in_etcd() {
     for &value in thorough(&all[..2], &all) {
         let dir_for = |who: &str| dir.path().join(format!("{who}{value}"));
         let quorate = ours(&dir_for("quorate"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
-        let etcd = start(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
+        let etcd = Cluster::launch(&etcd, &dir_for("etcd"), 1, &[QUOTA, FLUSH_EVERY_WRITE]);
         let ours = capacity(&quorate.client_urls()[0], value).await;
         let theirs = capacity(&etcd.client_urls()[0], value).await;
         println!("16 MiB hold {ours} values of {value} bytes, in etcd {theirs}");
@@ -137,7 +138,7 @@ async fn the_size_in_use_is_what_a_defragmentation_leaves() {
         let compaction =
             pb::CompactionRequest { revision: full.header.unwrap().revision, physical: true };
         caller.kv().compact(compaction).await.unwrap();
-        let in_use = until("the compaction", || async {
+        let in_use = until("the compaction", POLLING, async || {
             Some(fill(&caller, 0, &[]).await.db_size_in_use)
                 .filter(|it| *it < full.db_size_in_use * 2 / 3)
         })

@@ -1,10 +1,11 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
-use super::fixture::{Caller, SERVER, ours, single_node_on, until, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, ours, single_node_on, until_logged};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
 use testbed::free_ports;
+use testbed::wait::until;
 
 /// How long members must have been connected before etcd allows a membership change (`HealthInterval`).
 const CONNECTED: Duration = Duration::from_secs(5);
@@ -31,9 +32,9 @@ async fn members_are_replaced_one_after_the_other() {
         caller.cluster().member_remove(remove).await.unwrap_or_else(|e| panic!("{old}: {e}"));
         cluster.members[old].process.stop(Duration::from_secs(30)).unwrap();
         // A removed leader is still reported until the election timeout has passed.
-        until("a leader among the remaining members", async || {
+        until("a leader among the remaining members", POLLING, async || {
             let leader = caller.status().await.leader;
-            (leader != 0 && leader != leaving).then_some(())
+            leader != 0 && leader != leaving
         })
         .await;
         let (name, ports) = (format!("n{old}"), free_ports(2).unwrap());

@@ -1,6 +1,6 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, ours, single_node, start, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, ours, single_node};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -8,7 +8,8 @@ use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
 use std::ops::ControlFlow;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Version, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Version, reference};
 
 use prost::Message as _;
 
@@ -67,7 +68,7 @@ async fn damaged_data_is_found() {
     process.add_argument("--feature-gates=InitialCorruptCheck=false");
     process.start().unwrap();
     let caller = &caller;
-    let alarms = until("the CORRUPT alarm", || async {
+    let alarms = until("the CORRUPT alarm", POLLING, async || {
         Some(caller.alarms().await).filter(|alarms| !alarms.is_empty())
     });
     let alarms = alarms.await;
@@ -104,7 +105,7 @@ async fn damaged_data_is_found_by_compactions() {
     let compaction = pb::CompactionRequest { revision: 15, physical: true };
     caller.kv().compact(compaction).await.unwrap();
     let caller = &caller;
-    let alarms = until("the CORRUPT alarm", || async {
+    let alarms = until("the CORRUPT alarm", POLLING, async || {
         Some(caller.alarms().await).filter(|alarms| !alarms.is_empty())
     });
     assert_eq!(alarms.await, [pb::AlarmMember { member_id: damaged, alarm: 2 }]);
@@ -138,8 +139,7 @@ async fn nospace_recovers_automatically() {
     let compaction = pb::CompactionRequest { revision, physical: true };
     caller.kv().compact(compaction).await.unwrap();
     let caller = &caller;
-    until("the end of the alarm", || async { caller.alarms().await.is_empty().then_some(()) })
-        .await;
+    until("the end of the alarm", POLLING, async || caller.alarms().await.is_empty()).await;
     caller.put("k", "v").await.unwrap();
 }
 
@@ -150,7 +150,7 @@ async fn downgrade_responses_match_etcd() {
     let flags = ["--downgrade-check-time=300ms"];
     let quorate = ours(&dir.path().join("quorate"), 1, &flags);
     let etcd = reference(Version::V3_7_4, "etcd");
-    let etcd = start(&etcd, &dir.path().join("etcd"), 1, &flags);
+    let etcd = Cluster::launch(&etcd, &dir.path().join("etcd"), 1, &flags);
     let our = downgrade(&Caller::to(&quorate.client_urls()[0]).await).await;
     let their = downgrade(&Caller::to(&etcd.client_urls()[0]).await).await;
     for (our, their) in our.iter().zip(&their) {
@@ -170,7 +170,7 @@ async fn downgrade(caller: &Caller) -> Vec<String> {
         }
     };
     let reach = |storage: &'static str| async move {
-        until("the storage version", || async {
+        until("the storage version", POLLING, async || {
             let status = caller.status().await;
             (status.storage_version == storage)
                 .then(|| format!("{:?} {}", status.downgrade_info, status.storage_version))
@@ -213,9 +213,9 @@ async fn learners_are_promoted() {
     second.process.add_argument("--initial-cluster-state=existing");
     second.process.start().unwrap();
     let caller = &caller;
-    until("the promotion", || async {
+    until("the promotion", POLLING, async || {
         let members = caller.members(false).await;
-        (members.len() == 2 && members.iter().all(|member| !member.is_learner)).then_some(())
+        members.len() == 2 && members.iter().all(|member| !member.is_learner)
     })
     .await;
     second.process.wait_ready(TIMEOUT).unwrap();

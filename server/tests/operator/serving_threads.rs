@@ -1,6 +1,6 @@
 //! The threads that serve connections never wait for the disk, and do no work whose cost grows with the amount of data.
 
-use super::fixture::{Caller, TIMEOUT, ours, until};
+use super::fixture::{Caller, POLLING, TIMEOUT, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::lease_client::LeaseClient;
@@ -13,6 +13,7 @@ use std::path::Path;
 use std::process::{Child, Command};
 use std::time::Duration;
 use testbed::Process;
+use testbed::wait::until;
 use tokio_stream::StreamExt;
 
 /// Much longer than a healthy member needs on a loaded machine, and much shorter than the injected delay.
@@ -99,9 +100,9 @@ impl HungReads {
         strace.args(["-f", "-qq", "-o", "/dev/null", "-e", "trace=pread64"]);
         strace.args(["-e", "inject=pread64:delay_enter=300s", "-p"]);
         let hung = HungReads(strace.arg(process.pid().unwrap().to_string()).spawn().unwrap());
-        until("strace", || async {
+        until("strace", POLLING, async || {
             let is_traced = |status: &String| !status.contains("TracerPid:\t0\n");
-            threads(process, "", "status").iter().all(is_traced).then_some(())
+            threads(process, "", "status").iter().all(is_traced)
         })
         .await;
         hung

@@ -1,13 +1,14 @@
 //! `request stats` and `apply request took too long`, compared with real etcd.
 
-use super::fixture::{Caller, SERVER, start, until};
+use super::fixture::{Caller, POLLING, SERVER};
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::compare::{CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request as Op;
 use serde_json::Value;
 use std::path::Path;
-use testbed::{Version, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Version, reference};
 
 const EVERYTHING_IS_SLOW: [&str; 2] =
     ["--warning-apply-duration=1ns", "--warning-unary-request-duration=1ns"];
@@ -18,7 +19,7 @@ const REQUESTS: usize = 8;
 /// Sends one request of each kind and returns the log.
 async fn log_of(program: &Path) -> String {
     let directory = tempfile::tempdir().unwrap();
-    let mut cluster = start(program, directory.path(), 1, &EVERYTHING_IS_SLOW);
+    let mut cluster = Cluster::launch(program, directory.path(), 1, &EVERYTHING_IS_SLOW);
     let url = cluster.members[0].client_url.clone();
     let caller = Caller::to(&url).await;
     let op = |op| pb::RequestOp { request: Some(op) };
@@ -56,9 +57,9 @@ async fn log_of(program: &Path) -> String {
     curl.args(["-sf", &format!("{url}/v3/kv/put"), "-d", r#"{"key":"Z3c=","value":"c2VjcmV0"}"#]);
     assert!(curl.output().await.unwrap().status.success());
     // A separate thread writes the log, so a line can appear after the response.
-    until("a log line for every request", || async {
+    until("a log line for every request", POLLING, async || {
         let log = cluster.members[0].process.log_text();
-        MESSAGES.iter().all(|message| lines(&log, message).len() >= REQUESTS).then_some(())
+        MESSAGES.iter().all(|message| lines(&log, message).len() >= REQUESTS)
     })
     .await;
     drop(caller);

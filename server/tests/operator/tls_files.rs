@@ -1,8 +1,9 @@
 //! Certificate files on a file system that hangs.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, single_node_on, until, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node_on, until_logged};
 use std::path::Path;
 use std::process::Command;
+use testbed::wait::until;
 use testbed::{Leaf, Pki, free_ports};
 
 /// The member keeps serving, accepts new TLS connections and can be stopped. Opening a FIFO blocks like a dead NFS mount.
@@ -31,7 +32,7 @@ async fn a_hung_certificate_file_blocks_nothing() {
         assert!(output.as_ref().unwrap().status.success(), "{url}: {output:?}");
     }
     let caller = Caller::to(&member.client).await;
-    until("a successful write", || async { caller.put("k", "v").await.ok() }).await;
+    until("a successful write", POLLING, async || caller.put("k", "v").await).await;
     until_logged(&member.process, "reading the TLS files takes too long", 1).await;
     member.process.stop(TIMEOUT).unwrap();
 }

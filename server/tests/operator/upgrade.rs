@@ -1,6 +1,6 @@
 //! Upgrades a cluster of an earlier release one member at a time, under load.
 
-use super::fixture::{Caller, SERVER, TIMEOUT, start, until};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb as pb;
@@ -11,6 +11,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 use testbed::Cluster;
+use testbed::wait::until;
 use tonic::transport::Channel;
 
 /// A member that misses a few dozen entries needs a snapshot.
@@ -69,12 +70,12 @@ async fn watch(callers: Vec<Caller>, seen: Writes) {
 
 async fn make_leader(callers: &[Caller], n: usize) {
     let target_id = callers[n].status().await.header.unwrap().member_id;
-    until("the leadership transfer", async || {
+    until("the leadership transfer", POLLING, async || {
         for caller in callers {
             // Only the leader accepts this.
             let _ = caller.maintenance().move_leader(pb::MoveLeaderRequest { target_id }).await;
         }
-        (callers[n].status().await.leader == target_id).then_some(())
+        callers[n].status().await.leader == target_id
     })
     .await;
 }
@@ -86,8 +87,7 @@ async fn restart(cluster: &mut Cluster, n: usize, program: &Path, acknowledged: 
     process.stop(TIMEOUT).unwrap();
     tokio::time::sleep(DOWN).await;
     let enough = acknowledged.lock().len() + 100;
-    until("writes with a member down", async || (acknowledged.lock().len() > enough).then_some(()))
-        .await;
+    until("writes with a member down", POLLING, async || acknowledged.lock().len() > enough).await;
     process.set_program(program);
     process.start().unwrap();
     process.wait_ready(TIMEOUT).unwrap();
@@ -121,7 +121,7 @@ async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
         return testbed::skip("needs QUORATE_TEST_OLD_SERVER");
     };
     let (old, new, dir) = (Path::new(&old), Path::new(SERVER), tempfile::tempdir().unwrap());
-    let mut cluster = start(old, dir.path(), 3, &FLAGS);
+    let mut cluster = Cluster::launch(old, dir.path(), 3, &FLAGS);
     let callers: Vec<_> = cluster.client_urls().iter().map(|url| lazy(url)).collect();
     let (acknowledged, seen) = (Writes::default(), Writes::default());
     let watcher = tokio::spawn(watch(callers.clone(), seen.clone()));
@@ -143,9 +143,9 @@ async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
     }
     let acknowledged = acknowledged.lock().clone();
     let last = *acknowledged.keys().next_back().unwrap();
-    until("the watcher", async || {
+    until("the watcher", POLLING, async || {
         assert!(!watcher.is_finished());
-        seen.lock().contains_key(&last).then_some(())
+        seen.lock().contains_key(&last)
     })
     .await;
     assert_contains(&seen.lock(), &acknowledged);
@@ -153,7 +153,7 @@ async fn a_cluster_upgrades_one_member_at_a_time_under_load() {
     for caller in &callers {
         let all =
             pb::RangeRequest { key: "k/".into(), range_end: "k0".into(), ..Default::default() };
-        let found = until("a read", async || caller.kv().range(all.clone()).await.ok()).await;
+        let found = until("a read", POLLING, async || caller.kv().range(all.clone()).await).await;
         let found = found.into_inner().kvs.into_iter().map(|kv| (kv.mod_revision, kv.value));
         assert_contains(&found.collect(), &acknowledged);
         let hash = caller.maintenance().hash_kv(pb::HashKvRequest { revision: last }).await;

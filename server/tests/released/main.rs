@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::Process;
+use testbed::{Process, member_flags};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -51,17 +51,12 @@ impl Written {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
             let name = format!("m{}", i + 1);
-            let mut flags = vec![
-                format!("--name={name}"),
-                format!("--data-dir={}", dir.join(&name).display()),
-                format!("--listen-client-urls={client}"),
-                format!("--advertise-client-urls={client}"),
-                format!("--listen-peer-urls={peer}"),
-                format!("--initial-advertise-peer-urls={peer}"),
+            let mut flags = member_flags(&name, &dir.join(&name), client, peer);
+            flags.extend([
                 format!("--initial-cluster={}", self.initial_cluster),
                 format!("--initial-cluster-token={}", self.token),
                 format!("--storage-engine={}", self.engine),
-            ];
+            ]);
             flags.extend((!self.v2_keys.is_empty()).then(|| "--enable-v2".to_owned()));
             let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
             Process::new(&name, dir, program, &flags)

@@ -6,10 +6,10 @@ use std::time::Duration;
 use quorate_client::{Client, Config, Credentials, EtcdError, Patience};
 use quorate_etcd_files::bbolt::Database;
 use quorate_proto::authpb::Permission;
+use testbed::wait::until;
 
 use super::content::{put_request, rows};
 use super::fixture::READY_MAX;
-use super::query;
 
 const PASSWORD: &str = "secret";
 
@@ -89,7 +89,7 @@ pub fn revision_in(database: &Database) -> u64 {
 
 /// The member that claims leadership in the highest term.
 pub async fn leader(root: &Client, urls: &[String]) -> usize {
-    query::until("a leader", READY_MAX, async || {
+    until("a leader", READY_MAX, async || {
         let mut found = None;
         for (n, url) in urls.iter().enumerate() {
             let asked = root.at(url).unwrap().with_timeout(Some(Duration::from_secs(2)));

@@ -5,7 +5,8 @@ use std::process::Command;
 use std::time::Duration;
 
 use tempfile::TempDir;
-use testbed::{Cluster, Plan, Process, Version, free_ports, reference};
+use testbed::wait::until;
+use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
 
 use super::accounts::{client, disable_auth};
 use super::query;
@@ -33,11 +34,8 @@ impl Fixture {
     pub fn start(version: Version, extra: &[&str]) -> Fixture {
         let dir = tempfile::tempdir().unwrap();
         // 3.4 logs its ready message only with this logger.
-        let extra: Vec<String> =
-            ["--logger=zap"].iter().chain(extra).map(|flag| (*flag).to_owned()).collect();
-        let program = reference(version, "etcd");
-        let plan = Plan { program: &program, members: 3, dir: dir.path(), extra: &extra };
-        let cluster = Cluster::start(&plan).unwrap();
+        let extra = [&["--logger=zap"], extra].concat();
+        let cluster = Cluster::launch(&reference(version, "etcd"), dir.path(), 3, &extra);
         let urls = cluster.client_urls();
         Fixture { version, cluster, urls, dir }
     }
@@ -88,7 +86,7 @@ impl Fixture {
         let root = client(&self.urls, Some("root"), READY_MAX).await;
         for url in &self.urls {
             let member = root.at(url).unwrap().maintenance();
-            let status = query::until("an answer", READY_MAX, async || member.status().await.ok());
+            let status = until("an answer", READY_MAX, async || member.status().await);
             let status = status.await;
             let header = status.header.unwrap();
             identity.cluster = header.cluster_id;
@@ -119,19 +117,10 @@ impl Fixture {
 
 /// An etcd member that is forced into a single-node cluster on an existing directory.
 fn single_node_etcd(version: Version, dir: &Path, data: &Path, n: usize) -> testbed::Member {
-    let ports = free_ports(2).unwrap();
-    let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
-    let flags = [
-        format!("--name=m{}", n + 1),
-        format!("--data-dir={}", data.display()),
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster=m{}={peer}", n + 1),
-        "--force-new-cluster".to_owned(),
-        "--logger=zap".to_owned(),
-    ];
+    let (name, client, peer) = (format!("m{}", n + 1), free_url(), free_url());
+    let mut flags = member_flags(&name, data, &client, &peer);
+    flags.push(format!("--initial-cluster={name}={peer}"));
+    flags.extend(["--force-new-cluster", "--logger=zap"].map(str::to_owned));
     let process = Process::new("single-node", dir, &reference(version, "etcd"), &flags);
     testbed::Member { process, client_url: client }
 }

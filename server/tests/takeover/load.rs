@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use quorate_proto::etcdserverpb::{PutRequest, RangeRequest};
+use testbed::wait::until;
 use tokio::task::JoinSet;
 
 use super::accounts::client;
@@ -82,7 +83,7 @@ impl Load {
     pub async fn more(&self, n: usize) {
         let before = self.acknowledged();
         let is_enough = async || (self.acknowledged() >= before + n).then_some(());
-        query::until("acknowledged puts", Duration::from_secs(90), is_enough).await;
+        until("acknowledged puts", Duration::from_secs(90), is_enough).await;
     }
 
     /// Stops the writers after their current request, and returns all acknowledged puts.

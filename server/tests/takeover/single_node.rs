@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use testbed::{Process, free_ports};
+use testbed::{Process, free_url};
 
 use super::fixture::READY_MAX;
 use super::query;
@@ -22,8 +22,7 @@ impl SingleNode {
     pub fn new() -> SingleNode {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
-        let ports = free_ports(2).unwrap();
-        let [url, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
+        let (url, peer) = (free_url(), free_url());
         let flags = [
             "--name=m1".to_owned(),
             "--logger=zap".to_owned(),

@@ -8,6 +8,7 @@ use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::{AuthEnableRequest, AuthenticateRequest, MemberListRequest};
+use testbed::wait::until;
 use testbed::{Version, reference};
 
 use super::content::{alarm, alarms, fill, leased_keys, put_request, save, write_more};
@@ -106,11 +107,8 @@ async fn a_wal_that_starts_at_a_snapshot_is_migrated() {
     fixture.kill(&[2]);
     load.more(400).await;
     fixture.start_again(&[2]);
-    query::until("a snapshot from the leader", READY_MAX, async || {
-        let log = fixture.cluster.members[2].process.log_text();
-        log.contains("applied snapshot").then_some(())
-    })
-    .await;
+    let process = &fixture.cluster.members[2].process;
+    until("a snapshot", READY_MAX, async || process.has_logged("applied snapshot")).await;
     load.more(50).await;
     fixture.kill(&[0, 1, 2]);
     fixture.switch_to_quorate();

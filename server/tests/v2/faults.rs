@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use testbed::wait::{Polling, block_until};
+
 const READY_MAX: Duration = Duration::from_secs(60);
 const ALL: &str = "GET /?recursive=true&sorted=true&quorum=true";
 /// The test proves little unless more keys than this are acknowledged.
@@ -37,14 +39,10 @@ fn write(
 
 /// Waits until a member responds, and returns its keys.
 fn keys(url: &str) -> String {
-    let start = Instant::now();
-    loop {
-        match try_ask(url, ALL) {
-            Ok(answer) if answer.status == 200 => return without_times(&answer.body),
-            other => assert!(start.elapsed() < READY_MAX, "{url}: {other:?}"),
-        }
-        thread::sleep(Duration::from_millis(100));
-    }
+    block_until(url, Polling::new(READY_MAX).every_ms(100), || match try_ask(url, ALL) {
+        Ok(answer) if answer.status == 200 => Ok(without_times(&answer.body)),
+        other => Err(format!("{other:?}")),
+    })
 }
 
 /// Each member is killed in turn, with a log so short that it needs a snapshot to catch up. Then one is lost permanently.

@@ -1,7 +1,7 @@
 //! Clusters that serve the v2 API.
 
 use std::path::Path;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
 
@@ -24,8 +24,5 @@ pub fn etcd(dir: &Path) -> Cluster {
 }
 
 fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let extra: Vec<String> =
-        ["--enable-v2=true"].iter().chain(extra).map(|&flag| flag.to_owned()).collect();
-    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
+    Cluster::launch(program, dir, members, &[&["--enable-v2=true"], extra].concat())
 }

@@ -3,14 +3,13 @@
 use super::client::{StreamingResponse, ask, wait_for_expiry};
 use super::fixture::{SERVER, ours};
 use std::path::Path;
-use testbed::{Cluster, Plan};
+use testbed::Cluster;
 
 /// The API requires `--enable-v2`, as in etcd since 3.4.
 #[test]
 fn the_v2_api_is_disabled_by_default() {
     let dir = tempfile::tempdir().unwrap();
-    let plan = Plan { program: Path::new(SERVER), members: 1, dir: dir.path(), extra: &[] };
-    let cluster = Cluster::start(&plan).unwrap();
+    let cluster = Cluster::launch(Path::new(SERVER), dir.path(), 1, &[]);
     for line in ["GET /", "PUT /a < value=1", "GET ~/v2/machines", "GET ~/v2/members"] {
         let answer = ask(&cluster.members[0].client_url, line);
         assert_eq!((answer.status, &answer.body[..]), (404, "404 page not found\n"), "{line}");
@@ -74,9 +73,7 @@ fn with_authentication_only_root_passes() {
 #[test]
 fn the_first_use_needs_all_members() {
     let dir = tempfile::tempdir().unwrap();
-    let extra: [String; 0] = [];
-    let plan = Plan { program: Path::new(SERVER), members: 3, dir: dir.path(), extra: &extra };
-    let mut cluster = Cluster::start(&plan).unwrap();
+    let mut cluster = Cluster::launch(Path::new(SERVER), dir.path(), 3, &[]);
     cluster.members[2].process.kill().unwrap();
     // Add the flag later, as in an upgraded cluster.
     let process = &mut cluster.members[0].process;

@@ -10,7 +10,7 @@ use std::io::Write as _;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Plan};
+use testbed::Cluster;
 
 const READY_MAX: Duration = Duration::from_secs(60);
 const ALL: &str = "GET /?recursive=true&sorted=true";
@@ -73,11 +73,8 @@ async fn save(url: &str, path: &Path) {
 
 /// Starts a member on a restored data directory.
 fn restored(dir: &Path, file: &Path) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let extra = ["--enable-v2=true".to_owned()];
-    let plan = Plan { program: Path::new(SERVER), members: 1, dir, extra: &extra };
     // Started once only to get its command line.
-    let mut cluster = Cluster::start(&plan).unwrap();
+    let mut cluster = Cluster::launch(Path::new(SERVER), dir, 1, &["--enable-v2=true"]);
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
     std::fs::remove_dir_all(dir.join("m1")).unwrap();

@@ -1,6 +1,5 @@
 //! Tests `quorate-client` with a password against three members.
 
-use super::pair::start;
 use quorate_client::{Client, Config, Credentials, EtcdError};
 use quorate_proto::authpb::{Permission, permission::Type};
 use quorate_proto::etcdserverpb as pb;
@@ -25,7 +24,8 @@ fn put(key: &'static str, value: &'static str) -> pb::PutRequest {
 async fn our_client_logs_in() {
     let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let cluster = start(program, dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
+    let cluster =
+        Cluster::launch(program, dir.path(), 3, &["--bcrypt-cost=4", "--auth-token-ttl=1"]);
     let open = client(&cluster, None).await;
     open.auth().user_add("root", Some("rootpw")).await.unwrap();
     open.auth().user_add("u", Some("pw")).await.unwrap();

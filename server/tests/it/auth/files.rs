@@ -11,7 +11,7 @@ use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Process, Version, free_ports, reference};
+use testbed::{Process, Version, free_url, member_flags, reference};
 
 async fn save(wire: &Wire, file: &Path) {
     let request = wire.request(pb::SnapshotRequest {});
@@ -30,25 +30,15 @@ struct Restored {
 }
 
 fn restore(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Restored {
-    let ports = free_ports(2).unwrap();
-    let (url, peer) =
-        (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
+    let (url, peer) = (free_url(), free_url());
     let data_dir = dir.join("restored");
     tool.arg(file).arg(format!("--data-dir={}", data_dir.display()));
     tool.args(["--name=m", &format!("--initial-cluster=m={peer}")]);
     tool.arg(format!("--initial-advertise-peer-urls={peer}"));
     let output = tool.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let arguments = [
-        "--name=m".to_owned(),
-        format!("--data-dir={}", data_dir.display()),
-        format!("--listen-client-urls={url}"),
-        format!("--advertise-client-urls={url}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster=m={peer}"),
-        "--bcrypt-cost=4".to_owned(),
-    ];
+    let mut arguments = member_flags("m", &data_dir, &url, &peer);
+    arguments.extend([format!("--initial-cluster=m={peer}"), "--bcrypt-cost=4".to_owned()]);
     let mut process = Process::new("restored", dir, server, &arguments);
     process.start().unwrap();
     process.wait_ready(Duration::from_secs(60)).unwrap();

@@ -1,6 +1,6 @@
 //! Writes to a member that was paused with SIGSTOP while permissions changed, compared with etcd 3.7.4.
 
-use super::pair::{add_user, grant, revoke, start};
+use super::pair::{add_user, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Disable, Enable, GrantRole, RoleAdd};
 use quorate_proto::authpb::permission::Type::Readwrite;
@@ -9,6 +9,7 @@ use rustix::process::Signal;
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
+use testbed::wait::{Polling, require, until};
 use testbed::{Cluster, Pair, Pki, Plan, Version, reference};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
@@ -29,17 +30,13 @@ fn programs() -> [(&'static str, PathBuf); 2] {
 
 /// Retries a change until it succeeds, because an election may be in progress.
 async fn retry_until_ok(wire: &Wire, call: Call) {
-    let made = async {
-        loop {
-            let output = wire.call(call.clone()).await;
-            if output.contains("header") {
-                return;
-            }
-            assert!(output.contains("Unavailable") || output.contains("old"), "{call:?}: {output}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
-    };
-    tokio::time::timeout(TIMEOUT, made).await.expect("the change is made in time");
+    until("the change", Polling::new(TIMEOUT).every_ms(50), async || {
+        let output = wire.call(call.clone()).await;
+        let is_transient = output.contains("Unavailable") || output.contains("old");
+        assert!(output.contains("header") || is_transient, "{call:?}: {output}");
+        require(output.contains("header"), output)
+    })
+    .await;
 }
 
 async fn follower(wires: &[Wire]) -> usize {
@@ -89,7 +86,7 @@ async fn a_token_at_a_member_that_is_behind() {
     let mut all = Vec::new();
     for (kind, program) in programs() {
         let dir = tempfile::tempdir().unwrap();
-        let cluster = start(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
+        let cluster = Cluster::launch(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
         let mut wires = Vec::new();
         for url in cluster.client_urls() {
             wires.push(Wire::connect(&url).await);

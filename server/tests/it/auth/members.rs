@@ -1,12 +1,13 @@
 //! Authentication across three members: tokens and revocations apply everywhere, and users survive SIGKILL.
 
-use super::pair::{add_user, grant, revoke, start};
+use super::pair::{add_user, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole, RoleAdd};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use testbed::Cluster;
+use testbed::wait::{Polling, until};
 
 struct Members {
     cluster: Cluster,
@@ -18,7 +19,7 @@ impl Members {
         let dir = tempfile::tempdir().unwrap();
         let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
         let extra = [&["--bcrypt-cost=4"], extra].concat();
-        Members { cluster: start(program, dir.path(), 3, &extra), _dir: dir }
+        Members { cluster: Cluster::launch(program, dir.path(), 3, &extra), _dir: dir }
     }
 
     async fn wire(&self, n: usize) -> Wire {
@@ -144,9 +145,6 @@ async fn leases_expire_under_authentication() {
     ask(&user, Call::Put(pb::PutRequest { key: "k".into(), lease: 7, ..Default::default() })).await;
     assert!(user.call(Call::KeepAlive(7)).await.contains("ttl: 2"));
     let range = || Call::Range(pb::RangeRequest { key: "k".into(), ..Default::default() });
-    let limit = std::time::Instant::now() + std::time::Duration::from_secs(60);
-    while !user.call(range()).await.contains("count: 0") {
-        assert!(std::time::Instant::now() < limit, "the key outlives its lease");
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    let is_gone = async || user.call(range()).await.contains("count: 0");
+    until("the key to expire with its lease", Polling::secs(60).every_ms(100), is_gone).await;
 }

@@ -1,6 +1,6 @@
 //! Revokes the permission of an election observer, compared with etcd 3.7.4.
 
-use super::pair::{add_user, grant, revoke, start};
+use super::pair::{add_user, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire, b};
 use AuthCall::{Enable, GrantRole, RoleAdd};
 use quorate_proto::authpb::permission::Type::Read;
@@ -9,7 +9,7 @@ use quorate_proto::v3electionpb::LeaderRequest;
 use quorate_proto::v3electionpb::election_client::ElectionClient;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Version, reference};
+use testbed::{Cluster, Version, reference};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -19,7 +19,7 @@ fn proclaimed(value: &str) -> Call {
 
 /// Returns what an observer receives: the leader, and then whatever follows a proclamation made after the revocation.
 async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
-    let cluster = start(program, dir, 1, &["--bcrypt-cost=4"]);
+    let cluster = Cluster::launch(program, dir, 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     for call in [
         add_user("root", "root"),

@@ -6,7 +6,7 @@ use quorate_proto::authpb::{Permission, UserAddOptions, permission::Type};
 use quorate_proto::etcdserverpb as pb;
 use std::collections::HashMap;
 use std::path::Path;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 /// Sends no token. This constant and the next two can be used in place of a user name.
 pub const ANONYMOUS: &str = "";
@@ -30,21 +30,15 @@ pub struct Pair {
     differences: Vec<String>,
 }
 
-pub fn start(program: &Path, dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
-}
-
 impl Pair {
     /// Starts one member of each server with these flags and a low bcrypt cost.
     pub async fn start(extra: &[&str]) -> Pair {
         let dir = tempfile::tempdir().unwrap();
         let extra = [&["--bcrypt-cost=4"], extra].concat();
         let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-        let our_cluster = start(quorate, &dir.path().join("quorate"), 1, &extra);
+        let our_cluster = Cluster::launch(quorate, &dir.path().join("quorate"), 1, &extra);
         let etcd = reference(Version::V3_7_4, "etcd");
-        let their_cluster = start(&etcd, &dir.path().join("etcd"), 1, &extra);
+        let their_cluster = Cluster::launch(&etcd, &dir.path().join("etcd"), 1, &extra);
         Pair {
             ours: Wire::connect(&our_cluster.client_urls()[0]).await,
             theirs: Wire::connect(&their_cluster.client_urls()[0]).await,

@@ -1,10 +1,11 @@
 //! Passwords and tokens appear neither in the debug log nor in plaintext on disk.
 
-use super::pair::{add_user, change_password, start};
+use super::pair::{add_user, change_password};
 use crate::wire::{AuthCall, Call, Wire};
 use AuthCall::{Enable, GrantRole};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
+use testbed::Cluster;
 
 fn files(dir: &Path) -> Vec<std::path::PathBuf> {
     let mut found = Vec::new();
@@ -61,7 +62,7 @@ async fn check(extra: &[&str]) {
     // Log everything, and treat every request as slow.
     let verbose_flags =
         ["--bcrypt-cost=4", "--log-level=debug", "--warning-unary-request-duration=1ns"];
-    let mut cluster = start(program, dir.path(), 1, &[&verbose_flags, extra].concat());
+    let mut cluster = Cluster::launch(program, dir.path(), 1, &[&verbose_flags, extra].concat());
     let wire = Wire::connect(&cluster.client_urls()[0]).await;
     let (passwords, tokens) = run_scenario(&wire).await;
     cluster.stop().unwrap();

@@ -1,6 +1,6 @@
 //! A watch is cancelled when its user loses permission. etcd does not do this.
 
-use super::pair::{add_user, change_password, grant, revoke, start};
+use super::pair::{add_user, change_password, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire, b};
 use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};
@@ -84,7 +84,7 @@ async fn put(wire: &Wire, key: &str) {
 async fn fixture() -> Fixture {
     let dir = tempfile::tempdir().unwrap();
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    let cluster = start(program, dir.path(), 1, &["--bcrypt-cost=4"]);
+    let cluster = Cluster::launch(program, dir.path(), 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
     for call in [
         add_user("root", "rootpw"),

@@ -4,8 +4,8 @@
 use super::raw::{ask, post, send};
 use super::scrape::Scrape;
 use std::path::Path;
-use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::wait::{Polling, block_until, require};
+use testbed::{Cluster, Version, reference};
 
 /// A metric, its type, its required labels, and required label values.
 type RequiredMetric =
@@ -77,11 +77,8 @@ fn metrics_for_etcds_dashboard_and_alerts_exist() {
     let dir = tempfile::tempdir().unwrap();
     let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server")).to_owned();
     for (kind, program) in [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))] {
-        let dir = dir.path().join(kind);
-        std::fs::create_dir_all(&dir).unwrap();
-        let extra = ["--metrics=extensive".to_owned()];
-        let plan = Plan { program: &program, members: 3, dir: &dir, extra: &extra };
-        let mut cluster = Cluster::start(&plan).unwrap();
+        let mut cluster =
+            Cluster::launch(&program, &dir.path().join(kind), 3, &["--metrics=extensive"]);
         let url = cluster.members[0].client_url.clone();
         for (path, body) in [
             ("/v3/kv/put", r#"{"key":"Zm9v"}"#),
@@ -95,14 +92,9 @@ fn metrics_for_etcds_dashboard_and_alerts_exist() {
         // A stream that the client abandons.
         drop(send(&url, &post("/v3/watch", r#"{"create_request":{"key":"Zm9v"}}"#)));
         cluster.members[2].process.kill().unwrap();
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        block_until("the dashboard's metrics", Polling::secs(60).every_ms(200), || {
             let missing = missing(&Scrape::of(&url));
-            if missing.is_empty() {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{kind}: {missing:#?}");
-            std::thread::sleep(Duration::from_millis(200));
-        }
+            require(missing.is_empty(), format!("{kind}: {missing:#?}"))
+        });
     }
 }

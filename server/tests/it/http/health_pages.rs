@@ -3,8 +3,8 @@
 
 use super::raw::{ask, get, mask, post};
 use std::path::Path;
-use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::wait::{Polling, block_until, require};
+use testbed::{Cluster, Version, reference};
 
 const PAGES: &[&str] = &[
     "/health",
@@ -75,13 +75,11 @@ fn alarm(cluster: &Cluster, action: u8, alarm: u8) {
 #[test]
 fn health_pages_equal_etcds_in_every_state() {
     let dir = tempfile::tempdir().unwrap();
-    let start = |program: &Path, name: &str, extra: &[String]| {
-        let dir = dir.path().join(name);
-        std::fs::create_dir_all(&dir).unwrap();
-        Cluster::start(&Plan { program, members: 3, dir: &dir, extra }).unwrap()
+    let start = |program: &Path, name: &str, extra: &[&str]| {
+        Cluster::launch(program, &dir.path().join(name), 3, extra)
     };
     // Otherwise Quorate would disarm the alarm, because the quota is not really exceeded.
-    let stays = ["--nospace-disarm-after=0s".to_owned()];
+    let stays = ["--nospace-disarm-after=0s"];
     let mut ours = start(Path::new(env!("CARGO_BIN_EXE_quorate-server")), "ours", &stays);
     let mut etcd = start(&reference(Version::V3_7_4, "etcd"), "etcd", &[]);
     compare("well", &ours, &etcd);
@@ -100,11 +98,10 @@ fn health_pages_equal_etcds_in_every_state() {
             member.process.kill().unwrap();
         }
         let url = &cluster.members[0].client_url;
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while !ask(url, &get("/health")).body.contains("RAFT NO LEADER") {
-            assert!(Instant::now() < deadline, "{}", ask(url, &get("/health")).body);
-            std::thread::sleep(Duration::from_millis(100));
-        }
+        block_until("the loss of the leader", Polling::secs(60).every_ms(100), || {
+            let health = ask(url, &get("/health")).body;
+            require(health.contains("RAFT NO LEADER"), health)
+        });
     }
     compare("without a leader", &ours, &etcd);
 }

@@ -4,7 +4,8 @@ use super::raw::{ask, get, post, send};
 use super::scrape::Scrape;
 use std::path::Path;
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan};
+use testbed::Cluster;
+use testbed::wait::{block_until, require};
 
 /// Timeout for the background effects of an operation.
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -13,9 +14,7 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 type MetricIncrease = (&'static str, &'static [(&'static str, &'static str)], f64);
 
 fn start(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
-    let extra: Vec<String> = extra.iter().map(|flag| (*flag).to_owned()).collect();
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-    Cluster::start(&Plan { program, members, dir, extra: &extra }).unwrap()
+    Cluster::launch(Path::new(env!("CARGO_BIN_EXE_quorate-server")), dir, members, extra)
 }
 
 fn ok(url: &str, path: &str, body: &str) {
@@ -27,8 +26,7 @@ fn ok(url: &str, path: &str, body: &str) {
 fn check(url: &str, name: &str, operation: impl FnOnce(), increases: &[MetricIncrease]) {
     let before = Scrape::of(url);
     operation();
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
+    block_until(&format!("{name} to update its metrics"), TIMEOUT, || {
         let now = Scrape::of(url);
         let behind: Vec<_> = increases
             .iter()
@@ -37,12 +35,8 @@ fn check(url: &str, name: &str, operation: impl FnOnce(), increases: &[MetricInc
             })
             .filter(|(_, _, by, increase)| *increase < **by)
             .collect();
-        if behind.is_empty() {
-            return;
-        }
-        assert!(Instant::now() < deadline, "{name} did not update {behind:?}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        require(behind.is_empty(), format!("{behind:?}"))
+    });
 }
 
 /// Reads, writes and their related metrics.

@@ -2,7 +2,9 @@
 
 use super::gateway::both;
 use super::raw::{ask, mask, normalized_headers, post, send};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+
+use testbed::wait::block_until;
 
 /// A watch delivers past and new events as in etcd, flushing each line immediately.
 #[test]
@@ -93,9 +95,5 @@ fn killed_clients_leave_nothing() {
     }
     assert_eq!(watchers(), "8");
     drop(streams);
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while watchers() != "0" {
-        assert!(Instant::now() < deadline, "watchers were not removed");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+    block_until("the removal of the watchers", Duration::from_secs(60), || watchers() == "0");
 }
