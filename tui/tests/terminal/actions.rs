@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
-use testbed::{Version, reference, thorough};
+use testbed::temporary::{Cluster, Setup};
+use testbed::{Version, free_url, reference, thorough};
 
-use crate::cluster::{Cluster, Setup, free_port};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};
 
@@ -132,7 +132,7 @@ fn a_dead_member_is_replaced() {
         terminal.wait_until("a leader and a follower among the survivors", |screen| {
             has_survivor(screen, "leader") && has_survivor(screen, "follower")
         });
-        let peer = format!("http://127.0.0.1:{}", free_port());
+        let peer = free_url();
         terminal.type_line(&format!(":member-replace n3 n4 {peer}"));
         type_the_name(&terminal);
         terminal.wait_for("needs you");

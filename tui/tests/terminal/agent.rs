@@ -2,7 +2,8 @@
 
 use std::path::Path;
 
-use crate::cluster::Cluster;
+use testbed::temporary::Cluster;
+
 use crate::tmux::Terminal;
 use crate::{sibling_binary, start_in};
 

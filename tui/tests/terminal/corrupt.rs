@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
+use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, reference};
 
 use crate::actions::{open, quit, type_the_name, wait_for_end};
-use crate::cluster::{Cluster, Setup};
 use crate::keys::etcdctl;
 
 const INTACT_VALUE: &str = "a-sound-value-that-is-nowhere-else";

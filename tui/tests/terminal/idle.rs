@@ -3,8 +3,8 @@
 use std::time::{Duration, Instant};
 
 use testbed::Usage;
+use testbed::temporary::Cluster;
 
-use crate::cluster::Cluster;
 use crate::tmux::Terminal;
 
 /// Long enough for several rounds, and short enough for every test run.

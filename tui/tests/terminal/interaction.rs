@@ -1,8 +1,8 @@
 //! Tests the mouse, the profile picker and password login in a real terminal.
 
+use testbed::temporary::Cluster;
 use testbed::{Version, reference};
 
-use crate::cluster::Cluster;
 use crate::start_in;
 use crate::tmux::Terminal;
 

@@ -4,11 +4,11 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use rustix::process::{Pid, Signal, kill_process};
+use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, reference};
 use unicode_width::UnicodeWidthStr;
 
 use crate::actions::{confirm, open, quit};
-use crate::cluster::{Cluster, Setup};
 use crate::tmux::Terminal;
 use crate::{quorate_server, start_in};
 

@@ -3,8 +3,8 @@
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, prefix_end};
 use std::time::Duration;
+use testbed::temporary::{Cluster, Setup};
 
-use crate::cluster::{Cluster, Setup};
 use crate::tmux::Terminal;
 use crate::{quorate_server, servers, start_in};
 

@@ -4,8 +4,6 @@
 
 mod actions;
 mod agent;
-#[path = "../../../crates/tools/cluster/tests/model/cluster.rs"]
-mod cluster;
 mod corrupt;
 mod idle;
 mod interaction;
@@ -18,9 +16,9 @@ use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
+use testbed::temporary::{Cluster, Setup};
 
 use actions::{confirm, quit, servers, wait_for_end};
-use cluster::{Cluster, Setup};
 use tmux::Terminal;
 
 /// The dashboard's request timeout.

@@ -2,16 +2,18 @@
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use jiff::Timestamp;
+use testbed::temporary::{Cluster, Setup};
+use testbed::wait::{Polling, block_until};
 use testbed::{Process, Version, reference};
 
 use crate::actions::{confirm, type_the_name};
-use crate::cluster::{Cluster, Setup};
 use crate::keys::etcdctl;
 use crate::tmux::Terminal;
 use crate::{quorate_server, sibling_binary, start_in};
+
+const POLLING: Polling = Polling::secs(60).every_ms(100);
 
 /// A one-member cluster, and a terminal whose home, temporary directory and host files are private to the test.
 struct Scene {
@@ -94,14 +96,6 @@ fn servers() -> [PathBuf; 2] {
     [reference(Version::V3_7_4, "etcd"), quorate_server()]
 }
 
-fn wait_until(what: &str, holds: impl Fn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !holds() {
-        assert!(Instant::now() < deadline, "timed out waiting until {what}");
-        std::thread::sleep(Duration::from_millis(100));
-    }
-}
-
 #[test]
 fn a_snapshot_and_a_stopped_member_are_browsed() {
     for server in servers() {
@@ -164,15 +158,15 @@ fn record_a_mistake(scene: &Scene) -> (Process, Timestamp) {
     let mut agent = Process::new("agent", scene.home.path(), &program, &arguments);
     scene.etcdctl("put /app/config old");
     agent.start().expect("the agent starts");
-    wait_until("there is a backup", || scene.agent("keys").contains("/app/config"));
+    block_until("a backup", POLLING, || scene.agent("keys").contains("/app/config"));
     for user in ["a", "b", "c"] {
         scene.etcdctl(&format!("put /app/users/{user} {user}1"));
     }
-    wait_until("the users are recorded", || scene.agent("keys").contains("/app/users/c"));
+    block_until("the users", POLLING, || scene.agent("keys").contains("/app/users/c"));
     let before = Timestamp::now();
     scene.etcdctl("del --prefix /app/users/");
     scene.etcdctl("put /app/config new");
-    wait_until("the mistake is recorded", || scene.agent("get /app/config") == "new\n");
+    block_until("the mistake", POLLING, || scene.agent("get /app/config") == "new\n");
     (agent, before)
 }
 
@@ -346,20 +340,20 @@ fn a_missing_or_hung_store_blocks_nothing() {
     let pid = scene.terminal.child();
     let n_agents = || {
         let threads = std::fs::read_dir(format!("/proc/{pid}/task")).expect("it runs").flatten();
-        let children =
-            threads.filter_map(|it| std::fs::read_to_string(it.path().join("children")).ok());
+        let children = threads
+            .filter_map(|thread| std::fs::read_to_string(thread.path().join("children")).ok());
         let is_running = |pid: &&str| {
-            std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|it| !it.is_empty())
+            std::fs::read(format!("/proc/{pid}/cmdline")).is_ok_and(|line| !line.is_empty())
         };
         children.map(|pids| pids.split_whitespace().filter(is_running).count()).sum::<usize>()
     };
-    wait_until("the agent runs", || n_agents() == 1);
+    block_until("the agent", POLLING, || n_agents() == 1);
     scene.press("Escape", "MEMBERS");
-    wait_until("the agent has been stopped", || n_agents() == 0);
+    block_until("the agent to stop", POLLING, || n_agents() == 0);
     for (key, afterwards) in [("Escape", "? help"), ("q", "ended-with=0")] {
         scene.enter("t5 minutes ago", "reading the store");
-        wait_until("the download has started", || scene.n_temporary_files() == 1);
+        block_until("the download", POLLING, || scene.n_temporary_files() == 1);
         scene.press(key, afterwards);
-        wait_until("the download is removed", || scene.n_temporary_files() == 0);
+        block_until("its removal", POLLING, || scene.n_temporary_files() == 0);
     }
 }

@@ -1,10 +1,11 @@
 //! An inspectable terminal: a private tmux server with one pane that runs a plain shell.
 
 use std::process::Command;
-use std::time::{Duration, Instant};
+
+use testbed::wait::{Polling, block_until};
 
 /// How long to wait for text to appear. Generous, because the host may be busy.
-const LIMIT: Duration = Duration::from_secs(30);
+const POLLING: Polling = Polling::secs(30).every_ms(30);
 
 const PROMPT: &str = "shell-is-ready:";
 
@@ -31,18 +32,13 @@ impl Terminal {
 
     /// Waits until the clipboard contains `text`, and returns its content.
     pub fn copied(&self, text: &str) -> String {
-        let deadline = Instant::now() + LIMIT;
-        loop {
+        block_until(&format!("{text:?} to be copied"), POLLING, || {
             let mut command = Command::new("tmux");
             let output = command.args(["-L", &self.socket, "show-buffer"]).output();
             let copied = output.map(|output| String::from_utf8_lossy(&output.stdout).into_owned());
             let copied = copied.unwrap_or_default();
-            if copied.contains(text) {
-                return copied;
-            }
-            assert!(Instant::now() < deadline, "{text:?} was not copied, but {copied:?}");
-            std::thread::sleep(Duration::from_millis(30));
-        }
+            if copied.contains(text) { Ok(copied) } else { Err(copied) }
+        })
     }
 
     fn tmux(&self, arguments: &[&str]) -> String {
@@ -119,15 +115,10 @@ impl Terminal {
 
     /// Waits until the screen satisfies `fits`.
     pub fn wait_until(&self, what: &str, fits: impl Fn(&str) -> bool) -> String {
-        let deadline = Instant::now() + LIMIT;
-        loop {
+        block_until(what, POLLING, || {
             let screen = self.screen();
-            if fits(&screen) {
-                return screen;
-            }
-            assert!(Instant::now() < deadline, "{what} was not seen on:\n{screen}");
-            std::thread::sleep(Duration::from_millis(30));
-        }
+            if fits(&screen) { Ok(screen) } else { Err(screen) }
+        })
     }
 
     /// The PID of the shell's current child.

@@ -3,8 +3,11 @@
 
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
+use std::time::Duration;
+
+use testbed::wait::block_until;
+use testbed::{Process, free_url, member_flags};
 
 /// The path of a binary from one etcd release.
 ///
@@ -38,7 +41,7 @@ pub fn run(version: &str, name: &str, args: &[&str]) -> String {
 /// A single-node etcd, killed on drop.
 pub struct Etcd {
     version: &'static str,
-    child: Child,
+    process: Process,
     pub client_url: String,
 }
 
@@ -64,40 +67,26 @@ impl Etcd {
         extra: &[&str],
         credentials: &[&str],
     ) -> Etcd {
-        let ports = testbed::free_ports(2).unwrap();
-        let [client_url, peer_url] = [0, 1].map(|n| format!("http://127.0.0.1:{}", ports[n]));
-        let log = std::fs::File::create(data_dir.with_extension("log")).unwrap();
-        let child = Command::new(binary_path(version, "etcd"))
-            .args(["--name", "m1", "--logger", "zap", "--data-dir"])
-            .arg(data_dir)
-            .args(["--listen-client-urls", &client_url, "--advertise-client-urls", &client_url])
-            .args(["--listen-peer-urls", &peer_url, "--initial-advertise-peer-urls", PEER_URL])
-            .args(["--initial-cluster", &format!("m1={PEER_URL}")])
-            .args(extra)
-            .env("ETCD_VERIFY", "all")
-            .env("ETCD_UNSUPPORTED_ARCH", std::env::consts::ARCH)
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .unwrap();
-        let mut etcd = Etcd { version, child, client_url };
-        etcd.wait_until_ready(data_dir, credentials);
-        etcd
-    }
-
-    fn wait_until_ready(&mut self, data_dir: &Path, credentials: &[&str]) {
-        let address = self.client_url.trim_start_matches("http://").to_owned();
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while TcpStream::connect(&address).is_err() {
-            let ended = self.child.try_wait().unwrap();
-            if ended.is_some() || Instant::now() > deadline {
-                let log = std::fs::read_to_string(data_dir.with_extension("log")).unwrap();
-                panic!("etcd {} does not come up: {log}", self.version);
-            }
-            std::thread::sleep(Duration::from_millis(20));
-        }
+        let client_url = free_url();
+        let mut flags = member_flags("m1", data_dir, &client_url, PEER_URL);
+        flags.retain(|flag| !flag.starts_with("--listen-peer-urls="));
+        flags.push(format!("--listen-peer-urls={}", free_url()));
+        flags.extend([format!("--initial-cluster=m1={PEER_URL}"), "--logger=zap".to_owned()]);
+        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
+        let mut process = Process::new("m1", data_dir, &binary_path(version, "etcd"), &flags)
+            .with_variable("ETCD_VERIFY", "all")
+            .with_variable("ETCD_UNSUPPORTED_ARCH", std::env::consts::ARCH);
+        process.log = data_dir.with_extension("log");
+        process.start().unwrap();
+        block_until(&format!("etcd {version} to listen"), Duration::from_secs(60), || {
+            assert!(process.is_running(), "etcd {version} has exited: {}", process.log_text());
+            TcpStream::connect(client_url.trim_start_matches("http://"))
+                .map_err(|_| process.log_end())
+        });
+        let etcd = Etcd { version, process, client_url };
         // A linearizable read waits for the leader.
-        self.ctl(&[credentials, &["get", "is-there-a-leader"]].concat());
+        etcd.ctl(&[credentials, &["get", "is-there-a-leader"]].concat());
+        etcd
     }
 
     /// Runs `etcdctl` of the same release against this server.
@@ -123,15 +112,6 @@ impl Etcd {
     /// Kills the server as a crash would.
     #[allow(dead_code, reason = "not every test binary kills")]
     pub fn kill(mut self) {
-        self.child.kill().unwrap();
-        self.child.wait().unwrap();
-    }
-}
-
-impl Drop for Etcd {
-    fn drop(&mut self) {
-        // Already gone after `kill`.
-        let _ = self.child.kill();
-        let _ = self.child.wait();
+        self.process.kill().unwrap();
     }
 }

@@ -5,9 +5,10 @@ use quorate_client::{Client, ClientError, Config, WatchOptions};
 use quorate_cluster::model::Collector;
 use quorate_cluster::plan::{Operation, plan};
 use std::time::Duration;
-use testbed::thorough;
+use testbed::temporary::{Cluster, Setup};
+use testbed::wait::until;
+use testbed::{free_url, thorough};
 
-use crate::cluster::{Cluster, Setup, free_port};
 use crate::liveness::servers;
 use crate::{is_healthy, wait_for, watch};
 
@@ -52,7 +53,7 @@ async fn any_endpoint_subset_works() {
         let first = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
         let collector = watch(cluster.endpoints());
         wait_for(&collector, "all healthy", |snapshot| is_healthy(snapshot)).await;
-        let peer = format!("http://127.0.0.1:{}", free_port());
+        let peer = free_url();
         let mut added = first.cluster().member_add_learner(vec![peer.clone()]).await;
         while matches!(&added, Err(error) if error.message().contains("unhealthy")) {
             tokio::time::sleep(Duration::from_millis(300)).await;
@@ -97,14 +98,8 @@ async fn any_endpoint_subset_works() {
         removal.run(&first, |_, _| {}).await.expect("removed");
         // Wait for it to exit. Writes that it accepts while shutting down have an unknown outcome.
         let address = cluster.endpoint(follower);
-        let began = std::time::Instant::now();
-        while std::net::TcpStream::connect(&address).is_ok() {
-            assert!(
-                began.elapsed() < Duration::from_secs(30),
-                "the removed member is still running"
-            );
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+        let has_exited = async || std::net::TcpStream::connect(&address).is_err();
+        until("the removed member to exit", Duration::from_secs(30), has_exited).await;
         everyday_requests(&cluster.endpoints(), rounds).await.expect("a removed member is skipped");
     }
 }

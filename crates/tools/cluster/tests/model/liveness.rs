@@ -10,9 +10,9 @@ use quorate_cluster::model::{
     ClusterSnapshot, MemberState, PeerContact, Refusal, Thresholds, UnmatchedState,
 };
 use quorate_cluster::plan::{Check, Operation, Verdict, plan};
-use testbed::{Leaf, Pki, Plan, Version, reference};
+use testbed::temporary::{Cluster, Setup};
+use testbed::{Leaf, Pki, Plan, Version, free_port, free_url, reference};
 
-use crate::cluster::{Cluster, Setup, free_port};
 use crate::forwarder::{ForwardMode, Forwarder};
 use crate::{is_healthy, named, wait_for, watch, watch_with};
 
@@ -213,7 +213,7 @@ async fn a_learner_with_authentication() {
         let setup = Setup { server: server.clone(), n_members: 1, flags: vec![] };
         let mut cluster = Cluster::start_as(setup);
         let client = Client::connect(Config::new(cluster.endpoints())).await.expect("endpoints");
-        let peer = format!("http://127.0.0.1:{}", free_port());
+        let peer = free_url();
         let added = client.cluster().member_add_learner(vec![peer.clone()]).await.expect("added");
         let id = added.member.expect("the new member").id;
         let first = added.members.iter().find(|member| member.id != id).expect("the first member");

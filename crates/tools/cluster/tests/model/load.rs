@@ -7,10 +7,10 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials, WatchOptions, http_get, prefix_end};
 use quorate_cluster::findings::{Finding, Severity, Thresholds, evaluate};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberLoad, Played, Replay, Top};
-use testbed::{Version, reference};
+use testbed::temporary::{Cluster, Setup};
+use testbed::{Version, free_url, reference};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::cluster::{Cluster, Setup, free_port};
 use crate::{LIMIT, wait_for, watch, watch_as};
 
 fn quorate() -> PathBuf {
@@ -146,7 +146,7 @@ async fn quorate_counts_the_gateway_and_watches() {
 /// Only root reads the statistics, and they name the user whose requests fail.
 #[tokio::test]
 async fn quorate_shows_its_statistics_only_to_root() {
-    let metrics = format!("http://127.0.0.1:{}", free_port());
+    let metrics = free_url();
     let flag = format!("--listen-metrics-urls={metrics}");
     let (cluster, admin) = start(quorate(), &[&flag, "--bcrypt-cost=4"]).await;
     let plain = Config::new(cluster.endpoints());

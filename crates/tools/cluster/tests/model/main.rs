@@ -1,7 +1,6 @@
 //! Tests the cluster model against real etcd 3.7.4, 3.5.1 and 3.4.23: what it reports, what it marks as unknown, and
 //! that a failed, hung, inaccessible or foreign member does not affect the others.
 
-mod cluster;
 mod endpoints;
 mod forwarder;
 mod liveness;
@@ -21,7 +20,7 @@ use quorate_cluster::model::{
     Thresholds, UnmatchedState, Value, findings,
 };
 
-use cluster::{Cluster, Setup};
+use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, reference};
 
 /// How long the model may take to notice a change. Generous, because the host may be busy.

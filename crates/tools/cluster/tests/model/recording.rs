@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_cluster::model::{ClusterSnapshot, MemberState, Played, Replay, ReplayError};
+use testbed::temporary::Cluster;
 
-use crate::cluster::Cluster;
 use crate::{is_healthy, named, wait_for, watch};
 
 fn snapshots(record: Vec<u8>) -> Vec<Arc<ClusterSnapshot>> {

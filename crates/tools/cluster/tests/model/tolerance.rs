@@ -5,8 +5,9 @@ use std::time::Duration;
 use quorate_client::{Client, Config};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{Operation, plan};
+use testbed::free_port;
+use testbed::temporary::{Cluster, Setup};
 
-use crate::cluster::{Cluster, Setup, free_port};
 use crate::forwarder::{ForwardMode, Forwarder};
 use crate::liveness::servers;
 use crate::{PROBE_TIMEOUT, is_healthy, named, put, rules, wait_for, watch};

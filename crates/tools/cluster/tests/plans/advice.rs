@@ -3,6 +3,7 @@
 use quorate_cluster::findings::{Finding, Remedy, Thresholds, evaluate};
 use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 use quorate_cluster::plan::script;
+use testbed::free_url;
 
 use super::corrupt::add_learner;
 use super::*;
@@ -38,7 +39,7 @@ async fn with_learner(server: &Path, n_voters: usize) -> (Cluster, Client, Membe
     let flags = [&quota, "--nospace-disarm-after=0"];
     let mut cluster = start(server, n_voters, &flags[..1 + usize::from(server == quorate())]);
     let client = Client::connect(Config::new([cluster.endpoint(0)])).await.expect("an endpoint");
-    let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+    let peer = free_url();
     let initial = add_learner(&cluster, &peer);
     cluster.join(server, "n4", &peer, &initial);
     let snapshot = settled(&client).await;

@@ -1,10 +1,9 @@
 //! Per-member steps behind a load balancer: etcd's gateway balances connections, and its gRPC proxy balances requests.
 
 use quorate_client::{ClientError, MemberError, http_get};
-use testbed::Process;
+use testbed::{Process, free_port};
 
 use super::*;
-use crate::cluster::free_port;
 
 const SEARCHES: usize = 60;
 

@@ -7,6 +7,7 @@ use quorate_cluster::audit::{HASH_TIMEOUT, compare_hashes};
 use quorate_cluster::model::{AlarmKind, MemberId, Value};
 use quorate_proto::mvccpb::KeyValue;
 use quorate_storage::{Backend, BackendOptions, Batch, Keyspace};
+use testbed::free_url;
 
 use super::membership::run_with_start;
 use super::*;
@@ -78,7 +79,7 @@ async fn corrupt_member_is_replaced() {
         assert!(alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt), "{snapshot:#?}");
         let innocent =
             snapshot.members.iter().find(|member| member.id != odd).expect("a healthy member").id;
-        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        let peer = free_url();
         let cure = |member| Operation::RepairMember {
             member,
             name: Some("n4".into()),
@@ -118,7 +119,7 @@ async fn repair_needs_a_majority_and_handles_the_leader() {
         damage(&n2, b'B');
         restart(&mut cluster);
         settled(&all).await;
-        let peer_urls = vec![format!("http://127.0.0.1:{}", crate::cluster::free_port())];
+        let peer_urls = vec![free_url()];
         let repair = Operation::RepairMember { member: odd, name: Some("n4".into()), peer_urls };
         let (record, result) = run(&all, &repair).await;
         let error = result.expect_err("no majority");
@@ -166,7 +167,7 @@ async fn interrupted_repair_is_resumed() {
             peer_urls: Vec::new(),
         };
         done(&client, &Operation::Remove { member: old }).await;
-        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        let peer = free_url();
         add_learner(&cluster, &peer);
         let client = client.at(&cluster.endpoint(0)).expect("an endpoint");
         let snapshot = poll(&client).await;
@@ -194,7 +195,7 @@ pub(super) fn add_learner(cluster: &Cluster, peer: &str) -> String {
 const UNCHECKED: [&[&str]; 2] = [&[], &["--feature-gates=InitialCorruptCheck=false"]];
 
 fn repair(member: MemberId) -> Operation {
-    let peer_urls = vec![format!("http://127.0.0.1:{}", crate::cluster::free_port())];
+    let peer_urls = vec![free_url()];
     Operation::RepairMember { member, name: Some("n5".into()), peer_urls }
 }
 
@@ -205,7 +206,7 @@ async fn a_started_learner_is_replaced_and_not_promoted() {
         let mut cluster = start(server, 2, flags);
         let client = client(&cluster).await;
         put(&client, "marked", INTACT_VALUE.to_vec()).await.expect("a write");
-        let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+        let peer = free_url();
         let initial = add_learner(&cluster, &peer);
         let at = cluster.join(server, "n4", &peer, &initial);
         cluster.stop(at);
@@ -231,7 +232,7 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     cluster.stop(2);
     damage(&cluster.dir().join("n3"), b'A');
     cluster.restart(2);
-    add_learner(&cluster, &format!("http://127.0.0.1:{}", crate::cluster::free_port()));
+    add_learner(&cluster, &free_url());
     let snapshot = poll(&client).await;
     let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");

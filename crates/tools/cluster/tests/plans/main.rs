@@ -4,8 +4,6 @@
 mod advice;
 mod auth;
 mod balancer;
-#[path = "../model/cluster.rs"]
-mod cluster;
 mod corrupt;
 mod data;
 mod lost_response;
@@ -22,10 +20,9 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use quorate_cluster::model::{ClusterSnapshot, Collector, MemberState};
 use quorate_cluster::plan::{AuditRecord, Operation, PlanError, Progress, Runner, plan};
+use testbed::temporary::{Cluster, Setup};
 use testbed::{Version, reference};
 use tokio::sync::{mpsc, watch};
-
-use cluster::{Cluster, Setup};
 
 /// The snapshot timeout, allowing for a busy host.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(20);

@@ -1,8 +1,8 @@
 //! Plans that add, remove and replace members.
 
 use super::*;
-use crate::cluster::free_port;
 use quorate_cluster::plan::Action;
+use testbed::{free_port, free_url};
 
 /// Runs a plan with a manual start step, and starts the member when the plan asks for it.
 pub async fn run_with_start(
@@ -47,7 +47,7 @@ async fn member_is_added_and_removed() {
         let mut cluster = start(&server, 3, &[]);
         let client = client(&cluster).await;
         settled(&client).await;
-        let peer_urls = vec![format!("http://127.0.0.1:{}", free_port())];
+        let peer_urls = vec![free_url()];
         let act = Operation::AddMember { name: "n4".into(), peer_urls };
         run_with_start(&mut cluster, &client, &server, &act).await;
         let snapshot = settled(&client).await;

@@ -5,19 +5,17 @@ use std::time::Instant;
 use quorate_client::Credentials;
 use quorate_cluster::membership::{Attempt, Membership, MembershipError};
 use quorate_cluster::model::MemberId;
+use testbed::free_url;
+use testbed::wait::Polling;
 
 use super::*;
-use crate::cluster::free_port;
 
 async fn finish<T>(call: impl AsyncFn() -> Result<Attempt<T>, MembershipError>) -> T {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
-        match call().await.expect("the call does not fail") {
-            Attempt::Done(value) => return value,
-            Attempt::NotYet(reason) => assert!(Instant::now() < deadline, "{reason}"),
-        }
-        tokio::time::sleep(Duration::from_millis(300)).await;
-    }
+    let attempt = async || match call().await.expect("the call does not fail") {
+        Attempt::Done(value) => Ok(value),
+        Attempt::NotYet(reason) => Err(reason),
+    };
+    testbed::wait::until("the change", Polling::secs(60).every_ms(300), attempt).await
 }
 
 async fn log_in(endpoint: String, password: &str) -> Client {
@@ -41,7 +39,7 @@ async fn start_learner(
     server: &Path,
     name: &str,
 ) -> (MemberId, usize) {
-    let urls = [format!("http://127.0.0.1:{}", free_port())];
+    let urls = [free_url()];
     let id = finish(async || membership.ensure_learner(&urls).await).await;
     assert_eq!(finish(async || membership.ensure_learner(&urls).await).await, id);
     let early = membership.promote(id).await.expect("an attempt");
@@ -130,7 +128,7 @@ async fn a_silent_member_is_removed_by_peers_that_restarted_since() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_member_that_only_its_peers_reach_is_removed_only_once_it_stops() {
     for server in both() {
-        let closed = format!("http://127.0.0.1:{}", free_port());
+        let closed = free_url();
         let setup = Setup { server, n_members: 3, flags: Vec::new() };
         let mut cluster =
             Cluster::lay_out(&setup, |at, url| if at == 2 { closed.clone() } else { url.into() });

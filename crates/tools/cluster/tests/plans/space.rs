@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use quorate_cluster::findings::{Thresholds, evaluate};
 use quorate_cluster::model::Role;
 use quorate_cluster::plan::Outcome;
-use testbed::thorough;
+use testbed::{free_url, thorough};
 
 use super::*;
 
@@ -137,7 +137,7 @@ async fn full_voter_and_learner(server: &Path) -> (Cluster, Client, Arc<ClusterS
     let mut cluster = start(server, 1, &[&format!("--quota-backend-bytes={QUOTA}")]);
     let client = client(&cluster).await;
     let voter = settled(&client).await.members[0].peer_urls[0].clone();
-    let peer = format!("http://127.0.0.1:{}", crate::cluster::free_port());
+    let peer = free_url();
     client.cluster().member_add_learner(vec![peer.clone()]).await.expect("a learner");
     cluster.join(server, "n2", &peer, &format!("n1={voter},n2={peer}"));
     while put(&client, "same", vec![7; 400_000]).await.is_ok() {}

@@ -4,9 +4,10 @@ use std::fs;
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant, SystemTime};
+use std::time::{Duration, SystemTime};
 
 use quorate_installation::{Control, Detection, Kind, Problem, detect_in};
+use testbed::wait::{Polling, block_until, require};
 use testbed::{Version, free_ports, reference};
 
 use crate::fixture::{Fixture, HOST_MOUNTS, Running, assert_contains};
@@ -40,23 +41,18 @@ fn detection_agrees_with_real_etcd() {
         command.env("ETCD_CONFIG_FILE", if uses_config_file { "etcd.yaml" } else { "" });
         let etcd = Etcd(command.current_dir(&dir).stderr(Stdio::null()).spawn().unwrap());
 
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        let found = block_until("etcd to be detected", Polling::secs(60).every_ms(100), || {
             let mut all = detect_in(Path::new("/")).installations.into_iter();
-            let found = all.find(|found| found.pid == Some(etcd.0.id()));
-            if let Some(found) = &found
-                && found.data_dir.join("member/wal").exists()
+            let found =
+                all.find(|found| found.pid == Some(etcd.0.id())).ok_or("no installation")?;
+            let is_serving = found.data_dir.join("member/wal").exists()
                 && found.data_dir.join("member/snap/db").exists()
-                && TcpStream::connect(found.endpoints[0].trim_start_matches("http://")).is_ok()
-            {
-                assert_eq!(found.name, if uses_config_file { "file" } else { "variable" });
-                if uses_config_file {
-                    assert_edit_is_noticed(dir.path(), etcd.0.id());
-                }
-                break;
-            }
-            assert!(Instant::now() < deadline, "{found:?}");
-            std::thread::sleep(Duration::from_millis(100));
+                && TcpStream::connect(found.endpoints[0].trim_start_matches("http://")).is_ok();
+            require(is_serving, format!("{found:?}")).map(|()| found)
+        });
+        assert_eq!(found.name, if uses_config_file { "file" } else { "variable" });
+        if uses_config_file {
+            assert_edit_is_noticed(dir.path(), etcd.0.id());
         }
     }
 }
