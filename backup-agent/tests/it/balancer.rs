@@ -6,10 +6,12 @@ use quorate_client::proto::etcdserverpb::CompactionRequest;
 use quorate_client::{Config, http_get};
 use rustix::process::Signal;
 use testbed::Process;
+use testbed::wait::{Polling, until};
 
-use crate::health::eventually;
 use crate::rollbacks::{put, restore_from_snapshot, restored, save};
 use crate::support::{Agent, Cluster, Running, client, free_ports, put_many, text, tool};
+
+const POLLING: Polling = Polling::secs(60).every_ms(200);
 
 /// Starts `etcd gateway` or `etcd grpc-proxy` in front of all members.
 async fn balancer(
@@ -143,7 +145,9 @@ async fn a_cluster_hidden_by_a_grpc_proxy_is_backed_up_and_recorded() {
         while seen.len() < 3 {
             let status = proxy.maintenance().status().await;
             assert!(Instant::now() < deadline, "{status:?}");
-            seen.extend(status.ok().and_then(|it| it.header).map(|it| it.member_id));
+            seen.extend(
+                status.ok().and_then(|status| status.header).map(|header| header.member_id),
+            );
         }
         let store = Agent::with_directory(&directory.path().join("store"));
         let agent = store.clone().with("--endpoints", &url);
@@ -174,7 +178,7 @@ async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
     let store = Agent::with_directory(&directory.path().join("store"));
     save(&cluster, &snapshot);
     let proxy = client(&url).await;
-    eventually("the proxy", async || proxy.maintenance().status().await.is_ok()).await;
+    until("the proxy", POLLING, async || proxy.maintenance().status().await).await;
     let recorder = Running::recorder(&store.clone().with("--endpoints", &url), "1s");
     store.wait_for_backups(1).await;
     let direct = client(&cluster.endpoints()).await;
@@ -192,7 +196,7 @@ async fn a_restore_behind_a_grpc_proxy_does_not_mix_histories() {
         direct.lease().grant(3600, id).await.expect("a lease");
         put(&direct, "new", "1").await;
     }
-    eventually("the proxy", async || proxy.maintenance().status().await.is_ok()).await;
+    until("the proxy", POLLING, async || proxy.maintenance().status().await).await;
     recorder.signal(Signal::CONT);
     store.wait_for_backups(2).await;
     let last = put(&direct, "new", "2").await;

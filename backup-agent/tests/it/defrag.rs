@@ -1,11 +1,10 @@
 //! `run --defrag-schedule` against real clusters.
 
-use std::time::{Duration, Instant};
-
 use quorate_client::proto::etcdserverpb as pb;
 use rustix::process::Signal;
 use serde_json::Value;
 use tempfile::TempDir;
+use testbed::wait::{Polling, require, until};
 
 use crate::support::{Agent, Cluster, Inbox, Observed, QUORATE, YEARLY, client, put_many};
 
@@ -64,30 +63,28 @@ impl Fixture {
     /// Waits for every member's sizes. etcd counts pages as free only after later commits.
     async fn write_until(&self, is_reached: fn(i64, i64) -> bool) {
         let cluster = client(&self.cluster.endpoints()).await;
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        until("the sizes", Polling::secs(60).every_ms(200), async || {
             put_many(&cluster, "small", 1, 1).await;
             let sizes = self.sizes().await;
-            if sizes.iter().all(|&(size, in_use)| is_reached(size, in_use)) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{sizes:?}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+            let is_done = sizes.iter().all(|&(size, in_use)| is_reached(size, in_use));
+            require(is_done, format!("{sizes:?}"))
+        })
+        .await;
     }
 
     /// Waits until `status` prints all of these texts.
     async fn status_shows(&self, texts: &[&str]) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        let printed = until(&format!("{texts:?}"), Polling::secs(60).every_ms(200), async || {
             let printed = self.store.run(&["status"]).await.stdout;
             let unwrapped = printed.split_whitespace().collect::<Vec<_>>().join(" ");
             if texts.iter().all(|text| unwrapped.contains(text)) {
-                return println!("{printed}");
+                Ok(printed)
+            } else {
+                Err(printed)
             }
-            assert!(Instant::now() < deadline, "{printed}");
-            tokio::time::sleep(Duration::from_millis(200)).await;
-        }
+        })
+        .await;
+        println!("{printed}");
     }
 }
 

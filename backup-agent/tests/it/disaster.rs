@@ -5,12 +5,13 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Credentials, EtcdError, Tls};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
+use testbed::wait::{Polling, until};
 use testbed::{Pair, Pki, Plan};
 
 use crate::support::{Agent, Hook, QUORATE, get_all, server_binary, text};
@@ -125,18 +126,17 @@ async fn write_until(stop: Arc<AtomicBool>, client: Client, writer: usize) -> Ve
 
 /// Index of the leader. Waits if an election is in progress.
 async fn leader(cluster: &testbed::Cluster, access: &Access) -> usize {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    until("a leader", Polling::secs(60).every_ms(100), async || {
         for (index, member) in cluster.members.iter().enumerate() {
             let client = access.connect(&member.client_url, false).await;
             let status = client.maintenance().status().await.expect("a status");
             if status.header.expect("a header").member_id == status.leader {
-                return index;
+                return Some(index);
             }
         }
-        assert!(Instant::now() < deadline, "no leader");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        None
+    })
+    .await
 }
 
 /// HashKV at one revision, from every member that accepts our token. etcd 3.5.1 rejects tokens after joining, until it is restarted.
@@ -144,18 +144,13 @@ async fn hashes(urls: &[String], access: &Access, revision: i64) -> Vec<u32> {
     let mut hashes = Vec::new();
     for url in urls {
         let client = access.connect(url, access.has_auth).await;
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
-            match client.maintenance().hash_kv(revision).await {
-                Ok(answer) => {
-                    hashes.push(answer.hash);
-                    break;
-                }
-                Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => break,
-                Err(error) => assert!(Instant::now() < deadline, "{url}: {error}"),
-            }
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let hash = async || match client.maintenance().hash_kv(revision).await {
+            Err(error) if error.etcd() == Some(EtcdError::InvalidAuthToken) => Ok(None),
+            answer => answer.map(|answer| Some(answer.hash)),
+        };
+        hashes.extend(
+            until(&format!("the hash of {url}"), Polling::secs(60).every_ms(100), hash).await,
+        );
     }
     hashes
 }

@@ -1,11 +1,11 @@
 //! `status`, `check` and the running agent agree about the store.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use quorate_client::proto::etcdserverpb::CompactionRequest;
 use rustix::process::Signal;
 use serde_json::Value;
+use testbed::wait::{Polling, until};
 
 use crate::support::{
     Agent, Cluster, FaultyS3Proxy, Inbox, Observed, ProxyFault, QUORATE, Running, S3Server, YEARLY,
@@ -15,13 +15,7 @@ use crate::support::{
 /// Probes the store every second. A loaded host may also make such an agent report an overdue backup.
 const EAGER: [&str; 4] = [YEARLY[0], YEARLY[1], "--overdue-after", "1s"];
 
-pub async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while !is_reached().await {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
-}
+const POLLING: Polling = Polling::secs(60).every_ms(200);
 
 async fn status(store: &Agent) -> Value {
     store.run(&["status", "--output", "json"]).await.json()
@@ -32,7 +26,7 @@ async fn start(agent: &Agent, flags: &[&str]) -> Observed {
     agent.run(&["backup", "now"]).await.ok();
     let running = Observed::start(agent, flags);
     running.until_healthy("active").await;
-    running.until(|it| it["next_run_at"].is_string()).await;
+    running.until(|status| status["next_run_at"].is_string()).await;
     running
 }
 
@@ -56,7 +50,7 @@ async fn status_follows_the_store_and_the_agent() {
 
     let agent = store.clone().with("--endpoints", &cluster.endpoints());
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "3s"]).await;
-    eventually("the schedule", async || {
+    until("the schedule", POLLING, async || {
         status(&store).await["agent"]["next_backup_at"].is_string()
     })
     .await;
@@ -73,7 +67,7 @@ async fn status_follows_the_store_and_the_agent() {
     drop(running);
     let running = start(&agent, &[YEARLY[0], YEARLY[1], "--lease-duration", "10m"]).await;
     running.signal(Signal::TERM);
-    running.until(|it| it["state"] == "stopped").await;
+    running.until(|status| status["state"] == "stopped").await;
     let shown = store.run(&["status"]).await.ok().stdout;
     assert!(shown.starts_with("WARNING  ") && shown.contains("stopped"), "{shown}");
 }
@@ -86,7 +80,7 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     let agent = inbox.attach(store.clone()).with("--endpoints", &cluster.endpoints());
     let running = start(&agent, &EAGER).await;
     empty(&s3.object_path("p"));
-    running.until(|it| it["n_stored"] == 1 && it["healthy"] == true).await;
+    running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
     inbox.wait_for("backup_failed").await;
     inbox.wait_for("backup_recovered").await;
     store.run(&["check"]).await.ok();
@@ -96,7 +90,7 @@ async fn an_emptied_bucket_is_unhealthy_until_it_has_a_new_backup() {
     let running = start(&agent, &EAGER).await;
     cluster.kill(0);
     empty(&s3.object_path("p"));
-    running.until(|it| it["healthy"] == false && it["last_success_at"].is_null()).await;
+    running.until(|status| status["healthy"] == false && status["last_success_at"].is_null()).await;
     assert!(running.get("/health").await.contains(" 503 "));
     running.assert_metrics(&["healthy 0"]).await;
     store.run(&["status"]).await.fails(4);
@@ -110,7 +104,7 @@ async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() 
     let agent = inbox.attach(agent);
     let flags = ["--schedule", "@every 2s", "--keep-last", "1", "--overdue-after", "1h"];
     let running = Observed::start(&agent, &flags);
-    running.until(|it| it["n_stored"].as_u64() >= Some(3)).await;
+    running.until(|status| status["n_stored"].as_u64() >= Some(3)).await;
     assert_eq!(inbox.events(), [""; 0]);
     drop(running);
 
@@ -120,7 +114,7 @@ async fn a_loss_is_reported_if_a_backup_precedes_the_probe_but_pruning_is_not() 
     let agent = Agent::with_directory(dir.path()).with("--endpoints", &cluster.endpoints());
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
     let running = start(&inbox.attach(agent), &flags).await;
-    running.until(|it| it["recorded_at"].is_string()).await;
+    running.until(|status| status["recorded_at"].is_string()).await;
     empty(dir.path());
     // A mass deletion makes the recorder request a backup at once.
     let request = quorate_client::proto::etcdserverpb::DeleteRangeRequest {
@@ -143,7 +137,7 @@ async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
     agent.run(&["backup", "now"]).await.ok();
     empty(second.path());
     let running = Observed::start(&agent, &YEARLY);
-    let started = running.until(|it| it["next_run_at"].is_string()).await;
+    let started = running.until(|status| status["next_run_at"].is_string()).await;
     assert_eq!(started["healthy"], false);
     assert_eq!(started["problem"], status(&both).await["problems"][0]);
     both.run(&["copy"]).await.ok();
@@ -152,7 +146,7 @@ async fn one_empty_store_of_two_is_reported_at_the_start_and_refilled_later() {
 
     let running = start(&agent, &EAGER).await;
     empty(second.path());
-    running.until(|it| it["n_stored"] == 1 && it["healthy"] == true).await;
+    running.until(|status| status["n_stored"] == 1 && status["healthy"] == true).await;
     both.run(&["check"]).await.ok();
 }
 
@@ -167,20 +161,22 @@ async fn only_a_long_store_outage_is_reported() {
     let flags = [YEARLY[0], YEARLY[1], "--lease-duration", "6s", "--overdue-after", "1h"];
     let patient = inbox.attach(agent("patient"));
     let pair = [start(&patient, &flags).await, Observed::start(&patient, &flags)];
-    let are_healthy = || pair.iter().all(|it| it.status()["healthy"] == true);
-    eventually("a healthy standby", async || are_healthy()).await;
+    let are_healthy = || pair.iter().all(|agent| agent.status()["healthy"] == true);
+    until("a healthy standby", POLLING, async || are_healthy()).await;
 
     // The S3 client would spend most of the test's timeout on retrying a 503.
     proxy.set(ProxyFault::Refuse("", 400, "InvalidRequest"));
-    eager.until(|it| it["healthy"] == false).await;
+    eager.until(|status| status["healthy"] == false).await;
     for running in &pair {
-        running.until(|it| it["role"] == "uncoordinated").await;
+        running.until(|status| status["role"] == "uncoordinated").await;
     }
     assert!(are_healthy(), "{} {}", pair[0].status(), pair[1].status());
     proxy.set(ProxyFault::None);
     assert_eq!(eager.until_healthy("active").await["n_stored"], 0);
-    eventually("the lease", async || pair.iter().all(|it| it.status()["lease_error"].is_null()))
-        .await;
+    until("the lease", POLLING, async || {
+        pair.iter().all(|agent| agent.status()["lease_error"].is_null())
+    })
+    .await;
     assert_eq!(inbox.events(), [""; 0]);
 }
 
@@ -195,18 +191,21 @@ async fn a_failed_delta_and_a_first_failed_backup_alert_nobody() {
     };
     let flags = [YEARLY[0], YEARLY[1], "--delta-every", "1s", "--overdue-after", "1h"];
     let recorder = start(&agent("deltas"), &flags).await;
-    recorder.until(|it| it["recorded_at"].is_string() && it["healthy"] == true).await;
+    recorder.until(|status| status["recorded_at"].is_string() && status["healthy"] == true).await;
     let frequent =
         start(&agent("full"), &["--schedule", "@every 2s", "--overdue-after", "1h"]).await;
 
     // A server error that, unlike 503, the S3 client does not retry for half a minute.
     proxy.set(ProxyFault::Refuse("PUT", 521, "ServerDown"));
     let last = put_many(&client(&cluster.endpoints()).await, "k", 1, 1).await;
-    assert_eq!(frequent.until(|it| it["n_failed"] == 1).await["healthy"], true);
+    assert_eq!(frequent.until(|status| status["n_failed"] == 1).await["healthy"], true);
     drop(frequent);
-    assert_eq!(recorder.until(|it| it["recording_error"].is_string()).await["healthy"], true);
+    assert_eq!(
+        recorder.until(|status| status["recording_error"].is_string()).await["healthy"],
+        true
+    );
     proxy.set(ProxyFault::None);
-    recorder.until(|it| it["recorded_revision"] == last).await;
+    recorder.until(|status| status["recorded_revision"] == last).await;
     assert_eq!(inbox.events(), [""; 0]);
 }
 

@@ -1,9 +1,10 @@
 //! Operator mistakes: a stale source in a second disaster, a mistyped flag, an unmounted disk, known damage, and another site with
 //! the same addresses.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use rustix::process::Signal;
+use testbed::wait::{Polling, until};
 
 use crate::support::{Agent, Cluster, Hook, QUORATE, Running, client, put_many, text};
 
@@ -73,26 +74,23 @@ async fn an_unmounted_disk_is_detected() {
     let running =
         Running::start(&agent, &["--schedule", "*/2 * * * * *", "--status-file", text(&status)]);
     // Freeze the agent between two backups. A backup that loses its files halfway fails with another error.
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
+    until("a pause between backups", Polling::new(WAIT_TIMEOUT).every_ms(100), async || {
         running.signal(Signal::STOP);
         let bytes = std::fs::read(&status).unwrap_or_default();
         let now: serde_json::Value = serde_json::from_slice(&bytes).unwrap_or_default();
         if now["state"] == "waiting" && now["last_backup_id"].is_string() {
-            break;
+            return Ok(());
         }
         running.signal(Signal::CONT);
-        assert!(Instant::now() < deadline, "{now}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        Err(now)
+    })
+    .await;
     std::fs::rename(&disk, dir.path().join("taken-off")).expect("renamed");
     std::fs::create_dir(&disk).expect("empty mount point");
     running.signal(Signal::CONT);
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while !std::fs::read_to_string(&status).unwrap_or_default().contains("is its disk mounted?") {
-        assert!(Instant::now() < deadline, "the status file never reports the missing disk");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let read = || std::fs::read_to_string(&status).unwrap_or_default();
+    let is_reported = async || read().contains("is its disk mounted?");
+    until("a report of the missing disk", WAIT_TIMEOUT, is_reported).await;
 }
 
 /// A backup that `verify` found damaged does not count for `latest` or retention until it is repaired.

@@ -1,10 +1,11 @@
 //! Point-in-time restore after a recovery under a running agent, a store outage, and a damaged backup.
 
 use std::collections::BTreeSet;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::{Client, Config, Credentials};
 use rustix::process::{Pid, Signal, kill_process};
+use testbed::wait::{Polling, require, until};
 
 use crate::support::{
     Agent, BUCKET, Cluster, Fault, Hook, Observed, QUORATE, Running, S3Server, StrictS3, YEARLY,
@@ -23,17 +24,14 @@ async fn keep_writing(member: &Client) {
 
 /// Waits for a backup of the cluster that replaced the first one.
 async fn wait_for_second_cluster(store: &Agent) {
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    loop {
+    until("a backup of the new cluster", Polling::new(WAIT_TIMEOUT).every_ms(100), async || {
         let listed = store.run(&["list", "--output", "json"]).await.ok().json();
         let backups = listed["backups"].as_array().expect("backups").iter();
-        let clusters: BTreeSet<_> = backups.map(|it| it["cluster_id"].to_string()).collect();
-        if clusters.len() == 2 {
-            return;
-        }
-        assert!(Instant::now() < deadline, "expected a backup of the new cluster: {listed}");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+        let clusters: BTreeSet<_> =
+            backups.map(|backup| backup["cluster_id"].to_string()).collect();
+        require(clusters.len() == 2, listed)
+    })
+    .await;
 }
 
 /// A running agent switches to the recovered cluster, even with password auth. Its old auth token contains a Raft index
@@ -220,9 +218,12 @@ async fn a_gap_in_one_store_is_reported_and_closed_after_a_restart() {
     let expected = format!("1 of 2 stores can restore the recorded revision {missed}");
     assert!(checked.stderr.contains(&expected), "{}", checked.stderr);
     both.run(&["check", "--stores-needed", "1"]).await.ok();
-    let is_short = |it: &str| it.starts_with("1 of 2 stores have all recorded changes");
-    let status = second.until(|it| it["problem"].as_str().is_some_and(is_short)).await;
-    assert!(status["recording_lacks"].as_str().is_some_and(|it| it.contains(BUCKET)), "{status}");
+    let is_short = |problem: &str| problem.starts_with("1 of 2 stores have all recorded changes");
+    let status = second.until(|status| status["problem"].as_str().is_some_and(is_short)).await;
+    assert!(
+        status["recording_lacks"].as_str().is_some_and(|stores| stores.contains(BUCKET)),
+        "{status}"
+    );
 
     s3.set_fault(Fault::None);
     remote.wait_recorded(missed).await;

@@ -2,11 +2,12 @@
 
 use std::collections::BTreeSet;
 use std::sync::Mutex;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
 use rustix::process::Signal;
+use testbed::wait::{Polling, require, until};
 
 use crate::rollbacks::put;
 use crate::support::{
@@ -21,18 +22,17 @@ async fn compact(member: &Client, revision: i64) {
 
 /// Returns the timeline of the first backup that includes the revision.
 async fn backed_up(store: &Agent, revision: i64) -> String {
-    let deadline = Instant::now() + Duration::from_secs(90);
-    loop {
-        let listed = store.run(&["list", "--output", "json"]).await.ok().json();
-        let mut backups = listed["backups"].as_array().expect("backups").iter();
-        if let Some(found) =
-            backups.find(|it| it["snapshot"]["revision"].as_i64() >= Some(revision))
-        {
-            return found["cluster_id"].to_string();
-        }
-        assert!(Instant::now() < deadline, "{listed}");
-        tokio::time::sleep(Duration::from_millis(200)).await;
-    }
+    until(
+        &format!("a backup of revision {revision}"),
+        Polling::secs(90).every_ms(200),
+        async || {
+            let listed = store.run(&["list", "--output", "json"]).await.ok().json();
+            let mut backups = listed["backups"].as_array().expect("backups").iter();
+            let found = backups.find(|it| it["snapshot"]["revision"].as_i64() >= Some(revision));
+            found.map(|found| found["cluster_id"].to_string()).ok_or_else(|| listed.to_string())
+        },
+    )
+    .await
 }
 
 /// Most keys are leased, and vanish every other day.
@@ -133,14 +133,16 @@ impl Fleet {
         let flags = ["--delta-every=500ms", "--keep-deltas=15s", "--lease-duration=10s"];
         let agent = self.agent.clone().with("--keep-last", &KEEP_LAST.to_string());
         let started = Observed::start(&agent.with("--schedule", "@every 3s"), &flags);
-        started.until(|it| it["healthy"] == true && it["recorded_at"].is_string()).await;
+        started
+            .until(|status| status["healthy"] == true && status["recorded_at"].is_string())
+            .await;
         self.running.lock().expect("the lock").push(started);
     }
 
     async fn restart_oldest_agent(&self) {
         let oldest = self.running.lock().expect("the lock").remove(0);
         oldest.signal(Signal::TERM);
-        oldest.until(|it| it["state"] == "stopped").await;
+        oldest.until(|status| status["state"] == "stopped").await;
         self.start_agent().await;
     }
 
@@ -154,8 +156,10 @@ impl Fleet {
             let failure = (checked.code != 0).then_some(checked.stderr);
             self.alarms.lock().expect("the lock").extend(failure);
             for _ in 0..10 {
-                let unhealthy = self.statuses().into_iter().filter(|it| it["healthy"] != true);
-                let problems = unhealthy.map(|it| format!("{}: {}", it["role"], it["problem"]));
+                let unhealthy =
+                    self.statuses().into_iter().filter(|status| status["healthy"] != true);
+                let problems =
+                    unhealthy.map(|status| format!("{}: {}", status["role"], status["problem"]));
                 self.alarms.lock().expect("the lock").extend(problems);
                 tokio::time::sleep(Duration::from_millis(100)).await;
             }
@@ -166,11 +170,14 @@ impl Fleet {
     async fn store_outage(&self, cluster: &Cluster) {
         self.proxy.set(ProxyFault::Refuse("", 503, "ServiceUnavailable"));
         write_and_compact(cluster).await;
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.statuses().iter().any(|it| it["role"] != "uncoordinated") {
-            assert!(Instant::now() < deadline, "{:#?}", self.statuses());
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        until("uncoordinated agents", Polling::secs(60).every_ms(100), async || {
+            let statuses = self.statuses();
+            require(
+                statuses.iter().all(|it| it["role"] == "uncoordinated"),
+                format!("{statuses:#?}"),
+            )
+        })
+        .await;
         self.proxy.set(ProxyFault::None);
     }
 
@@ -202,15 +209,11 @@ impl Fleet {
             backed_up(&self.store, write_and_compact(cluster).await).await;
         }
         // Retention also keeps the base of the deltas, and its successor.
-        let deadline = Instant::now() + Duration::from_secs(60);
-        loop {
+        until("retention", Polling::secs(60).every_ms(500), async || {
             let listed = self.store.run(&["list", "--output", "json"]).await.ok().json();
-            if listed["backups"].as_array().expect("backups").len() <= KEEP_LAST + 2 {
-                return;
-            }
-            assert!(Instant::now() < deadline, "too many backups: {listed}");
-            tokio::time::sleep(Duration::from_millis(500)).await;
-        }
+            require(listed["backups"].as_array().expect("backups").len() <= KEEP_LAST + 2, listed)
+        })
+        .await;
     }
 }
 
@@ -249,7 +252,7 @@ async fn a_week_of_maintenance_raises_no_alarm() {
     }
     drop(fleet.running);
     let objects = server.client().list_objects_v2().bucket(BUCKET).send().await.expect("listed");
-    let names = objects.contents().iter().filter_map(|it| it.key());
+    let names = objects.contents().iter().filter_map(|object| object.key());
     let mut alarms = fleet.alarms.into_inner().expect("the lock");
     alarms.extend(names.filter(|name| name.ends_with(".pin")).map(str::to_owned));
     alarms.extend(inbox.events());
@@ -260,5 +263,5 @@ async fn a_week_of_maintenance_raises_no_alarm() {
     fleet.store.run(&["restore", "latest", "--data-dir", text(&data_dir)]).await.ok();
     let restored = crate::point_in_time::keys_in(&data_dir);
     let (live, _) = get_all(&client(&cluster.endpoints()).await).await;
-    assert!(restored.values().map(|it| it.mod_revision).eq(live.values().map(|it| it.1)));
+    assert!(restored.values().map(|kv| kv.mod_revision).eq(live.values().map(|live| live.1)));
 }

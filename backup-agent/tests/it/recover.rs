@@ -4,9 +4,10 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
+use testbed::wait::until;
 
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, S3Server, client, get_all, put_many, server_binary, text,
@@ -35,11 +36,8 @@ struct Load {
 
 impl Load {
     async fn wait_for_more_than(&self, n_writes: usize) {
-        let deadline = Instant::now() + Duration::from_secs(60);
-        while self.n_acknowledged.load(Ordering::SeqCst) <= n_writes {
-            assert!(Instant::now() < deadline, "only {:?} writes", self.n_acknowledged);
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let has_more = async || self.n_acknowledged.load(Ordering::SeqCst) > n_writes;
+        until(&format!("more than {n_writes} writes"), Duration::from_secs(60), has_more).await;
     }
 }
 

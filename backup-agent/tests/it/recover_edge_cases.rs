@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use quorate_client::{Client, Config, Credentials};
+use testbed::wait::{Polling, until};
 
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, client, get_all, put_many, server_binary, text,
@@ -35,11 +36,8 @@ async fn recovers_from_a_purged_wal() {
     let mut cluster = Cluster::start_with(QUORATE, 3, &purge).await;
     let revision = put_many(&client(&cluster.endpoints()).await, "k", N_LARGE, 1_000_000).await;
     let wal = cluster.members[0].data_dir.join("member/wal");
-    let deadline = Instant::now() + Duration::from_secs(60);
-    while wal.join("0000000000000000-0000000000000000.wal").exists() {
-        assert!(Instant::now() < deadline, "the log is not purged");
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let first = wal.join("0000000000000000-0000000000000000.wal");
+    until("the log to be purged", Polling::secs(60).every_ms(100), async || !first.exists()).await;
     // The survivor may lag. Once an entry commits without m2, the survivor's log has everything.
     cluster.kill(1);
     let survivor = client(&cluster.members[0].client_url).await;

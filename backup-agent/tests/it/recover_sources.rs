@@ -1,10 +1,11 @@
 //! `recover` with several sources: survivors, learners, backups, deltas, or only a store.
 
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb::DeleteRangeRequest;
+use testbed::wait::{Polling, require, until};
 
 use crate::support::{
     Agent, Cluster, Hook, QUORATE, Running, client, free_ports, get_all, put_many, server_binary,
@@ -218,25 +219,18 @@ async fn recovers_from_a_learner() {
     let learner = Hook::new(QUORATE);
     let initial_cluster = format!("{},learner={peer_url}", cluster.initial_cluster());
     learner.start("learner", &url, &peer_url, &initial_cluster);
-    let deadline = Instant::now() + Duration::from_secs(30);
-    loop {
+    until("the learner to be listed", Polling::secs(30).every_ms(50), async || {
         let members = writer.cluster().member_list().await.expect("a list").members;
-        if members.iter().any(|member| member.name == "learner") {
-            break;
-        }
-        assert!(Instant::now() < deadline, "{members:?}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        require(members.iter().any(|member| member.name == "learner"), format!("{members:?}"))
+    })
+    .await;
     let last = put_many(&writer, "k", 12, 10).await;
     let follower = client(&url).await;
-    loop {
+    until(&format!("revision {last} on the learner"), Polling::secs(30).every_ms(50), async || {
         let status = follower.maintenance().status().await.expect("a status");
-        if status.header.is_some_and(|header| header.revision == last) {
-            break;
-        }
-        assert!(Instant::now() < deadline, "the learner has not reached revision {last}");
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        status.header.is_some_and(|header| header.revision == last)
+    })
+    .await;
     cluster.kill(0);
     learner.kill_all();
 

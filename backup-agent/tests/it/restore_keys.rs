@@ -5,7 +5,6 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Stdio;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, prefix_end};
@@ -13,6 +12,7 @@ use quorate_keyspace::restore::{Journal, Options, Plan, SkipReason, execute};
 use quorate_keyspace::{LiveView, Progress, Selection, View};
 use serde_json::Value;
 use tempfile::TempDir;
+use testbed::wait::{Polling, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Notify;
@@ -95,7 +95,7 @@ impl Stage {
 fn skipped(report: &Value) -> Vec<String> {
     let word = |value: &Value| value.as_str().expect("text").to_owned();
     let skipped = report["skipped"].as_array().expect("a list").iter();
-    skipped.map(|it| format!("{}:{}", word(&it["key"]), word(&it["reason"]))).collect()
+    skipped.map(|entry| format!("{}:{}", word(&entry["key"]), word(&entry["reason"]))).collect()
 }
 
 /// A TCP proxy that forwards the first request that contains `trigger`. It then withholds all responses on that
@@ -122,7 +122,7 @@ impl LossyProxy {
                     loop {
                         let forwarded = tokio::select! {
                             Ok(length @ 1..) = client.read(&mut request) => {
-                                let has_trigger = request[..length].windows(trigger.len()).any(|it| it == trigger);
+                                let has_trigger = request[..length].windows(trigger.len()).any(|window| window == trigger);
                                 is_mute |= has_trigger && !has_fired.swap(true, Relaxed);
                                 server.write_all(&request[..length]).await
                             }
@@ -142,12 +142,8 @@ impl LossyProxy {
 }
 
 async fn wait_for_key(client: &Client, key: &'static str) {
-    let wait = async {
-        while client.kv().get(key).await.expect("a read").kvs.is_empty() {
-            tokio::time::sleep(Duration::from_millis(10)).await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(60), wait).await.expect("the key is written");
+    let exists = async || !client.kv().get(key).await.expect("a read").kvs.is_empty();
+    until(key, Polling::secs(60).every_ms(10), exists).await;
 }
 
 #[tokio::test]

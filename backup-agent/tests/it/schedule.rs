@@ -2,6 +2,8 @@
 
 use std::time::{Duration, Instant};
 
+use testbed::wait::{Polling, require, until};
+
 use crate::support::{Agent, Cluster, QUORATE, free_ports, server_binary};
 
 /// An empty store gets a backup at once, and later ones follow the schedule and are pruned. SIGTERM exits with 0. The status file reports
@@ -69,11 +71,11 @@ async fn drills_follow_their_schedule() {
         let run_output = std::process::Command::new("curl").args(["-s", &url]).output();
         String::from_utf8(run_output.expect("curl runs").stdout).expect("text")
     };
-    let deadline = Instant::now() + Duration::from_secs(30);
-    while !page("/metrics").contains("quorate_backup_last_proved_timestamp_seconds") {
-        assert!(Instant::now() < deadline, "{}", page("/metrics"));
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    until("a verified backup", Polling::secs(30).every_ms(100), async || {
+        let metrics = page("/metrics");
+        require(metrics.contains("quorate_backup_last_proved_timestamp_seconds"), metrics)
+    })
+    .await;
     assert!(page("/metrics").contains("quorate_backup_stored_total 1\n"));
     assert_eq!(page("/health"), r#"{"health":"true","reason":""}"#);
     agent.kill().expect("killed");
@@ -93,18 +95,13 @@ async fn a_cluster_that_is_down_is_reported() {
         .command(&["run"])
         .spawn()
         .expect("the agent starts");
-    let deadline = Instant::now() + Duration::from_secs(20);
-    loop {
-        assert!(Instant::now() < deadline, "no failure reported");
-        let status = std::fs::read(&status_file).unwrap_or_default();
-        if let Ok(status) = serde_json::from_slice::<serde_json::Value>(&status)
-            && status["state"] == "failing"
-        {
-            assert!(status["last_error"].as_str().expect("text").contains("no usable endpoint"));
-            break;
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    let status = until("a failure", Duration::from_secs(20), async || {
+        let status = std::fs::read(&status_file).ok()?;
+        let status: serde_json::Value = serde_json::from_slice(&status).ok()?;
+        (status["state"] == "failing").then_some(status)
+    })
+    .await;
+    assert!(status["last_error"].as_str().expect("text").contains("no usable endpoint"));
     agent.kill().expect("killed");
     agent.wait().expect("ended");
 }

@@ -3,11 +3,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_client::proto::etcdserverpb as pb;
 use serde_json::Value;
+use testbed::wait::{Polling, until};
 
 use crate::point_in_time::keys_in;
 use crate::rollbacks::{put, restore_from_snapshot, restored};
@@ -53,16 +54,12 @@ impl Fixture {
 
     /// Waits until the status file satisfies a condition.
     async fn status(&self, predicate: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
+        until("the agent's status", Polling::new(WAIT_TIMEOUT).every_ms(50), async || {
             let bytes = std::fs::read(self.path("status.json")).unwrap_or_default();
             let status = serde_json::from_slice(&bytes).unwrap_or_default();
-            if predicate(&status) {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "{status}");
-            tokio::time::sleep(Duration::from_millis(50)).await;
-        }
+            if predicate(&status) { Ok(status) } else { Err(status) }
+        })
+        .await
     }
 
     fn recorder(&self, every: &str) -> Running {
@@ -257,7 +254,7 @@ async fn a_time_between_backups_gives_the_earlier_state() {
     let time = |text: &str| text.parse::<Timestamp>().expect("a time");
     assert!(time(result["as_of"].as_str().expect("a time")) <= time(&between));
     assert!(
-        result["warnings"][0].as_str().is_some_and(|it| it.contains("not recorded")),
+        result["warnings"][0].as_str().is_some_and(|warning| warning.contains("not recorded")),
         "{result}"
     );
 }
@@ -335,7 +332,10 @@ async fn a_mass_deletion_raises_an_alert_and_protects_the_last_backup() {
     fixture.store.run(&["prune", "--keep-last", "1"]).await.ok();
     let listed = fixture.store.run(&["list", "--output", "json"]).await.ok().json();
     let backups = listed["backups"].as_array().expect("backups").iter();
-    assert_eq!(backups.map(|it| &it["snapshot"]["total_keys"]).collect::<Vec<_>>(), [30, 0]);
+    assert_eq!(
+        backups.map(|backup| &backup["snapshot"]["total_keys"]).collect::<Vec<_>>(),
+        [30, 0]
+    );
     let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("lost most of its keys"), "{alert}");
 }
@@ -395,7 +395,7 @@ async fn after_a_repair_the_alert_names_the_last_good_backup() {
     let emptied = fixture.store.run(&["fetch", "latest", &fixture.path("empty.db")]).await.ok();
     assert!(emptied.stderr.contains(&format!("--from-backup {good}")), "{}", emptied.stderr);
     let history =
-        emptied.stderr.split('`').find(|it| it.starts_with("quorate-backup-agent history"));
+        emptied.stderr.split('`').find(|part| part.starts_with("quorate-backup-agent history"));
     assert!(run_as_printed(history.expect("a command")).contains("--deleted-until"));
 
     let snapshot = fixture.path("good.db");
@@ -434,7 +434,7 @@ async fn a_damaged_delta_is_reported_and_recorded_again() {
     let first = put(&member, "a", "1").await;
     fixture.store.wait_recorded(first).await;
     let timeline = std::fs::read_dir(fixture.path("the store")).expect("a store").flatten();
-    let deltas = timeline.filter_map(|it| std::fs::read_dir(it.path().join("deltas")).ok());
+    let deltas = timeline.filter_map(|entry| std::fs::read_dir(entry.path().join("deltas")).ok());
     let delta = deltas.flatten().flatten().next().expect("a delta").path();
     for value in ["2", "3"] {
         fixture.store.wait_recorded(put(&member, "a", value).await).await;
@@ -445,11 +445,8 @@ async fn a_damaged_delta_is_reported_and_recorded_again() {
     fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.fails(3);
     let alert = fixture.store.run(&["check"]).await.fails(3).stderr;
     assert!(alert.contains("can restore only revision 1"), "{alert}");
-    let deadline = Instant::now() + 2 * WAIT_TIMEOUT;
-    while fixture.store.run(&["check"]).await.code != 0 {
-        assert!(Instant::now() < deadline, "the gap was not filled");
-        tokio::time::sleep(Duration::from_secs(2)).await;
-    }
+    let passes = async || fixture.store.run(&["check"]).await.code == 0;
+    until("the gap to be filled", Polling::new(2 * WAIT_TIMEOUT).every_ms(2000), passes).await;
     fixture.store.run(&["fetch", "--revision", &last, &fixture.path("s.db")]).await.ok();
 }
 

@@ -6,7 +6,8 @@ use std::net::TcpListener;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use testbed::wait::{block_until, require};
 use testbed::{Leaf, Pki, Process, Version, reference};
 
 /// Generous, because other tests may be loading the host.
@@ -149,8 +150,7 @@ impl Server {
         flags.extend(security.iter().flat_map(|security| security.server_flags.clone()));
         let mut process = Process::new("server", dir.path(), server, &flags);
         process.start().unwrap();
-        let mut server =
-            Server { process, endpoint, peer_url: peer, security, is_v2, data_dir, dir };
+        let server = Server { process, endpoint, peer_url: peer, security, is_v2, data_dir, dir };
         server.wait_until_it_writes();
         server
     }
@@ -169,37 +169,25 @@ impl Server {
     }
 
     /// Waits until `endpoint health` succeeds, which works on every release, unlike log matching.
-    fn wait_until_it_writes(&mut self) {
-        let deadline = Instant::now() + START_LIMIT;
-        loop {
+    fn wait_until_it_writes(&self) {
+        block_until("the server to start", START_LIMIT, || {
             let mut probe = self.etcdctl();
-            probe.args(["--command-timeout", "1s", "endpoint"]);
-            if probe.arg("health").output().unwrap().status.success() {
-                return;
-            }
-            let end = self.process.log_end();
-            assert!(Instant::now() < deadline, "the server does not start:\n{end}");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            probe.args(["--command-timeout", "1s", "endpoint", "health"]);
+            require(probe.output().unwrap().status.success(), self.process.log_end())
+        });
     }
 
     /// Waits until the server has set its cluster version. From 3.6 on, the storage version in the
     /// status shows that it has. In 3.4, the index of the v2 store reaches 3.
     pub fn wait_until_decided(&self) {
-        let deadline = Instant::now() + START_LIMIT;
         let sign = if self.is_v2 { "\nIndex: 3\n" } else { "\"storageVersion\":\"3.7.0\"" };
-        loop {
+        block_until("the cluster version", START_LIMIT, || {
             let mut probe = if self.is_v2 { self.v2_status() } else { self.etcdctl() };
             if !self.is_v2 {
                 probe.args(["endpoint", "status", "-w", "json"]);
             }
-            let output = probe.output().unwrap();
-            if String::from_utf8_lossy(&output.stdout).contains(sign) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "no cluster version was set");
-            std::thread::sleep(Duration::from_millis(20));
-        }
+            String::from_utf8_lossy(&probe.output().unwrap().stdout).contains(sign)
+        });
     }
 
     /// Shows the index of the v2 store.

@@ -10,7 +10,7 @@ fn assert_no_warning(name: &str, turn: usize, servers: &[Server], stage: Action)
     on_servers(name, turn, servers, |mut lab| {
         stage(&mut lab);
         both_tools(|tool| {
-            eventually(|| {
+            eventually("a healthy report", || {
                 let diagnosis = lab.diagnose(tool);
                 let findings = diagnosis.findings().iter();
                 let mut warnings =

@@ -82,7 +82,8 @@ impl Incident {
 
     fn stage_and_fix(&self, mut lab: Lab) {
         (self.stage)(&mut lab);
-        let (finding, on_dashboard) = both_tools(|tool| eventually(|| self.find(tool, &lab)));
+        let (finding, on_dashboard) =
+            both_tools(|tool| eventually("the finding", || self.find(tool, &lab)));
         println!(
             "{:?}: {} | {} | {}",
             lab.server, finding["title"], finding["evidence"], finding["advice"]
@@ -101,7 +102,7 @@ impl Incident {
             lab.follow(&commands_of(&finding, title).unwrap());
         }
         both_tools(|tool| {
-            eventually(|| match self.fix {
+            eventually("the fix", || match self.fix {
                 Fix::StopsCounting(..) => self.has_stopped_counting(tool, &lab),
                 _ => self.has_ended(tool, &lab.diagnose(tool), &finding),
             });

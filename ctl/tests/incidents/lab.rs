@@ -1,12 +1,13 @@
 //! A cluster of real processes that an incident can break, and everything else that runs beside it.
 
 use std::path::{Path, PathBuf};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Patience, Tls};
 use tempfile::TempDir;
-use testbed::{Pki, Process, Version, free_ports, reference};
+use testbed::wait::{Polling, block_until};
+use testbed::{Pki, Process, Version, member_flags, reference};
 use tokio::runtime::Runtime;
 
 /// How long any condition may take. Generous, because the host may be busy.
@@ -39,7 +40,7 @@ pub fn built(name: &str) -> PathBuf {
 }
 
 pub fn free_url(scheme: &str) -> String {
-    format!("{scheme}://127.0.0.1:{}", free_ports(1).unwrap()[0])
+    format!("{scheme}://127.0.0.1:{}", free_port())
 }
 
 /// The host and port of a URL.
@@ -47,16 +48,10 @@ pub fn address(url: &str) -> &str {
     url.split_once("://").unwrap().1
 }
 
-/// Repeats `attempt` until it succeeds, and panics with its last error if it never does.
-pub fn eventually<T>(mut attempt: impl FnMut() -> Result<T, String>) -> T {
-    let deadline = Instant::now() + PATIENCE;
-    loop {
-        match attempt() {
-            Ok(value) => return value,
-            Err(error) => assert!(Instant::now() < deadline, "{error}"),
-        }
-        std::thread::sleep(Duration::from_millis(500));
-    }
+/// Waits with this suite's limit and pause. Most attempts run a tool.
+#[track_caller]
+pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
+    block_until(what, Polling::new(PATIENCE).every_ms(500), attempt)
 }
 
 pub struct Member {
@@ -162,25 +157,12 @@ impl Lab {
 
     fn configure_member(&mut self, scheme: &str, flags: &[&str]) -> &mut Member {
         let name = format!("m{}", self.members.len() + 1);
-        let flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        let mut member = Member {
-            client_url: free_url(scheme),
-            peer_url: free_url(scheme),
-            data_dir: self.dir().join(&name),
-            process: Process::new(&name, self.dir(), &self.server.program(), &flags),
-            name,
-        };
-        for (flag, value) in [
-            ("name", member.name.clone()),
-            ("data-dir", member.data_dir.display().to_string()),
-            ("listen-client-urls", member.client_url.clone()),
-            ("advertise-client-urls", member.client_url.clone()),
-            ("listen-peer-urls", member.peer_url.clone()),
-            ("initial-advertise-peer-urls", member.peer_url.clone()),
-        ] {
-            member.set(flag, value);
-        }
-        self.members.push(member);
+        let (client_url, peer_url) = (free_url(scheme), free_url(scheme));
+        let data_dir = self.dir().join(&name);
+        let mut flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
+        flags.extend(member_flags(&name, &data_dir, &client_url, &peer_url));
+        let process = Process::new(&name, self.dir(), &self.server.program(), &flags);
+        self.members.push(Member { name, client_url, peer_url, data_dir, process });
         self.members.last_mut().unwrap()
     }
 
@@ -210,7 +192,7 @@ impl Lab {
         member.set("initial-cluster", initial);
         member.set("initial-cluster-state", "existing");
         // Rejected until all members have been connected for five seconds.
-        eventually(|| {
+        eventually("the new member", || {
             let added = match is_learner {
                 true => self.runtime.block_on(cluster.member_add_learner(urls.clone())),
                 false => self.runtime.block_on(cluster.member_add(urls.clone())),
@@ -261,13 +243,15 @@ impl Lab {
 
     /// Waits until a write succeeds.
     pub fn assert_writable(&self) {
-        eventually(|| self.put("/writable", Vec::new()).map_err(|error| error.to_string()));
+        eventually("a write", || {
+            self.put("/writable", Vec::new()).map_err(|error| error.to_string())
+        });
     }
 
     /// Makes the member at this index the leader.
     pub fn elect(&self, at: usize) {
         let id = self.status(at).header.unwrap().member_id;
-        eventually(|| {
+        eventually("the leadership transfer", || {
             let leads = |at: &usize| {
                 let status = self.status(*at);
                 status.leader == status.header.unwrap().member_id
@@ -312,7 +296,7 @@ impl Lab {
             "--retry-delay=1s",
         ];
         self.bystanders.push(self.spawn("gateway", &Server::Etcd37.program(), &arguments));
-        eventually(|| {
+        eventually("the gateway", || {
             std::net::TcpStream::connect(address(&url)).map_err(|error| error.to_string())
         });
         self.endpoints = vec![url];

@@ -152,7 +152,7 @@ impl Lab {
 
     /// A busy host can block a plan for a moment.
     fn shell_when_allowed(&self, line: &str) {
-        eventually(|| match self.try_shell(line) {
+        eventually("the command", || match self.try_shell(line) {
             Err(error) if !error.contains("Nothing was changed") => panic!("{error}"),
             outcome => outcome,
         });

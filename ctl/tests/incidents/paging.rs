@@ -41,7 +41,7 @@ fn stays_quiet(turn: usize, stage: fn(&mut Lab)) {
 
 fn check_repeatedly(lab: &Lab, n_runs: usize) {
     for batch in (0..n_runs).collect::<Vec<_>>().chunks(AT_ONCE) {
-        eventually(|| {
+        eventually("quiet checks", || {
             let start =
                 |_| lab.tool("quorate-tui", &["--check"]).stdout(Stdio::piped()).spawn().unwrap();
             let children: Vec<_> = batch.iter().map(start).collect();
@@ -61,7 +61,7 @@ fn check_repeatedly(lab: &Lab, n_runs: usize) {
 }
 
 fn doctor_is_brief(lab: &Lab) {
-    eventually(|| {
+    eventually("a brief report", || {
         let output = lab.tool("quoratectl", &["doctor"]).output().unwrap();
         let report = String::from_utf8(output.stdout).unwrap();
         print!("{report}");
@@ -236,7 +236,7 @@ fn a_peer_certificate_is_read_again_only_while_it_is_defective() {
 fn a_disabled_quota_is_not_unknown() {
     let mut lab = Lab::new(Server::Etcd37);
     lab.cluster(1, &["--quota-backend-bytes=-1"]);
-    eventually(|| {
+    eventually("the disabled quota", || {
         let diagnosis = lab.diagnose(Tool::Doctor);
         let is_disabled =
             diagnosis.json["not_applicable"].to_string().contains("the quota is disabled");

@@ -8,7 +8,7 @@ use crate::operator::{Diagnosis, Tool, text};
 use crate::staging::members;
 
 fn wait_for(lab: &Lab, tool: Tool, is_wanted: impl Fn(&Diagnosis) -> bool) -> Diagnosis {
-    eventually(|| {
+    eventually("the diagnosis", || {
         let diagnosis = lab.diagnose(tool);
         let summary =
             format!("{tool:?}: {}\n{}", diagnosis.json["reachability"], diagnosis.summary());
@@ -42,7 +42,7 @@ fn check_without_flags_reports_the_outage_after_a_power_cut() {
     }
     let mut lab = Lab::new(Server::Etcd35);
     members::power_cut(&mut lab);
-    eventually(|| {
+    eventually("the loss of quorum", || {
         let output = lab.command(&built("quorate-tui")).arg("--check").output().unwrap();
         let is_reported = String::from_utf8_lossy(&output.stdout).contains("quorum lost");
         (is_reported && output.status.code() == Some(2)).then_some(()).ok_or(format!("{output:?}"))

@@ -9,7 +9,7 @@ use crate::staging::space::{fill, small_quota};
 
 /// The command that `doctor` prints for the NOSPACE alarm.
 fn nospace_fix(lab: &Lab) -> String {
-    eventually(|| {
+    eventually("the remedy", || {
         let diagnosis = lab.diagnose(Tool::Doctor);
         let alarm = diagnosis.findings().iter().find(|finding| finding["rule"] == "alarm");
         let command = alarm

@@ -11,7 +11,7 @@ use rustix::process::Signal;
 use serde_json::Value;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_ports, reference};
+use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_port, reference};
 
 /// Whether the report lists `text` for the `consistency` rule in `list`.
 pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) -> bool {
@@ -107,9 +107,8 @@ async fn check_finds_different_data_in_a_large_quorate_cluster() {
 async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     let dir = tempfile::tempdir().unwrap();
     let program = reference(Version::V3_6_18, "etcd");
-    let extra = &["--snapshot-count=20".into(), "--snapshot-catchup-entries=5".into()];
-    let mut cluster =
-        Cluster::start(&Plan { program: &program, members: 3, dir: dir.path(), extra }).unwrap();
+    let extra = ["--snapshot-count=20", "--snapshot-catchup-entries=5"];
+    let mut cluster = Cluster::launch(&program, dir.path(), 3, &extra);
     let urls = cluster.client_urls();
     let connect = |at: usize| Client::connect(Config::new([urls[at].clone()]));
     let (first, third) = (connect(0).await.unwrap(), connect(2).await.unwrap());
@@ -148,7 +147,7 @@ fn tls_cluster(dir: &std::path::Path) -> (Cluster, Pki, Vec<String>) {
 fn certificates_are_not_read_through_a_local_gateway() {
     let dir = tempfile::tempdir().unwrap();
     let (cluster, _, mut flags) = tls_cluster(dir.path());
-    let address = format!("127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let address = format!("127.0.0.1:{}", free_port());
     let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
     let arguments =
         ["gateway".into(), "start".into(), endpoints, format!("--listen-addr={address}")];

@@ -7,7 +7,7 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Process, Version, free_ports, reference};
+use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
 
 /// Restarts `m3` with another value for the marked key.
 pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
@@ -87,7 +87,7 @@ fn the_only_good_member_is_not_outvoted() {
 
     let m1_only = format!("--endpoints={}", cluster.client_urls()[0]);
     when_connected(&[&m1_only, "member", "remove", m2]);
-    let peer = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let peer = free_url();
     let add = [&m1_only, "member", "add", "m4", "--learner", "--peer-urls", &peer, "--guarded"];
     assert!(errors(&add).contains("the voters hold different data"));
 
@@ -120,17 +120,10 @@ fn the_only_good_member_is_not_outvoted() {
 /// Starts the member with the settings that `member add` has printed. Returns it and its client URL.
 fn start_m4(dir: &Path, peer: &str, added: &str) -> (Process, String) {
     let initial = added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
-    let url = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
-    let flags = [
-        "--name=m4".into(),
-        "--initial-cluster-state=existing".into(),
-        format!("--initial-cluster={}", initial.unwrap().trim_matches('"')),
-        format!("--data-dir={}", dir.join("m4").display()),
-        format!("--listen-client-urls={url}"),
-        format!("--advertise-client-urls={url}"),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-    ];
+    let url = free_url();
+    let mut flags = member_flags("m4", &dir.join("m4"), &url, peer);
+    flags.push("--initial-cluster-state=existing".into());
+    flags.push(format!("--initial-cluster={}", initial.unwrap().trim_matches('"')));
     let mut process = Process::new("m4", dir, &reference(Version::V3_6_18, "etcd"), &flags);
     process.start().unwrap();
     (process, url)
@@ -176,7 +169,7 @@ fn first_remedy(endpoints: &str, rule: &str, words: &str) -> Value {
 fn a_learner_is_removed_before_the_wrong_leader() {
     let dir = tempfile::tempdir().unwrap();
     let (mut cluster, all, _) = wrong_leader(dir.path());
-    let peer = format!("http://127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let peer = free_url();
     let added = when_connected(&[&all, "member", "add", "m4", "--learner", "--peer-urls", &peer]);
     let _m4 = start_m4(dir.path(), &peer, &added);
     let report = doctor_until(&[&all], says("findings", "fix this first: m4 is a learner"));

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Leaf, Pki, Plan, Version, free_ports, reference};
+use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
 fn doctor(arguments: &[&str]) -> Value {
@@ -44,8 +44,7 @@ pub(super) fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
 }
 
 pub(super) fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
-    let program = reference(version, "etcd");
-    Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
+    Cluster::launch(&reference(version, "etcd"), dir, members, &[])
 }
 
 fn restart(cluster: &mut Cluster) {
@@ -440,7 +439,7 @@ fn bundle_has_no_keys_values_or_secrets() {
 
 #[test]
 fn failure_to_check_exits_with_3() {
-    let closed = format!("--endpoints=127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let closed = format!("--endpoints=127.0.0.1:{}", free_port());
     assert_eq!(doctor(&[&closed])["verdict"], "unknown");
     for mistake in ["--no-such-flag", "--cacert=/no/such/file", "-wtable"] {
         assert_eq!(ctl(&["doctor", &closed, mistake]).status.code(), Some(3), "{mistake}");
@@ -453,7 +452,7 @@ fn an_unfinished_recovery_explains_a_silent_member() {
     let drop_ins = root.path().join("etc/systemd/system/etcd.service.d");
     std::fs::create_dir_all(&drop_ins).unwrap();
     std::fs::write(drop_ins.join("zz-quorate-stopped.conf"), "").unwrap();
-    let endpoint = format!("--endpoints=127.0.0.1:{}", free_ports(1).unwrap()[0]);
+    let endpoint = format!("--endpoints=127.0.0.1:{}", free_port());
     let mut command = Command::new(env!("CARGO_BIN_EXE_quoratectl"));
     command.args(["doctor", "-w", "json", &endpoint]).env("QUORATE_HOST_ROOT", root.path());
     let report: Value = serde_json::from_slice(&command.output().unwrap().stdout).unwrap();

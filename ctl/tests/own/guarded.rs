@@ -4,8 +4,8 @@ use super::doctor::{etcd, metric};
 use super::{
     ctl, ctl_ok, json, quorate_server, start, start_with_stable_leader, wait_until_caught_up,
 };
-use std::time::{Duration, Instant};
 use testbed::Version;
+use testbed::wait::{Polling, block_until};
 
 /// A dry run prints the plan and changes nothing. A guarded run defragments the leader last, and is
 /// rejected up front if a member is down.
@@ -131,16 +131,15 @@ async fn an_addition_polls_no_more_than_another_plan() {
 /// A cluster rejects new members until all have been connected for five seconds (`etcdserver:
 /// unhealthy cluster`).
 fn add_when_ready(args: &[&str]) -> String {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    block_until("a healthy cluster", Polling::secs(60).every_ms(200), || {
         let output = ctl(args);
         if output.status.success() {
-            return String::from_utf8(output.stdout).unwrap();
+            return Ok(String::from_utf8(output.stdout).unwrap());
         }
         let text = String::from_utf8_lossy(&output.stderr).into_owned();
-        assert!(text.contains("unhealthy cluster") && Instant::now() < deadline, "{text}");
-        std::thread::sleep(Duration::from_millis(200));
-    }
+        assert!(text.contains("unhealthy cluster"), "{text}");
+        Err(text)
+    })
 }
 
 /// Works even if the leader is not among the endpoints.

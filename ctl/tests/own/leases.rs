@@ -2,13 +2,12 @@
 
 use super::{ctl_ok, json};
 use std::time::Duration;
-use testbed::{Cluster, Plan, Version, reference};
+use testbed::{Cluster, Version, reference};
 
 #[test]
 fn prune_revokes_only_unused_leases() {
     let (dir, program) = (tempfile::tempdir().unwrap(), reference(Version::V3_7_4, "etcd"));
-    let plan = Plan { program: &program, members: 1, dir: dir.path(), extra: &[] };
-    let cluster = Cluster::start(&plan).unwrap();
+    let cluster = Cluster::launch(&program, dir.path(), 1, &[]);
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
     let [unused, with_key, renewed] = [(); 3].map(|()| {
         let granted = ctl_ok(&[&endpoint, "lease", "grant", "3600"]);

@@ -20,8 +20,8 @@ mod v2;
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan};
+use testbed::Cluster;
+use testbed::wait::{Polling, block_until, require};
 
 /// The quorate-server binary, built next to quoratectl.
 fn quorate_server() -> PathBuf {
@@ -32,15 +32,12 @@ fn quorate_server() -> PathBuf {
 
 /// A Quorate cluster in `dir`.
 fn start(dir: &Path, members: usize) -> Cluster {
-    std::fs::create_dir_all(dir).unwrap();
-    let program = quorate_server();
-    Cluster::start(&Plan { program: &program, members, dir, extra: &[] }).unwrap()
+    Cluster::launch(&quorate_server(), dir, members, &[])
 }
 
 /// Three members that keep their leader even if a loaded host stalls it for longer than the default election timeout.
 fn start_with_stable_leader(program: &Path, dir: &Path) -> Cluster {
-    let extra = &["--election-timeout=3000".to_owned()];
-    Cluster::start(&Plan { program, members: 3, dir, extra }).unwrap()
+    Cluster::launch(program, dir, 3, &["--election-timeout=3000"])
 }
 
 /// quoratectl under its own name, without the caller's variables.
@@ -64,16 +61,11 @@ fn ctl_ok(arguments: &[&str]) -> String {
 
 /// Waits until each member serves a linearizable read, so it has a leader and has applied all earlier writes.
 fn wait_until_caught_up(urls: &[String]) {
-    let deadline = Instant::now() + Duration::from_secs(60);
     for url in urls {
-        loop {
+        block_until(&format!("{url} to catch up"), Polling::secs(60).every_ms(100), || {
             let output = ctl(&["--endpoints", url, "get", "any"]);
-            if output.status.success() {
-                break;
-            }
-            assert!(Instant::now() < deadline, "{url}: {output:?}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            require(output.status.success(), format!("{output:?}"))
+        });
     }
 }
 

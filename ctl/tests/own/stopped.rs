@@ -4,7 +4,7 @@ use super::{ctl, ctl_ok, json, start};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Plan, Process, Version, free_ports, reference};
+use testbed::{Cluster, Process, Version, free_ports, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -55,8 +55,7 @@ fn a_killed_quorate_member_is_exported_completely() {
 fn a_killed_etcd_member_is_exported_completely() {
     let directory = tempfile::tempdir().unwrap();
     let program = reference(Version::V3_7_4, "etcd");
-    let plan = Plan { program: &program, members: 1, dir: directory.path(), extra: &[] };
-    hash_survives(Cluster::start(&plan).unwrap(), directory.path());
+    hash_survives(Cluster::launch(&program, directory.path(), 1, &[]), directory.path());
 }
 
 /// An export of a Quorate member restores into every etcd release with the same hash, using etcdutl

@@ -5,10 +5,11 @@ use super::{ctl, ctl_ok, start};
 use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdout, Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
+use testbed::wait::{Polling, block_until};
 use testbed::{Version, reference};
 
-const LIMIT: Duration = Duration::from_secs(60);
+const POLLING: Polling = Polling::secs(60).every_ms(30);
 
 /// etcdctl, and quoratectl under that name.
 fn programs(dir: &Path) -> [PathBuf; 2] {
@@ -29,16 +30,8 @@ fn interrupt(child: &Child) {
     assert!(sent.success());
 }
 
-fn until(what: &str, mut is_done: impl FnMut() -> bool) {
-    let deadline = Instant::now() + LIMIT;
-    while !is_done() {
-        assert!(Instant::now() < deadline, "timed out waiting for {what}");
-        std::thread::sleep(Duration::from_millis(30));
-    }
-}
-
 fn end(mut child: Child) -> Output {
-    until("the child to exit", || child.try_wait().unwrap().is_some());
+    block_until("the child to exit", POLLING, || child.try_wait().unwrap().is_some());
     child.wait_with_output().unwrap()
 }
 
@@ -97,7 +90,7 @@ fn ctrl_c_at_a_prompt_restores_the_terminal() {
                 is_interrupted = true;
                 // The prompt comes before the echo is turned off.
                 let terminal = text.lines().find(|line| line.starts_with("/dev/")).unwrap();
-                until("the echo to be turned off", || is_echo_off(terminal));
+                block_until("the echo to be turned off", POLLING, || is_echo_off(terminal));
                 // The signal handler may be installed after that.
                 std::thread::sleep(Duration::from_secs(1));
                 input.write_all(b"abc\x03").unwrap();
@@ -122,10 +115,10 @@ fn an_interrupted_wait_for_a_lock_leaves_no_key() {
     assert!(first_line(&mut holder).0.starts_with("L/"));
     let exits = [&theirs, &ours].map(|program| {
         let waiter = command(program, url, &["lock", "L"]).spawn().unwrap();
-        until("the waiter's key", || n_keys(url, "L/") == 2);
+        block_until("the waiter's key", POLLING, || n_keys(url, "L/") == 2);
         interrupt(&waiter);
         let ended = output_of(&end(waiter));
-        until("the key's deletion", || n_keys(url, "L/") == 1);
+        block_until("the key's deletion", POLLING, || n_keys(url, "L/") == 1);
         ended
     });
     assert_eq!(exits[1], (Some(1), String::new(), "Error: context canceled\n".to_owned()));
@@ -171,7 +164,9 @@ fn losing_the_lock_during_a_command_logs_a_warning() {
     let mut child = command(&ours, url, &args).stderr(errors).spawn().unwrap();
     let (key, _reader) = first_line(&mut child);
     ctl_ok(&["--endpoints", url, "lease", "revoke", key.strip_prefix("W/").unwrap()]);
-    until("the warning", || std::fs::read_to_string(&log).unwrap().contains("lost the lock"));
+    block_until("the warning", POLLING, || {
+        std::fs::read_to_string(&log).unwrap().contains("lost the lock")
+    });
     std::fs::remove_file(&log).unwrap();
     assert_eq!(end(child).status.code(), Some(5));
 }
@@ -230,7 +225,7 @@ fn an_interrupted_check_deletes_its_keys() {
     let url = &cluster.client_urls()[0];
     for program in programs(dir.path()) {
         let child = command(&program, url, &["check", "perf", "--prefix", "/P/"]).spawn().unwrap();
-        until("the first keys", || n_keys(url, "/P/") > 20);
+        block_until("the first keys", POLLING, || n_keys(url, "/P/") > 20);
         interrupt(&child);
         let ended = output_of(&end(child));
         assert_eq!(n_keys(url, "/P/"), 0, "{}: {ended:?}", program.display());

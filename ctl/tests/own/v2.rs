@@ -4,17 +4,16 @@
 use super::{ctl, ctl_ok, start};
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
-use std::time::{Duration, Instant};
-use testbed::{Cluster, Plan, Version, reference};
+use std::time::Duration;
+use testbed::wait::{block_until, require};
+use testbed::{Cluster, Version, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
 /// Starts etcd 3.4.23, the last release with a v2 etcdctl, with extra flags.
 fn etcd(dir: &Path, extra: &[&str]) -> Cluster {
     let program = reference(Version::V3_4_23, "etcd");
-    let extra: Vec<String> =
-        [&["--logger=zap"], extra].concat().iter().map(|flag| (*flag).to_owned()).collect();
-    Cluster::start(&Plan { program: &program, members: 1, dir, extra: &extra }).unwrap()
+    Cluster::launch(&program, dir, 1, &[&["--logger=zap"], extra].concat())
 }
 
 const V2: &str = "--enable-v2=true";
@@ -76,17 +75,12 @@ fn watch(url: &str, args: &[&str]) -> Child {
 fn until_watched(url: &str) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let config = quorate_client::Config::default();
-    let deadline = Instant::now() + LIMIT;
-    loop {
+    block_until("a watcher", LIMIT, || {
         let request = quorate_client::http_get(&config, url, "/v2/stats/store", LIMIT);
         let statistics: serde_json::Value =
             serde_json::from_slice(&runtime.block_on(request).unwrap().body).unwrap();
-        if statistics["watchers"] == 1 {
-            return;
-        }
-        assert!(Instant::now() < deadline, "no watcher registered: {statistics}");
-        std::thread::sleep(Duration::from_millis(20));
-    }
+        require(statistics["watchers"] == 1, statistics)
+    });
 }
 
 /// `watch` exits after the first event. `exec-watch` takes `KEY -- COMMAND`, which the etcdctl of

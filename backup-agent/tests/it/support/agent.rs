@@ -2,7 +2,8 @@
 
 use std::io::Write;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+
+use testbed::wait::{Polling, require, until};
 
 use super::s3::{BUCKET, S3Server, credentials};
 
@@ -58,15 +59,11 @@ impl Agent {
 
     /// Waits until the store has `n` backups.
     pub async fn wait_for_backups(&self, n: usize) {
-        let deadline = Instant::now() + Duration::from_secs(40);
-        loop {
+        until(&format!("{n} backups"), Polling::secs(40).every_ms(100), async || {
             let listed = self.run(&["list", "--output", "json"]).await.ok().json();
-            if listed["backups"].as_array().expect("backups").len() >= n {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{n} backups are wanted: {listed}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            require(listed["backups"].as_array().expect("backups").len() >= n, listed)
+        })
+        .await;
     }
 
     /// The command, not started yet.

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
+use rustix::process::Signal;
 use tempfile::TempDir;
+use testbed::wait::{Polling, until};
+use testbed::{Process, free_url, member_flags};
 
 /// Selects quorate-server in place of an etcd version.
 pub const QUORATE: &str = "quorate";
@@ -43,19 +45,22 @@ pub struct Member {
     pub client_url: String,
     pub peer_url: String,
     pub data_dir: PathBuf,
-    process: Option<Child>,
+    process: Option<Process>,
 }
 
 impl Member {
+    fn new(name: &str, data_dir: &Path) -> Self {
+        let (name, data_dir) = (name.to_owned(), data_dir.to_owned());
+        Self { name, client_url: free_url(), peer_url: free_url(), data_dir, process: None }
+    }
+
     /// Stops the process with SIGSTOP. It still accepts connections.
     pub fn pause(&self) {
-        let pid = rustix::process::Pid::from_child(self.process.as_ref().expect("a process"));
-        rustix::process::kill_process(pid, rustix::process::Signal::STOP).expect("paused");
+        self.process.as_ref().expect("a process").signal(Signal::STOP).expect("paused");
     }
 
     pub fn resume(&self) {
-        let process = self.process.as_ref().expect("a process");
-        super::running::send_signal(process, rustix::process::Signal::CONT);
+        self.process.as_ref().expect("a process").signal(Signal::CONT).expect("resumed");
     }
 }
 
@@ -75,18 +80,8 @@ impl Cluster {
     /// Like `start`, with extra server flags.
     pub async fn start_with(version: &str, n: usize, extra: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let members = (1..=n)
-            .map(|number| {
-                let [client, peer] = free_ports();
-                Member {
-                    name: format!("m{number}"),
-                    client_url: format!("http://127.0.0.1:{client}"),
-                    peer_url: format!("http://127.0.0.1:{peer}"),
-                    data_dir: directory.path().join(format!("m{number}")),
-                    process: None,
-                }
-            })
-            .collect();
+        let names = (1..=n).map(|number| format!("m{number}"));
+        let members = names.map(|name| Member::new(&name, &directory.path().join(&name))).collect();
         let mut cluster = Self { members, binary: server_binary(version), directory };
         for index in 0..n {
             cluster.spawn(index, extra);
@@ -111,12 +106,8 @@ impl Cluster {
     /// Stops a member with SIGTERM, and starts it with this version.
     pub async fn restart_as(&mut self, index: usize, version: &str) {
         let process = self.members[index].process.as_mut().expect("a process");
-        super::running::send_signal(process, rustix::process::Signal::TERM);
-        let deadline = Instant::now() + START_TIMEOUT;
-        while process.try_wait().expect("a status").is_none() {
-            assert!(Instant::now() < deadline, "the member does not stop");
-            tokio::time::sleep(Duration::from_millis(30)).await;
-        }
+        process.signal(Signal::TERM).expect("signalled");
+        until("the member to stop", START_TIMEOUT, async || !process.is_running()).await;
         self.binary = server_binary(version);
         self.restart(index).await;
     }
@@ -131,14 +122,7 @@ impl Cluster {
 
     /// Starts a single-node cluster on an existing data directory.
     pub async fn boot(version: &str, data_dir: &Path, name: &str) -> Self {
-        let [client, peer] = free_ports();
-        let member = Member {
-            name: name.to_owned(),
-            client_url: format!("http://127.0.0.1:{client}"),
-            peer_url: format!("http://127.0.0.1:{peer}"),
-            data_dir: data_dir.to_owned(),
-            process: None,
-        };
+        let member = Member::new(name, data_dir);
         let directory = tempfile::tempdir().expect("a temporary directory");
         let mut cluster = Self { members: vec![member], binary: server_binary(version), directory };
         cluster.spawn(0, &[]);
@@ -157,40 +141,24 @@ impl Cluster {
     }
 
     fn spawn(&mut self, index: usize, extra: &[&str]) {
-        let initial_cluster = self.initial_cluster();
-        let log = std::fs::File::create(self.directory.path().join(format!("{index}.log")))
-            .expect("a log file");
-        let member = &mut self.members[index];
-        let process = Command::new(&self.binary)
-            .args(["--name", &member.name])
-            .arg("--data-dir")
-            .arg(&member.data_dir)
-            .args(["--listen-client-urls", &member.client_url])
-            .args(["--advertise-client-urls", &member.client_url])
-            .args(["--listen-peer-urls", &member.peer_url])
-            .args(["--initial-advertise-peer-urls", &member.peer_url])
-            .args(["--initial-cluster", &initial_cluster])
-            .args(extra)
-            .stdin(Stdio::null())
-            .stdout(Stdio::null())
-            .stderr(log)
-            .spawn()
-            .expect("etcd starts");
-        member.process = Some(process);
+        let Member { name, data_dir, client_url, peer_url, .. } = &self.members[index];
+        let mut flags = member_flags(name, data_dir, client_url, peer_url);
+        flags.push(format!("--initial-cluster={}", self.initial_cluster()));
+        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
+        let mut process =
+            Process::new(&index.to_string(), self.directory.path(), &self.binary, &flags);
+        process.start().expect("etcd starts");
+        self.members[index].process = Some(process);
     }
 
     async fn wait_ready(&self) {
-        let deadline = Instant::now() + START_TIMEOUT;
         for member in self.members.iter().filter(|member| member.process.is_some()) {
             let client = client(&member.client_url).await;
-            loop {
-                let status = client.maintenance().status().await;
-                if status.is_ok_and(|status| status.leader != 0) {
-                    break;
-                }
-                assert!(Instant::now() < deadline, "{} did not become ready", member.name);
-                tokio::time::sleep(Duration::from_millis(30)).await;
-            }
+            let what = format!("{} to have a leader", member.name);
+            until(&what, Polling::new(START_TIMEOUT).every_ms(30), async || {
+                client.maintenance().status().await.is_ok_and(|status| status.leader != 0)
+            })
+            .await;
         }
     }
 
@@ -198,32 +166,22 @@ impl Cluster {
     pub fn kill(&mut self, index: usize) {
         if let Some(mut process) = self.members[index].process.take() {
             process.kill().expect("a process to kill");
-            process.wait().expect("a process to wait for");
         }
     }
 
     /// Index of the leader. Waits if an election is in progress.
     pub async fn leader(&self) -> usize {
-        let deadline = Instant::now() + START_TIMEOUT;
-        loop {
+        until("a leader", Polling::new(START_TIMEOUT).every_ms(100), async || {
             for (index, member) in self.members.iter().enumerate() {
                 let status = client(&member.client_url).await.maintenance().status().await;
                 let status = status.expect("a status");
                 if status.header.expect("a header").member_id == status.leader {
-                    return index;
+                    return Some(index);
                 }
             }
-            assert!(Instant::now() < deadline, "no leader");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
-    }
-}
-
-impl Drop for Cluster {
-    fn drop(&mut self) {
-        for index in 0..self.members.len() {
-            self.kill(index);
-        }
+            None
+        })
+        .await
     }
 }
 

@@ -3,18 +3,17 @@
 use std::net::Ipv4Addr;
 use std::process::Child;
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
 
 use rustix::process::Signal;
 use serde_json::Value;
+use testbed::wait::{Polling, until};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
 use super::running::send_signal;
 use super::{Agent, free_ports, text};
 
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
-const POLL: Duration = Duration::from_millis(50);
+const POLLING: Polling = Polling::secs(60).every_ms(50);
 /// A schedule that takes only the first backup.
 pub const YEARLY: [&str; 2] = ["--schedule", "0 0 1 1 *"];
 
@@ -40,20 +39,18 @@ impl Observed {
     }
 
     pub async fn until(&self, is_reached: impl Fn(&Value) -> bool) -> Value {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
+        until("the agent's status", POLLING, async || {
             let status = self.status();
-            if is_reached(&status) {
-                return status;
-            }
-            assert!(Instant::now() < deadline, "{status:#}");
-            tokio::time::sleep(POLL).await;
-        }
+            if is_reached(&status) { Ok(status) } else { Err(status) }
+        })
+        .await
     }
 
     pub async fn until_healthy(&self, role: &str) -> Value {
-        self.until(|it| {
-            it["role"] == role && it["healthy"] == true && it["last_success_at"].is_string()
+        self.until(|status| {
+            status["role"] == role
+                && status["healthy"] == true
+                && status["last_success_at"].is_string()
         })
         .await
     }
@@ -122,14 +119,11 @@ impl Inbox {
     }
 
     pub async fn wait_for(&self, event: &str) -> Value {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
+        until(event, POLLING, async || {
             let posts = self.posts.lock().expect("the lock").clone();
-            if let Some(post) = posts.into_iter().find(|post| post["event"] == event) {
-                return post;
-            }
-            assert!(Instant::now() < deadline, "no {event} in {:?}", self.events());
-            tokio::time::sleep(POLL).await;
-        }
+            let post = posts.into_iter().find(|post| post["event"] == event);
+            post.ok_or_else(|| format!("{:?}", self.events()))
+        })
+        .await
     }
 }

@@ -1,14 +1,14 @@
 //! The agent while it runs in the background, and how far it has recorded.
 
 use std::process::Child;
-use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, WaitOptions, kill_process, waitpid};
+use testbed::wait::{Polling, require, until};
 
 use super::Agent;
 
 /// Generous, because tests share the host.
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
+const POLLING: Polling = Polling::secs(60).every_ms(100);
 
 /// Sends a signal. For SIGSTOP, also waits until every thread has stopped, so the process must not be stopped already.
 pub(super) fn send_signal(process: &Child, signal: Signal) {
@@ -53,17 +53,14 @@ impl Drop for Running {
 impl Agent {
     /// Waits until a recorder that was just started has confirmed its position.
     pub async fn wait_recording(&self) {
-        let (since, deadline) = (jiff::Timestamp::now(), Instant::now() + WAIT_TIMEOUT);
-        loop {
+        let since = jiff::Timestamp::now();
+        until("the recording", POLLING, async || {
             let checked = self.run(&["check", "--output", "json"]).await.json();
             let at =
                 checked["recorded_at"].as_str().and_then(|at| at.parse::<jiff::Timestamp>().ok());
-            if at.is_some_and(|at| at >= since) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "{checked}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            require(at.is_some_and(|at| at >= since), checked)
+        })
+        .await;
     }
 
     /// Waits until the store can restore any revision up to `last`.
@@ -73,17 +70,14 @@ impl Agent {
 
     /// The same, for the cluster whose ID ends with `id_end`.
     pub async fn wait_recorded_of(&self, id_end: &str, last: i64) {
-        let deadline = Instant::now() + WAIT_TIMEOUT;
-        loop {
+        until(&format!("revision {last} of {id_end:?}"), POLLING, async || {
             let listed = self.run(&["list", "--output", "json"]).await.ok().json();
             let recorded = listed["recorded"].as_array().expect("stretches").iter();
-            let mut own = recorded
-                .filter(|it| it["cluster_id"].as_str().is_some_and(|id| id.ends_with(id_end)));
-            if own.any(|window| window["to"].as_i64() >= Some(last)) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "expected revision {last} of {id_end:?}: {listed}");
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+            let mut own = recorded.filter(|stretch| {
+                stretch["cluster_id"].as_str().is_some_and(|id| id.ends_with(id_end))
+            });
+            require(own.any(|window| window["to"].as_i64() >= Some(last)), listed.to_string())
+        })
+        .await;
     }
 }

@@ -2,10 +2,11 @@
 
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use aws_sdk_s3::config::{BehaviorVersion, Credentials, Region};
 use tempfile::TempDir;
+use testbed::wait::until;
 
 use super::etcd::free_ports;
 use super::s3::{ACCESS_KEY, BUCKET, SECRET_KEY};
@@ -66,11 +67,8 @@ impl StrictS3 {
             root,
             _versions: versions,
         };
-        let deadline = Instant::now() + START_TIMEOUT;
-        while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
-            assert!(Instant::now() < deadline, "versitygw does not listen");
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
+        let connect = async || tokio::net::TcpStream::connect(("127.0.0.1", port)).await;
+        until("versitygw to listen", START_TIMEOUT, connect).await;
         server
     }
 

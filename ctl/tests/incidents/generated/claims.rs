@@ -71,7 +71,7 @@ fn observe(site: &Site, scenario: &Scenario, n_running: usize) -> Value {
     let knows_all = scenario.steps.is_empty()
         || (are_killed && scenario.vantage == Vantage::Outside && n_running > 0);
     let mut attempts = 0;
-    eventually(|| {
+    eventually("a final report", || {
         let report = site.diagnose(scenario.vantage);
         let model = &report["reachability"];
         attempts += 1;
@@ -133,7 +133,7 @@ fn check_members_and_links(site: &Site, report: &Value, context: &str) {
 fn assert_survives(site: &mut Site, running: &[usize], stopped: &[usize], context: &str) {
     stopped.iter().for_each(|at| site.members[*at].set_paused(true));
     let rest: Vec<usize> = running.iter().copied().filter(|at| !stopped.contains(at)).collect();
-    eventually(|| match rest.iter().any(|at| site.write(*at).is_ok()) {
+    eventually("a write", || match rest.iter().any(|at| site.write(*at).is_ok()) {
         true => Ok(()),
         false => Err(format!("no write succeeds without the members {stopped:?}\n{context}")),
     });

@@ -31,7 +31,7 @@ impl Namespace {
 
     /// The arguments of `nsenter` that run `program` here.
     fn enter(&self, program: &Path) -> Vec<String> {
-        eventually(|| self.0.log_text().contains("created").then_some(()).ok_or(self.0.log_end()));
+        eventually("the namespace", || self.0.has_logged("created"));
         vec![format!("--net=/proc/{}/ns/net", self.0.pid().unwrap()), program.display().to_string()]
     }
 
@@ -131,7 +131,7 @@ impl Site {
         }
         // Each member has then applied the complete member list.
         for at in 0..scenario.size {
-            eventually(|| site.write(at));
+            eventually("a write", || site.write(at));
         }
         site
     }
@@ -246,9 +246,7 @@ impl Site {
         let mut process =
             Process::new("gateway", self.dir.path(), Path::new("nsenter"), &arguments);
         process.start().unwrap();
-        eventually(|| {
-            process.log_text().contains("ready to proxy").then_some(()).ok_or(process.log_end())
-        });
+        eventually("the gateway", || process.has_logged("ready to proxy"));
         process
     }
 }

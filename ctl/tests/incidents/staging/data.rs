@@ -81,7 +81,7 @@ pub fn corrupt_alarm(lab: &mut Lab) {
     different_value(lab, &[flag]);
     lab.elect(2);
     let maintenance = lab.client(0).maintenance();
-    eventually(|| {
+    eventually("the alarm", || {
         let alarms = lab.runtime.block_on(maintenance.alarm_list()).unwrap().alarms;
         if alarms.is_empty() { Err("no CORRUPT alarm".into()) } else { Ok(()) }
     });

@@ -23,9 +23,7 @@ fn delay_syncs(lab: &mut Lab, leader: usize, delay: &str) {
         ["-f", "-o", "/dev/null", "-e", "trace=fsync,fdatasync", "-e", &inject, "-p", &pid];
     let arguments = [&arguments[..], &["-P", wal.to_str().unwrap()]].concat();
     let strace = lab.spawn("strace", Path::new("strace"), &arguments);
-    eventually(
-        || if strace.log_text().contains("attached") { Ok(()) } else { Err(strace.log_end()) },
-    );
+    eventually("strace", || strace.has_logged("attached"));
     lab.culprit = Some(strace);
     ordinary_traffic(lab, Duration::from_millis(100));
 }
@@ -84,7 +82,7 @@ pub fn stale_backup(lab: &mut Lab) {
     let status = lab.dir().join("status.json");
     lab.tool_variables = vec![("QUORATE_BACKUP_STATUS_FILE".into(), status.display().to_string())];
     let agent = backup_agent(lab, &shifted_clock("-75h"));
-    eventually(|| {
+    eventually("a backup", || {
         let status =
             std::fs::read(&status).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let has_backup = |status: &serde_json::Value| status["last_success_at"].is_string();

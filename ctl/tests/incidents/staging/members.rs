@@ -81,7 +81,7 @@ pub fn stale_peer_url(lab: &mut Lab) {
 
 /// Runs the command that `doctor` builds from the settings of the member on this host.
 pub fn update_peer_url(lab: &mut Lab) {
-    let command = eventually(|| {
+    let command = eventually("the remedy", || {
         let diagnosis = lab.diagnose(Tool::Doctor);
         let mut commands =
             diagnosis.findings().iter().map(|found| &found["remedies"][0]["commands"][0]);
@@ -149,13 +149,13 @@ pub fn writes_without_quorum(lab: &mut Lab) {
 pub fn elections(lab: &mut Lab) {
     lab.cluster(3, &[]);
     for _ in 0..5 {
-        let status = eventually(|| {
+        let status = eventually("a leader", || {
             Some(lab.status(0)).filter(|status| status.leader != 0).ok_or("no leader".into())
         });
         let leader =
             (0..3).find(|at| lab.status(*at).header.unwrap().member_id == status.leader).unwrap();
         lab.members[leader].process.signal(Signal::STOP).unwrap();
-        eventually(|| {
+        eventually("a new leader", || {
             let now = lab.status((leader + 1) % 3).leader;
             if now == 0 || now == status.leader { Err("no new leader".into()) } else { Ok(()) }
         });

@@ -99,10 +99,10 @@ pub fn fragmented_behind_balancer(lab: &mut Lab) {
     lab.cluster(3, &[]);
     // This load can cause an election, which fails the write in flight. One more version does no harm.
     let put = || lab.put("/one-key", vec![7; 1_400_000]).map_err(|error| error.to_string());
-    let revision = (0..80).map(|_| eventually(put)).max().unwrap();
+    let revision = (0..80).map(|_| eventually("a write", put)).max().unwrap();
     compact(lab, revision);
     for at in 1..3 {
-        eventually(|| {
+        eventually("free pages", || {
             lab.put("/frees-the-pages", Vec::new()).unwrap();
             let status = lab.status(at);
             if status.db_size_in_use < status.db_size / 4 {

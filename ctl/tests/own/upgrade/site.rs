@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 use std::time::{Duration, Instant};
 use tempfile::TempDir;
-use testbed::{Process, Version, free_ports, output, reference};
+use testbed::wait::{block_until, require};
+use testbed::{Process, Version, free_url, member_flags, output, reference};
 
 const LIMIT: Duration = Duration::from_secs(90);
 
@@ -96,11 +97,9 @@ impl Member {
 
     pub fn exits(&mut self, message: &str) {
         let process = self.process.as_mut().unwrap();
-        let deadline = Instant::now() + LIMIT;
-        while process.is_running() {
-            assert!(Instant::now() < deadline, "it keeps running:\n{}", process.log_end());
-            std::thread::sleep(Duration::from_millis(50));
-        }
+        block_until("the member to exit", LIMIT, || {
+            require(!process.is_running(), process.log_end())
+        });
         assert!(process.log_text().contains(message), "{}", process.log_text());
     }
 
@@ -156,17 +155,9 @@ impl Site {
 
     pub fn add(&mut self, version: Version, extra: &[&str]) {
         let (name, dir) = (format!("m{}", self.members.len() + 1), self.dir.path().to_owned());
-        let ports = free_ports(2).unwrap();
-        let [client_url, peer_url] = [0, 1].map(|at| format!("http://127.0.0.1:{}", ports[at]));
-        let settings = vec![
-            format!("--name={name}"),
-            format!("--data-dir={}", dir.join(&name).display()),
-            format!("--listen-client-urls={client_url}"),
-            format!("--advertise-client-urls={client_url}"),
-            format!("--listen-peer-urls={peer_url}"),
-            format!("--initial-advertise-peer-urls={peer_url}"),
-            "--logger=zap".to_owned(),
-        ];
+        let (client_url, peer_url) = (free_url(), free_url());
+        let mut settings = member_flags(&name, &dir.join(&name), &client_url, &peer_url);
+        settings.push("--logger=zap".to_owned());
         let program = etcd(version);
         let mut member =
             Member { name, client_url, peer_url, program, settings, process: None, dir };
