@@ -10,6 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
+use testbed::wait::block_until;
 use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
@@ -23,14 +24,11 @@ fn doctor(arguments: &[&str]) -> Value {
 
 /// Repeats `doctor` until its report satisfies `fits`, because a busy host can make any member look slow for a moment.
 pub(super) fn doctor_until(arguments: &[&str], fits: impl Fn(&Value) -> bool) -> Value {
-    let deadline = Instant::now() + Duration::from_secs(60);
-    loop {
+    block_until("the report", Duration::from_secs(60), || {
         let report = doctor(arguments);
-        if fits(&report) {
-            return report;
-        }
-        assert!(Instant::now() < deadline, "{:#} {:#}", report["findings"], report["not_checked"]);
-    }
+        let seen = format!("{:#} {:#}", report["findings"], report["not_checked"]);
+        if fits(&report) { Ok(report) } else { Err(seen) }
+    })
 }
 
 /// The first entry for `rule` in one of the report's lists.

@@ -4,7 +4,7 @@ use crate::{command, ctl_ok, wait_until_caught_up};
 use serde_json::Value;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use tempfile::TempDir;
 use testbed::wait::{block_until, require};
 use testbed::{Process, Version, free_url, member_flags, output, reference};
@@ -209,30 +209,25 @@ impl Site {
     }
 
     pub fn check_until(&self, target: &str, fits: impl Fn(&Report) -> bool) -> Report {
-        let deadline = Instant::now() + LIMIT;
-        loop {
+        block_until("the report", LIMIT, || {
             let output = self.run_doctor(&["--upgrade-to", target, "-w", "json"]);
             let errors = String::from_utf8_lossy(&output.stderr);
             let report = Report(serde_json::from_slice(&output.stdout).expect(&errors));
             assert_eq!(report.0["exit_code"].as_i64(), output.status.code().map(i64::from));
-            if report.0["upgrade_to"] == target && fits(&report) {
-                return report;
-            }
-            assert!(Instant::now() < deadline, "{:#}", report.0["findings"]);
-        }
+            let is_wanted = report.0["upgrade_to"] == target && fits(&report);
+            if is_wanted { Ok(report) } else { Err(report.0["findings"].clone()) }
+        })
     }
 
     /// Waits for a text report with this exit code.
     pub fn text(&self, target: &str, exit_code: i32) -> String {
-        let deadline = Instant::now() + LIMIT;
-        loop {
+        block_until(&format!("exit code {exit_code}"), LIMIT, || {
             let output = self.run_doctor(&["--upgrade-to", target]);
             let text = String::from_utf8(output.stdout).unwrap();
-            if output.status.code() == Some(exit_code) && !text.contains("not healthy") {
-                return text;
-            }
-            assert!(Instant::now() < deadline, "{text}");
-        }
+            let is_wanted =
+                output.status.code() == Some(exit_code) && !text.contains("not healthy");
+            if is_wanted { Ok(text) } else { Err(text) }
+        })
     }
 
     /// Does the edits and restarts in a finding's advice, on every member.

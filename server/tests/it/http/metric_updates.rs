@@ -3,7 +3,7 @@
 use super::raw::{ask, get, post, send};
 use super::scrape::Scrape;
 use std::path::Path;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 use testbed::Cluster;
 use testbed::wait::{block_until, require};
 
@@ -296,13 +296,7 @@ fn peer_activity_updates_its_metrics() {
     let mut cluster = start(dir.path(), 3, &flags);
     let urls = cluster.client_urls();
     let leads = |url: &str| Scrape::of(url).value("etcd_server_is_leader", &[]) == 1.0;
-    let deadline = Instant::now() + TIMEOUT;
-    let leader = loop {
-        if let Some(leader) = urls.iter().position(|url| leads(url)) {
-            break leader;
-        }
-        assert!(Instant::now() < deadline, "no leader");
-    };
+    let leader = block_until("a leader", TIMEOUT, || urls.iter().position(|url| leads(url)));
     let away = (leader + 1) % 3;
     let put = |url: &str, n: usize| {
         for _ in 0..n {
