@@ -91,7 +91,8 @@ impl EtcdctlFlags {
 }
 
 fn go_duration(text: &str) -> Result<Duration, &'static str> {
-    let nanos = quorate_input::parse_duration(text).ok().and_then(|it| u64::try_from(it).ok());
+    let nanos =
+        quorate_input::parse_duration(text).ok().and_then(|nanos| u64::try_from(nanos).ok());
     let positive = nanos.filter(|nanos| *nanos > 0).map(Duration::from_nanos);
     positive.ok_or("not a positive duration. Examples: 500ms, 5s, 1m30s.")
 }

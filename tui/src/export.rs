@@ -6,7 +6,6 @@ use serde_json::{Map, Value};
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, World};
-use crate::released;
 use crate::style::{clip, is_drawn};
 use crate::widgets::{List, Listing, Row};
 
@@ -65,7 +64,7 @@ pub fn key_tree(listing: Listing, world: &World) -> Vec<Request> {
 }
 
 fn write_csv(listing: Listing, mark: &str, world: &World) -> Vec<Request> {
-    let listing = &released::listing(listing, world);
+    let listing = &listing.exported();
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }

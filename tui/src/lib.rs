@@ -24,7 +24,6 @@ pub mod overlays;
 pub mod past;
 pub mod profile_picker;
 pub mod query;
-pub mod released;
 pub mod replay;
 pub mod report;
 pub mod run;

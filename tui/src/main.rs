@@ -75,7 +75,9 @@ impl Start {
     }
 
     fn has_endpoints(&self) -> bool {
-        self.matches.value_source("endpoints").is_some_and(|it| it != ValueSource::DefaultValue)
+        self.matches
+            .value_source("endpoints")
+            .is_some_and(|source| source != ValueSource::DefaultValue)
             || self.flags.etcdctl.discovery_srv.is_some()
     }
 

@@ -9,8 +9,8 @@ use ratatui::layout::Rect;
 use serde::Serialize;
 
 use crate::app::{App, Location, Message, World, update, verdict, votes};
+use crate::screens;
 use crate::widgets::Listing;
-use crate::{released, screens};
 
 /// Tall enough for the largest cluster with every finding expanded. Trailing blank lines are trimmed.
 const HEIGHT: u16 = 400;
@@ -67,14 +67,14 @@ pub fn json(world: &World) -> serde_json::Result<String> {
 
 /// The member table, as it is exported.
 pub fn members(world: &World) -> Listing {
-    released::listing(screens::create(&Location::Members).listing(world), world)
+    screens::create(&Location::Members).listing(world).exported()
 }
 
 /// One status line for monitoring, and its exit code: 0 healthy, 1 warning, 2 critical, 3 unknown.
 pub fn check(world: &World) -> (String, u8) {
     let titles = world.report.findings.iter().filter(|finding| finding.severity != Severity::Info);
     let titles: Vec<&str> = titles.map(|finding| finding.title.as_str()).collect();
-    let mut line = format!("{}: {}", world.name(), released::status(verdict(world).word));
+    let mut line = format!("{}: {}", world.name(), verdict(world).check_word);
     for part in votes(&world.cluster).into_iter().chain(titles.into_iter().map(str::to_owned)) {
         line = line + "; " + &part;
     }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_client::EtcdError;
 use quorate_keyspace::usage::Usage;
 use serde::{Deserialize, Serialize};
 
@@ -58,6 +59,9 @@ pub enum Query {
     Auth,
 }
 
+/// A reply, or why there is none.
+pub type Response = Result<Reply, String>;
+
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
     /// The reply to [`Query::Folder`].
@@ -84,6 +88,8 @@ pub enum Reply {
     Leases(Leases),
     /// The reply to [`Query::Lease`].
     Lease { n_keys: u64 },
+    /// The reply to [`Query::Lease`] for a lease that no longer exists.
+    LeaseExpired,
     /// The reply to [`Query::Auth`].
     Auth(Auth),
     /// The reply to a [`crate::past::PastQuery`].
@@ -169,12 +175,9 @@ pub struct Deleted {
     pub is_last: bool,
 }
 
-/// The error of [`Query::Lease`] for a lease that no longer exists.
-pub const LEASE_ENDED: &str = "the lease has expired";
-
 /// Rewrites a permission error into a hint to use a narrower prefix.
 pub fn reason(error: &str, word: &str) -> String {
-    match error.contains("permission denied") {
+    match error.contains(EtcdError::PermissionDenied.text()) {
         true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
         false => error.to_owned(),
     }

@@ -18,7 +18,7 @@ use tokio::sync::mpsc;
 
 use crate::app::{App, Effect, Message, Playing, World, update};
 use crate::files;
-use crate::query::{Query, Reply};
+use crate::query::{Query, Reply, Response};
 use crate::run::{End, message_of, perform_local};
 use crate::screens;
 use crate::terminal::Screen;
@@ -114,7 +114,7 @@ impl Player {
         found
     }
 
-    fn reply(&self, question: &Query) -> Result<Reply, String> {
+    fn reply(&self, question: &Query) -> Response {
         let at = self.moments.get(self.at).copied().unwrap_or_default();
         let key = serde_json::to_value(question).map(|key| key.to_string()).unwrap_or_default();
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);

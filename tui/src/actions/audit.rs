@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use quorate_files::OwnerOnly;
 use serde::Serialize;
 
+use super::LoggedState;
 use crate::system;
 
 /// One line of the audit log. The field names are stable.
@@ -18,8 +19,7 @@ pub struct AuditLine {
     pub act: u64,
     /// For example `1/3`.
     pub step: String,
-    /// `begun`, `done`, `failed` or `unknown`.
-    pub state: &'static str,
+    pub state: LoggedState,
     /// The step's duration.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub ms: Option<u64>,

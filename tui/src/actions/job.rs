@@ -12,8 +12,8 @@ pub enum StepState {
     Waiting,
     /// Running since the given time, with a status message.
     Running(Timestamp, String),
-    /// Waiting for the operator.
-    ForYou(String),
+    /// A manual step, with its instructions.
+    NeedsOperator(String),
     Done(String),
     Failed(String),
     /// The outcome is unknown.
@@ -50,6 +50,8 @@ pub struct Job {
     pub is_stopping: bool,
     /// How to undo it, if it changed a single key.
     pub undo: Option<Undo>,
+    /// Whether it saves the keys under a prefix to a file, and deletes them.
+    deletes_prefix: bool,
     /// Set for a restore of keys.
     pub undo_file: Option<PathBuf>,
 }
@@ -66,7 +68,7 @@ impl Job {
                 };
                 (*step, StepState::Running(since, text.clone()))
             }
-            Progress::Waits { step, text } => (*step, StepState::ForYou(text.clone())),
+            Progress::Waits { step, text } => (*step, StepState::NeedsOperator(text.clone())),
             Progress::Done { step, text, revision } => {
                 if let Some(undo) = &mut self.undo {
                     undo.revision = *revision;
@@ -117,8 +119,8 @@ impl Job {
     /// The header badge, such as `defrag 2/3` while the second step runs.
     pub fn badge(&self) -> String {
         let (n_done, n_steps) = self.count();
-        let is_for_you = |step: &JobStep| matches!(step.state, StepState::ForYou(_));
-        let waits = if self.steps.iter().any(is_for_you) { " needs you" } else { "" };
+        let needs_operator = |step: &JobStep| matches!(step.state, StepState::NeedsOperator(_));
+        let waits = if self.steps.iter().any(needs_operator) { " needs you" } else { "" };
         format!("{} {}/{n_steps}{waits}", self.word, (n_done + 1).min(n_steps))
     }
 }
@@ -138,6 +140,7 @@ impl Jobs {
             command: step.command.clone(),
             state: StepState::Waiting,
         };
+        let saves_keys = |step: &plan::Step| matches!(step.action, plan::Action::SaveKeys { .. });
         self.jobs.push(Job {
             id,
             title: plan.title.clone(),
@@ -147,6 +150,7 @@ impl Jobs {
             ended: None,
             is_stopping: false,
             undo: None,
+            deletes_prefix: plan.steps.iter().any(saves_keys),
             undo_file: plan.steps.iter().find_map(|step| match &step.action {
                 plan::Action::RestoreKeys { undo_file } => Some(undo_file.clone()),
                 _ => None,
@@ -172,7 +176,7 @@ impl Jobs {
     pub fn last_deletion_of_many(&self) -> Option<&Job> {
         let has_deleted = |job: &&Job| {
             let is_done = |step: &JobStep| matches!(step.state, StepState::Done(_));
-            job.word == "del" && job.steps.len() > 1 && job.steps.iter().all(is_done)
+            job.deletes_prefix && job.steps.iter().all(is_done)
         };
         self.jobs.iter().rfind(has_deleted)
     }

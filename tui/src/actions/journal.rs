@@ -10,6 +10,8 @@ use quorate_cluster::findings::{Finding, Remedy, Severity};
 use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
+use LoggedState::{Begun, Done, Unknown};
+
 /// At most this many journals are read.
 const FILES_MAX: usize = 50;
 
@@ -30,8 +32,18 @@ pub struct Head {
 pub struct Entry {
     /// The step index.
     pub step: usize,
-    /// `begun`, `done`, `failed` or `unknown`.
-    pub state: String,
+    pub state: LoggedState,
+}
+
+/// How far a step has got, in the journal and the audit log.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum LoggedState {
+    Begun,
+    Done,
+    Failed,
+    #[serde(other)]
+    Unknown,
 }
 
 /// The journal of a running action.
@@ -63,8 +75,8 @@ impl Journal {
     }
 
     /// Appends a step's new state.
-    pub fn note(&mut self, step: usize, state: &str) -> io::Result<()> {
-        self.write(&Entry { step, state: state.to_owned() })
+    pub fn note(&mut self, step: usize, state: LoggedState) -> io::Result<()> {
+        self.write(&Entry { step, state })
     }
 
     /// Deletes the journal once the action has ended and the operator has seen the outcome.
@@ -103,25 +115,25 @@ impl Interrupted {
         Some(Self { path: path.to_owned(), head, entries })
     }
 
-    fn state(&self, step: usize) -> &str {
-        let last = self.entries.iter().rfind(|entry| entry.step == step);
-        last.map_or("", |entry| &entry.state)
+    fn state(&self, step: usize) -> Option<LoggedState> {
+        self.entries.iter().rfind(|entry| entry.step == step).map(|entry| entry.state)
     }
 
     /// A finding that lists the finished, uncertain and remaining steps.
     pub fn finding(&self) -> Finding {
         let steps = || self.head.steps.iter().enumerate();
-        let with = |wanted: &[&str]| -> Vec<&str> {
-            let fitting = steps().filter(|(at, _)| wanted.contains(&self.state(*at)));
+        let with = |wanted: &[LoggedState]| -> Vec<&str> {
+            let fitting = steps()
+                .filter(|(at, _)| self.state(*at).is_some_and(|state| wanted.contains(&state)));
             fitting.map(|(_, (what, _))| what.as_str()).collect()
         };
-        let (done, unknown) = (with(&["done"]), with(&["begun", "unknown"]));
+        let (done, unknown) = (with(&[Done]), with(&[Begun, Unknown]));
         let mut evidence = format!("started by {}; done: ", self.head.by);
         evidence += &if done.is_empty() { "nothing".to_owned() } else { done.join("; ") };
         if !unknown.is_empty() {
             evidence += &format!(". Outcome unknown: {}", unknown.join("; "));
         }
-        let left = steps().filter(|(at, _)| self.state(*at) != "done");
+        let left = steps().filter(|(at, _)| self.state(*at) != Some(Done));
         let remedy = |(at, (what, line)): (usize, &(String, String))| Remedy {
             title: format!("remaining step {}: {what}", at + 1),
             act: None,
@@ -166,7 +178,7 @@ mod tests {
         let dir = dir.path().join("acts");
         assert_eq!(Interrupted::all_in(&dir), []);
         let mut journal = Journal::begin(&dir, &head()).unwrap();
-        for (step, state) in [(0, "begun"), (0, "done"), (1, "begun")] {
+        for (step, state) in [(0, Begun), (0, Done), (1, Begun)] {
             journal.note(step, state).unwrap();
         }
         assert_eq!(Interrupted::all_in(&dir), [], "it still runs");

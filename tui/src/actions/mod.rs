@@ -12,5 +12,5 @@ pub use audit::{Audit, AuditLine, state_dir};
 pub use draft::Draft;
 pub use intent::Intent;
 pub use job::{Job, JobOutcome, JobStep, Jobs, StepState};
-pub use journal::{Entry, Head, Interrupted, Journal};
+pub use journal::{Entry, Head, Interrupted, Journal, LoggedState};
 pub use undo::{Replaced, Undo};

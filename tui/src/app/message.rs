@@ -13,7 +13,7 @@ use super::{Location, Overlay};
 use crate::actions::{Draft, Intent};
 use crate::overlays::Login;
 use crate::past::{PastQuery, PastState};
-use crate::query::{Query, Reply};
+use crate::query::{Query, Response};
 use crate::value::RenderJob;
 
 /// An input to the dashboard.
@@ -33,7 +33,7 @@ pub enum Message {
     /// The reply to a query, or the error.
     Answer {
         ticket: u64,
-        reply: Result<Reply, String>,
+        reply: Response,
     },
     /// Progress of a running action.
     Operation {

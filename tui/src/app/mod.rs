@@ -17,7 +17,7 @@ mod world;
 
 pub use location::Location;
 pub use message::{Effect, Message, Request};
-pub use screen::{Hint, Overlay, Screen};
+pub use screen::{Hint, Overlay, Screen, with_unlabelled};
 pub use settings::Settings;
 pub use state::App;
 pub use update::update;

@@ -10,11 +10,17 @@ use super::{Location, Request, World};
 use crate::keymap::Action;
 use crate::overlays::Menu;
 use crate::past::KeySelection;
-use crate::query::Reply;
+use crate::query::Response;
 use crate::widgets::{List, Listing};
 
 /// A key that works on a screen, with its footer label. With an empty label it only appears in the help.
 pub type Hint = (Action, &'static str);
+
+/// Adds the keys that only appear in the help: up, down and `others`.
+pub fn with_unlabelled(mut hints: Vec<Hint>, others: &[Action]) -> Vec<Hint> {
+    hints.extend([Action::Up, Action::Down].iter().chain(others).map(|action| (*action, "")));
+    hints
+}
 
 /// A full-screen view. Drawing may only change the scroll position.
 pub trait Screen: Debug + Send {
@@ -26,19 +32,16 @@ pub trait Screen: Debug + Send {
     /// The keys that work here, the most useful first.
     fn hints(&self, world: &World) -> Vec<Hint>;
 
-    /// Called when the screen is shown. `location` says what to select.
-    fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request>;
+    /// Called when the screen is shown. The location says what to select.
+    fn open(&mut self, _location: &Location, _world: &mut World) -> Vec<Request> {
+        Vec::new()
+    }
 
     /// Handles a bound key.
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request>;
 
     /// Handles a query reply. The ticket may belong to another screen.
-    fn on_reply(
-        &mut self,
-        _ticket: u64,
-        _reply: &Result<Reply, String>,
-        _world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, _ticket: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
@@ -110,12 +113,7 @@ pub trait Overlay: Debug + Send {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        _ticket: u64,
-        _reply: &Result<Reply, String>,
-        _world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, _ticket: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 

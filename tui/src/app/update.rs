@@ -391,7 +391,9 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
                 app.overlays.push(overlay);
                 Vec::new()
             }
-            Request::Close => app.overlays.pop().map_or_else(Vec::new, |mut it| it.on_close()),
+            Request::Close => {
+                app.overlays.pop().map_or_else(Vec::new, |mut overlay| overlay.on_close())
+            }
             Request::Filter(text) => {
                 if let Some(list) = app.stack.last_mut().and_then(|screen| screen.list()) {
                     list.filter = Filter::new(&text);

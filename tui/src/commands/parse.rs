@@ -105,7 +105,8 @@ fn with_keys(
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
-    let (origin, is_known) = (screen.location().origin(), WORDS.iter().any(|it| it.name == name));
+    let (origin, is_known) =
+        (screen.location().origin(), WORDS.iter().any(|word| word.name == name));
     let location = match name {
         _ if is_known && !world.has_cluster() && !FILE_COMMANDS.contains(&name) => {
             return Err(past::NEEDS_CLUSTER.into());

@@ -19,7 +19,7 @@ pub const TIME_EXAMPLES: &str = "type a time: 10 minutes ago, 03:04:10 or 2026-1
 
 pub fn nothing_open(world: &World) -> String {
     let [time, backups] =
-        [Action::OpenTime, Action::Backups].map(|it| world.keymap.label(it, false));
+        [Action::OpenTime, Action::Backups].map(|action| world.keymap.label(action, false));
     format!("no earlier state is open. Press {time} to type a time, or {backups} to pick one")
 }
 
@@ -85,7 +85,7 @@ fn point(arguments: &Arguments, world: &World) -> Result<(String, Vec<String>), 
 /// The dashboard shows times of day in the operator's zone, so it reads them the same way. The agent parses all others.
 fn with_zone(time: &str, world: &World) -> String {
     let is_time_of_day =
-        time.contains(':') && time.chars().all(|it| it.is_ascii_digit() || it == ':');
+        time.contains(':') && time.chars().all(|letter| letter.is_ascii_digit() || letter == ':');
     let latest =
         replay::moment(time, world.now, &world.settings.zone).ok().filter(|_| is_time_of_day);
     latest.map_or_else(|| time.to_owned(), |at| at.to_string())
@@ -168,7 +168,8 @@ pub fn restore_entries(
     revision: Option<i64>,
 ) -> Vec<MenuEntry> {
     let is_kubernetes = chosen.as_ref().is_ok_and(KeySelection::reaches_kubernetes);
-    let is_one_key = chosen.as_ref().is_ok_and(|it| it.prefixes.is_empty() && it.keys.len() == 1);
+    let is_one_key =
+        chosen.as_ref().is_ok_and(|chosen| chosen.prefixes.is_empty() && chosen.keys.len() == 1);
     let texts = match is_one_key {
         true => [
             "restore the key if it is missing",

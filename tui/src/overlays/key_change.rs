@@ -11,7 +11,7 @@ use super::{Palette, PlanDialog};
 use crate::actions::{Draft, Replaced};
 use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
-use crate::query::{Found, KeyValue, LEASE_ENDED, Query, Reply};
+use crate::query::{Found, KeyValue, Query, Reply, Response};
 use crate::widgets::Scroll;
 
 /// The requested change.
@@ -77,7 +77,7 @@ impl KeyChangeDialog {
     }
 
     /// The state that a single-key change replaces, for undo.
-    fn replaced(&self, reply: &Result<Reply, String>) -> Option<Replaced> {
+    fn replaced(&self, reply: &Response) -> Option<Replaced> {
         let (KeyChange::Put { key, .. }
         | KeyChange::PutBack { key, .. }
         | KeyChange::Delete { key, is_prefix: false }) = &self.change
@@ -95,7 +95,7 @@ impl KeyChangeDialog {
     /// reply.
     fn read_past(
         &mut self,
-        reply: &Result<Reply, String>,
+        reply: &Response,
         world: &mut World,
     ) -> Option<Result<Vec<Request>, String>> {
         let KeyChange::PutBack { key, revision, was: was @ None, .. } = &mut self.change else {
@@ -117,7 +117,7 @@ impl KeyChangeDialog {
     }
 
     /// When restoring a deleted key that had a lease, queries whether that lease is still active.
-    fn query_lease(&mut self, reply: &Result<Reply, String>, world: &mut World) -> Option<Request> {
+    fn query_lease(&mut self, reply: &Response, world: &mut World) -> Option<Request> {
         let KeyChange::PutBack { was: Some(was), .. } = &self.change else { return None };
         let is_gone = matches!(reply, Ok(Reply::Value(Found::Nothing | Found::Compacted)));
         if !is_gone || was.lease == 0 || self.is_lease_alive.is_some() {
@@ -186,6 +186,7 @@ impl KeyChangeDialog {
             (KeyChange::Revoke { lease }, Reply::Lease { n_keys }) => {
                 Operation::RevokeLease { lease: *lease, n_keys: *n_keys }
             }
+            (_, Reply::LeaseExpired) => return Err("the lease has expired".into()),
             _ => return Err("key not found".into()),
         })
     }
@@ -213,12 +214,7 @@ impl Overlay for KeyChangeDialog {
         }
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if ticket != self.ticket {
             return Vec::new();
         }
@@ -240,7 +236,7 @@ impl Overlay for KeyChangeDialog {
                 self.is_lease_alive = Some(true);
                 &nothing
             }
-            (KeyChange::PutBack { .. }, Err(error)) if error == LEASE_ENDED => &nothing,
+            (KeyChange::PutBack { .. }, Ok(Reply::LeaseExpired)) => &nothing,
             _ => reply,
         };
         let next = match (&self.change, reply) {

@@ -223,8 +223,7 @@ impl PlanDialog {
         let mut spans = vec![Span::styled("[ Cancel ]   ", theme.button)];
         match (self.refusal(world), self.plan.confirmation) {
             (Some(reason), _) => {
-                let style =
-                    if reason.starts_with("BLOCKED") { theme.critical } else { theme.warning };
+                let style = if self.plan.is_blocked() { theme.critical } else { theme.warning };
                 spans.push(Span::styled(reason, style));
             }
             (None, Confirmation::Simple) => {
@@ -381,7 +380,7 @@ fn has_new_failure(before: &[Check], after: &[Check]) -> bool {
         let count = |checks: &[Check]| {
             checks
                 .iter()
-                .filter(|it| it.wanted == check.wanted && it.verdict == check.verdict)
+                .filter(|other| other.wanted == check.wanted && other.verdict == check.verdict)
                 .count()
         };
         count(after) > count(before)

@@ -14,7 +14,7 @@ use crate::actions::Intent;
 use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::past::{Activity, PastQuery, PastReply, PreparedRestore, Restore};
-use crate::query::Reply;
+use crate::query::{Reply, Response};
 use crate::style::{printable_path, progress_bar, short_age};
 use crate::widgets::Scroll;
 
@@ -111,12 +111,7 @@ impl Overlay for ProgressDialog {
         }
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if self.ticket != Some(ticket) {
             return Vec::new();
         }

@@ -44,7 +44,7 @@ impl Running {
                     (symbols.selected, theme.title, more)
                 }
                 // Show the command for as long as the operator needs to run it.
-                StepState::ForYou(_) => (symbols.selected, theme.warning, command.clone()),
+                StepState::NeedsOperator(_) => (symbols.selected, theme.warning, command.clone()),
                 StepState::Done(text) => (symbols.done, theme.good, text.clone()),
                 StepState::Failed(reason) => (symbols.critical, theme.critical, reason.clone()),
                 StepState::Unknown(reason) => {
@@ -96,7 +96,7 @@ fn result_line(result: Span<'static>, job: &Job, world: &World) -> Line<'static>
 }
 
 fn pending_manual_step(job: &Job) -> Option<&JobStep> {
-    job.steps.iter().find(|step| matches!(step.state, StepState::ForYou(_)))
+    job.steps.iter().find(|step| matches!(step.state, StepState::NeedsOperator(_)))
 }
 
 impl Overlay for Running {

@@ -26,7 +26,7 @@ pub struct TimePicker {
 impl TimePicker {
     /// Starts at the end of the window.
     pub fn new(timeline: String, window: Window) -> Self {
-        Self { timeline, window, at: window.until, scroll: Scroll::default() }
+        Self { timeline, at: window.until, window, scroll: Scroll::default() }
     }
 
     /// Moves to a whole second, or to either end of the window.

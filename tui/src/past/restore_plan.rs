@@ -42,11 +42,11 @@ impl PreparedRestore {
         };
         let only_creates = matches!(
             &self.restore,
-            Restore::Keys(it) if !(it.overwrite || it.delete_extra || it.selection.reaches_kubernetes())
+            Restore::Keys(restore) if !(restore.overwrite || restore.delete_extra || restore.selection.reaches_kubernetes())
         );
         Plan {
             title: match &self.restore {
-                Restore::Keys(it) => format!("restore {}", it.selection.describe()),
+                Restore::Keys(restore) => format!("restore {}", restore.selection.describe()),
                 Restore::Undo(_) => "undo a restore".to_owned(),
                 Restore::Resume(_) => "resume a restore".to_owned(),
             },
@@ -65,10 +65,10 @@ impl PreparedRestore {
     fn effects(&self, world: &World) -> Vec<String> {
         let impact = &self.impact;
         let mut effects = vec![match &self.restore {
-            Restore::Keys(it) => {
-                let revision = count(it.revision.unsigned_abs());
-                let source = match &it.from.source {
-                    Source::Store { as_of, .. } if it.revision == it.from.revision => {
+            Restore::Keys(restore) => {
+                let revision = count(restore.revision.unsigned_abs());
+                let source = match &restore.from.source {
+                    Source::Store { as_of, .. } if restore.revision == restore.from.revision => {
                         format!("as of {}", world.date_and_time(*as_of))
                     }
                     Source::Store { timeline, .. } => format!("of timeline {timeline}"),
@@ -108,7 +108,7 @@ impl PreparedRestore {
         if self.impact.n_writes == 0 {
             fail("there are keys to write", "there is nothing to write", Verdict::Blocks);
         }
-        if self.impact.cluster.is_some_and(|it| Some(&it) != cluster.cluster_id.last()) {
+        if self.impact.cluster.is_some_and(|planned| Some(&planned) != cluster.cluster_id.last()) {
             let found = "the keys were compared with another cluster; check the endpoints";
             fail("the endpoints belong to one cluster", found, Verdict::Blocks);
         }

@@ -7,7 +7,7 @@ use ratatui::text::Line;
 use quorate_cluster::findings::Finding;
 use quorate_cluster::model::{Alarm, AlarmKind, Value};
 
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
@@ -32,18 +32,14 @@ impl Alarms {
 
 fn rows(world: &World) -> Vec<Row> {
     let (look, theme) = (&world.look, &world.look.theme);
-    let row = |alarm: &Alarm| {
-        let member = world.cluster.member(alarm.member);
-        let name = member.map_or_else(|| alarm.member.to_string(), |member| member.label());
-        Row {
-            id: format!("{} {}", alarm.kind.word(), alarm.member),
-            sign: Some((look.symbols.critical, theme.critical)),
-            cells: vec![
-                Cell::text(alarm.kind.word(), theme.critical),
-                Cell::text(name, theme.text),
-                Cell::text(alarm.member.to_string(), theme.quiet),
-            ],
-        }
+    let row = |alarm: &Alarm| Row {
+        id: format!("{} {}", alarm.kind.word(), alarm.member),
+        sign: Some((look.symbols.critical, theme.critical)),
+        cells: vec![
+            Cell::text(alarm.kind.word(), theme.critical),
+            Cell::text(world.member_label(alarm.member), theme.text),
+            Cell::text(alarm.member.to_string(), theme.quiet),
+        ],
     };
     world.cluster.alarms.last().map_or_else(Vec::new, |alarms| alarms.iter().map(row).collect())
 }
@@ -62,12 +58,7 @@ impl Screen for Alarms {
         if world.cluster.alarms.last().is_some_and(|alarms| !alarms.is_empty()) {
             hints.splice(0..0, [(Action::Open, "fix"), (Action::Menu, "actions")]);
         }
-        hints.extend([Action::Up, Action::Down, Action::Copy].map(|action| (action, "")));
-        hints
-    }
-
-    fn open(&mut self, _location: &Location, _world: &mut World) -> Vec<Request> {
-        Vec::new()
+        with_unlabelled(hints, &[Action::Copy])
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
@@ -93,10 +84,7 @@ impl Screen for Alarms {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         let alarm = self.selected(world)?;
-        let name = world
-            .cluster
-            .member(alarm.member)
-            .map_or_else(|| alarm.member.to_string(), |member| member.label());
+        let name = world.member_label(alarm.member);
         let word = quoted(&name);
         let end = match alarm.kind {
             AlarmKind::Nospace => MenuEntry::new("reclaim space and disarm", "y", "disarm"),

@@ -2,16 +2,20 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
-use crate::query::{Auth, Grant, Query, Reply};
+use crate::query::{Auth, Grant, Query, Reply, Response, User};
 use crate::style::{Align, Area, printable};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// The tabs of the screen.
 const PARTS: [&str; 3] = ["permissions", "users", "roles"];
+const EXPORT_TITLES: [&str; 3] = ["who-may-what", "users", "roles"];
+
+const ROOT_ACCESS: &str = "read, write, admin";
 
 const PERMISSION_COLUMNS: [Column; 4] = [
     Column::words("USER", 16, 0),
@@ -49,12 +53,12 @@ fn keys(grant: &Grant) -> String {
     }
 }
 
-fn permission_label(grant: &Grant) -> &'static str {
+fn access(grant: &Grant, style: Style) -> Cell {
     match (grant.may_read, grant.may_write) {
-        (true, true) => "read, write",
-        (true, false) => "read",
-        (false, true) => "write",
-        (false, false) => "none",
+        (true, true) => Cell::text("read, write", style),
+        (true, false) => Cell::text("read", style),
+        (false, true) => Cell::text("write", style),
+        (false, false) => Cell::text("none", style).exported_as("nothing"),
     }
 }
 
@@ -74,79 +78,61 @@ impl Access {
 
     fn rows(&self, world: &World) -> Vec<Row> {
         let Some(auth) = &self.auth else { return Vec::new() };
-        let texts: Vec<Vec<String>> = match self.part {
-            0 => permission_rows(auth),
-            1 => {
-                let user =
-                    |user: &crate::query::User| vec![user.name.clone(), user.roles.join(", ")];
-                auth.users.iter().map(user).collect()
-            }
-            _ => roles(auth),
-        };
-        let text = world.look.theme.text;
-        texts
-            .into_iter()
-            .map(|cells| Row {
-                id: cells.join(" "),
-                sign: None,
-                cells: cells
-                    .into_iter()
-                    .map(|cell| {
-                        let cell = match cell.as_str() {
-                            "" => world.look.symbols.unknown.into(),
-                            text => printable(text.as_bytes()),
-                        };
-                        Cell::text(cell, text)
-                    })
-                    .collect(),
-            })
-            .collect()
+        let user = |user: &User| row(&[&user.name, &user.roles.join(", ")], None, world);
+        match self.part {
+            0 => permission_rows(auth, world),
+            1 => auth.users.iter().map(user).collect(),
+            _ => role_rows(auth, world),
+        }
     }
 }
 
-fn permission_rows(auth: &Auth) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
+fn row(texts: &[&str], access: Option<Cell>, world: &World) -> Row {
+    let cell = |text: &&str| match *text {
+        "" => Cell::text(world.look.symbols.unknown, world.look.theme.text),
+        text => Cell::text(printable(text.as_bytes()), world.look.theme.text),
+    };
+    let id = format!("{} {}", texts.join(" "), access.as_ref().map_or("", |cell| &cell.text));
+    Row { id, sign: None, cells: texts.iter().map(cell).chain(access).collect() }
+}
+
+fn permission_rows(auth: &Auth, world: &World) -> Vec<Row> {
+    let (mut rows, style) = (Vec::new(), world.look.theme.text);
     for user in &auth.users {
+        let mut push = |role: &str, keys: &str, access| {
+            rows.push(row(&[&user.name, role, keys], Some(access), world));
+        };
         if user.roles.is_empty() {
-            let nothing = "none (no role)".to_owned();
-            rows.push(vec![user.name.clone(), String::new(), String::new(), nothing]);
+            push("", "", Cell::text("none (no role)", style).exported_as("nothing: no role"));
         }
         for name in &user.roles {
             if name == "root" {
-                let all = "read, write, admin".to_owned();
-                rows.push(vec![user.name.clone(), name.clone(), "all".into(), all]);
+                push(name, "all", Cell::text(ROOT_ACCESS, style));
                 continue;
             }
             let role = auth.roles.iter().find(|role| role.name == *name);
             let grants = role.map_or(&[][..], |role| &role.grants);
             if grants.is_empty() {
-                let nothing = "none (empty role)".to_owned();
-                rows.push(vec![user.name.clone(), name.clone(), String::new(), nothing]);
+                let none = Cell::text("none (empty role)", style);
+                push(name, "", none.exported_as("nothing: an empty role"));
             }
-            for grant in grants {
-                rows.push(vec![
-                    user.name.clone(),
-                    name.clone(),
-                    keys(grant),
-                    permission_label(grant).into(),
-                ]);
-            }
+            grants.iter().for_each(|grant| push(name, &keys(grant), access(grant, style)));
         }
     }
     rows
 }
 
-fn roles(auth: &Auth) -> Vec<Vec<String>> {
-    let mut rows = Vec::new();
+fn role_rows(auth: &Auth, world: &World) -> Vec<Row> {
+    let (mut rows, style) = (Vec::new(), world.look.theme.text);
     for role in &auth.roles {
+        let mut push =
+            |keys: &str, access| rows.push(row(&[&role.name, keys], Some(access), world));
         if role.name == "root" {
-            rows.push(vec![role.name.clone(), "all".into(), "read, write, admin".into()]);
+            push("all", Cell::text(ROOT_ACCESS, style));
         } else if role.grants.is_empty() {
-            rows.push(vec![role.name.clone(), String::new(), "none".into()]);
+            push("", Cell::text("none", style).exported_as("nothing"));
         }
-        for grant in &role.grants {
-            rows.push(vec![role.name.clone(), keys(grant), permission_label(grant).into()]);
-        }
+        role.grants.iter().for_each(|grant| push(&keys(grant), access(grant, style)));
     }
     rows
 }
@@ -161,22 +147,13 @@ impl Screen for Access {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let mut hints = vec![
+        let hints = vec![
             (Action::NextPart, PARTS[(self.part + 1) % PARTS.len()]),
             (Action::Filter, "filter"),
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
-        let quiet = [
-            Action::Up,
-            Action::Down,
-            Action::Sort,
-            Action::ReverseSort,
-            Action::Copy,
-            Action::CopyRow,
-        ];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::Sort, Action::ReverseSort, Action::Copy, Action::CopyRow])
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
@@ -196,12 +173,7 @@ impl Screen for Access {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if self.ticket == Some(ticket) {
             self.ticket = None;
             match reply {
@@ -221,11 +193,10 @@ impl Screen for Access {
     }
 
     fn listing(&self, world: &World) -> Listing {
-        let rows = self.rows(world);
         Listing::of(
-            &PARTS[self.part].replace(' ', "-"),
+            EXPORT_TITLES[self.part],
             self.columns(),
-            &rows,
+            &self.rows(world),
             &self.lists[self.part],
         )
     }

@@ -8,12 +8,12 @@ use ratatui::text::{Line, Span};
 
 use super::frame::screen_area;
 use super::value_pane::{Content, ValuePane};
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::restore_entries;
 use crate::keymap::Action;
 use crate::overlays::Menu;
 use crate::past::{KeySelection, Origin};
-use crate::query::{Found, KeyValue, Query, Reply};
+use crate::query::{Found, KeyValue, Query, Reply, Response};
 use crate::style::{Area, bytes, clip, count, printable};
 use crate::widgets::Panel;
 
@@ -82,14 +82,13 @@ impl Screen for ChangedKey {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let mut hints = vec![
+        let hints = vec![
             (Action::Menu, "restore"),
             (Action::View, "view"),
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
-        hints.extend([Action::Up, Action::Down, Action::Reveal, Action::Copy].map(|it| (it, "")));
-        hints
+        with_unlabelled(hints, &[Action::Reveal, Action::Copy])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -108,12 +107,7 @@ impl Screen for ChangedKey {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        _world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, _world: &mut World) -> Vec<Request> {
         self.pane.on_reply(ticket, reply);
         for side in &mut self.sides {
             match reply {

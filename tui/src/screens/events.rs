@@ -2,11 +2,12 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 use ratatui::text::Line;
 
 use quorate_cluster::timeline::{Event, Source};
 
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::style::{Align, Area, short_age, wrap_line};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
@@ -32,11 +33,11 @@ pub(super) fn time(event: &Event, world: &World) -> String {
     }
 }
 
-fn from(source: Source) -> &'static str {
+fn source_cell(source: Source, style: Style) -> Cell {
     match source {
-        Source::Seen => "observed",
-        Source::Metrics => "metrics",
-        Source::Here => "action",
+        Source::Seen => Cell::text("observed", style).exported_as("seen"),
+        Source::Metrics => Cell::text("metrics", style),
+        Source::Here => Cell::text("action", style).exported_as("here"),
     }
 }
 
@@ -47,7 +48,7 @@ fn rows(world: &World) -> Vec<Row> {
         sign: Some(look.event_sign(event.weight)),
         cells: vec![
             Cell::text(time(event, world), theme.quiet),
-            Cell::text(from(event.source), theme.quiet),
+            source_cell(event.source, theme.quiet),
             Cell::text(event.text.clone(), theme.text),
         ],
     };
@@ -64,18 +65,13 @@ impl Screen for Events {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let mut hints = vec![
+        let hints = vec![
             (Action::Open, "open"),
             (Action::Filter, "filter"),
             (Action::CopyRow, "copy"),
             (Action::Back, "back"),
         ];
-        hints.extend([Action::Up, Action::Down, Action::First, Action::Last].map(|a| (a, "")));
-        hints
-    }
-
-    fn open(&mut self, _location: &Location, _world: &mut World) -> Vec<Request> {
-        Vec::new()
+        with_unlabelled(hints, &[Action::First, Action::Last])
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {

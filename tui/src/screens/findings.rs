@@ -11,7 +11,7 @@ use quorate_cluster::plan::script;
 
 use super::charts::{MeasureChart, filled_span};
 use super::members::{severity_style, severity_symbol};
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
 use crate::style::{
@@ -301,10 +301,7 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
 
 fn name(location: &Location, world: &World) -> String {
     match location {
-        Location::Member(id) => {
-            let member = world.cluster.member(*id);
-            member.map_or_else(|| id.to_string(), |member| member.label())
-        }
+        Location::Member(id) => world.member_label(*id),
         Location::Charts(Some(measure)) => {
             format!("chart: {}", heading(measure_title(*measure)).to_lowercase())
         }
@@ -336,8 +333,7 @@ impl Screen for Findings {
             hints.push((Action::Copy, if self.is_in_detail { "copy commands" } else { "copy" }));
         }
         hints.extend([(Action::Filter, "filter"), (Action::Back, "back")]);
-        hints.extend([Action::Up, Action::Down, Action::CopyRow].map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::CopyRow])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {

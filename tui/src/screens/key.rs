@@ -17,7 +17,7 @@ use crate::commands::{quoted_key, restore_entries};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin, PastReply};
-use crate::query::{Deleted, Found, KeyValue, Query, Reply};
+use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::style::{Align, Area, bytes, clip, count, printable, short_age};
 use crate::value::View;
 use crate::widgets::{Panel, Scroll, split_left};
@@ -205,7 +205,9 @@ impl Screen for KeyScreen {
         match (self.origin, world.has_cluster()) {
             (Origin::Live, _) => hints,
             (Origin::Past, true) => [vec![(Action::Compare, "compare")], hints].concat(),
-            (Origin::Past, false) => hints.into_iter().filter(|it| it.0 != Action::Menu).collect(),
+            (Origin::Past, false) => {
+                hints.into_iter().filter(|hint| hint.0 != Action::Menu).collect()
+            }
         }
     }
 
@@ -256,12 +258,7 @@ impl Screen for KeyScreen {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         self.pane.on_reply(ticket, reply);
         if self.ticket != Some(ticket) || matches!(reply, Ok(Reply::Past(PastReply::Busy(_)))) {
             return Vec::new();

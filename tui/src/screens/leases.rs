@@ -4,10 +4,10 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::Line;
 
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
-use crate::query::{Lease, Leases, Query, Reply};
+use crate::query::{Lease, Leases, Query, Reply, Response};
 use crate::style::{Align, Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
@@ -21,6 +21,7 @@ const COLUMNS: [Column; 5] = [
     Column::figures("KEYS", 6, 1),
     Column::growing("FIRST KEY", 20),
 ];
+const KEY_COLUMNS: [Column; 1] = [Column::growing("KEY", 20)];
 
 #[derive(Debug, Default)]
 pub struct LeaseScreen {
@@ -114,7 +115,7 @@ impl Screen for LeaseScreen {
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let open = if self.open.is_some() { "value" } else { "keys" };
-        let mut hints = vec![
+        let hints = vec![
             (Action::Open, open),
             (Action::Filter, "filter"),
             (Action::Sort, "sort"),
@@ -122,16 +123,7 @@ impl Screen for LeaseScreen {
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
-        let quiet = [
-            Action::Up,
-            Action::Down,
-            Action::First,
-            Action::Last,
-            Action::ReverseSort,
-            Action::Copy,
-        ];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::First, Action::Last, Action::ReverseSort, Action::Copy])
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
@@ -162,12 +154,7 @@ impl Screen for LeaseScreen {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if self.ticket == Some(ticket) {
             self.ticket = None;
             match reply {
@@ -205,20 +192,9 @@ impl Screen for LeaseScreen {
     }
 
     fn listing(&self, world: &World) -> Listing {
-        let (rows, list) = match self.open {
-            Some(_) => (self.key_rows(world), &self.keys),
-            None => (self.rows(world), &self.list),
-        };
-        let headings = match self.open {
-            Some(_) => vec!["KEY".to_owned()],
-            None => COLUMNS.iter().map(|column| column.heading.to_owned()).collect(),
-        };
-        let shown = list.shown(&rows);
-        Listing {
-            title: "leases".into(),
-            headings,
-            at: Some(list.at(&shown)),
-            rows: shown.into_iter().cloned().collect(),
+        match self.open {
+            Some(_) => Listing::of("leases", &KEY_COLUMNS, &self.key_rows(world), &self.keys),
+            None => Listing::of("leases", &COLUMNS, &self.rows(world), &self.list),
         }
     }
 
@@ -240,7 +216,6 @@ impl Screen for LeaseScreen {
             (Some(leases), None) => several(leases.n_total, "lease"),
         };
         if self.open.is_some() {
-            let columns = [Column::growing("KEY", 20)];
             let rows = self.key_rows(world);
             if rows.is_empty() {
                 let why = match self.opened() {
@@ -250,7 +225,7 @@ impl Screen for LeaseScreen {
                 area.cell(5, 50, Align::Left, why, theme.text);
                 return;
             }
-            draw_table(&columns, &rows, &self.keys, true, look, &mut area, 0);
+            draw_table(&KEY_COLUMNS, &rows, &self.keys, true, look, &mut area, 0);
             return;
         }
         let style = if self.error.is_some() { theme.warning } else { theme.quiet };

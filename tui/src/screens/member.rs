@@ -1,39 +1,23 @@
 //! The member details screen: every value, or the reason why it is unknown.
 
-use std::time::Duration;
-
-use jiff::Timestamp;
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
-use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
-use quorate_cluster::model::{
-    Contact, Measure, MemberId, MemberSnapshot, MemberState, Origin, PeerContact, Value,
-};
+use quorate_cluster::model::{Measure, MemberId};
 
 use super::charts::{MeasureChart, filled_span};
-use super::members::{
-    mark, member_menu, percentile_window, severity, severity_style, severity_symbol,
-};
-use crate::app::{Hint, Location, Request, Screen, World};
+use super::member_details::{Details, Field};
+use super::members::{member_menu, severity_style, severity_symbol};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
-use crate::style::{Area, bytes, count, milliseconds, rate, short_age, wrap, wrap_line};
+use crate::style::{Area, wrap, wrap_line};
 use crate::widgets::{Cell, Listing, Plot, Row, Scroll, grid, split_top};
 
 /// From this width on, the values are shown in two columns.
 const TWO_COLUMNS_WIDTH: u16 = 116;
 const LABEL_WIDTH: usize = 19;
-
-/// The labels of the values that a rule judges.
-const RATED: [(&str, Measure); 5] = [
-    ("lag", Measure::Lag),
-    ("WAL fsync p99", Measure::Fsync),
-    ("commit p99", Measure::Commit),
-    ("open files", Measure::OpenFiles),
-    ("linearizable read", Measure::Read),
-];
 
 /// The member's charts, which fill the rows left over after its values are drawn.
 const CHARTS: [Measure; 4] = [Measure::Fsync, Measure::Read, Measure::DbSize, Measure::Memory];
@@ -44,8 +28,6 @@ pub struct MemberScreen {
     id: MemberId,
     scroll: Scroll,
 }
-
-type Fields = Vec<(&'static str, String)>;
 
 impl MemberScreen {
     pub fn new(id: MemberId) -> Self {
@@ -58,20 +40,22 @@ impl MemberScreen {
             let text = "This member is no longer in the member list.";
             return vec![Line::styled(text, theme.text)];
         };
-        let column = |fields: &[(&str, String)], width: usize| -> Vec<Line<'static>> {
-            let wrapped = |(label, value): &(&str, String)| {
-                let (value, style) = rated_value(label, value, member, world);
-                let parts = wrap(&value, width.saturating_sub(LABEL_WIDTH), &world.look.symbols)
-                    .into_iter()
-                    .enumerate();
-                let label = |at| if at == 0 { *label } else { "" };
-                parts
-                    .map(|(at, part)| field(label(at), Span::styled(part, style), look))
-                    .collect::<Vec<_>>()
-            };
-            fields.iter().flat_map(wrapped).collect()
+        let column = |fields: &[Field], width: usize| -> Vec<Line<'static>> {
+            let mut lines = Vec::new();
+            for Field { label, value, mark } in fields {
+                let value =
+                    mark.map_or_else(|| value.clone(), |(sign, _)| format!("{sign} {value}"));
+                let style = mark.map_or(theme.text, |(_, style)| style);
+                let parts = wrap(&value, width.saturating_sub(LABEL_WIDTH), &look.symbols);
+                for (at, part) in parts.into_iter().enumerate() {
+                    let label = if at == 0 { label } else { "" };
+                    lines.push(field(label, Span::styled(part, style), look));
+                }
+            }
+            lines
         };
-        let (first, second) = (identity(world, member), figures(world, member));
+        let details = Details { world, member, is_exported: false };
+        let (first, second) = (details.identity(), details.metrics());
         let mut lines = Vec::new();
         if width >= usize::from(TWO_COLUMNS_WIDTH) {
             let half = width / 2;
@@ -101,187 +85,24 @@ impl MemberScreen {
     }
 }
 
-/// The value with the symbol and colour that the overview gives it.
-fn rated_value(
-    label: &str,
-    value: &str,
-    member: &MemberSnapshot,
-    world: &World,
-) -> (String, Style) {
-    let look = &world.look;
-    let measure = RATED.into_iter().find(|(known, _)| *known == label);
-    let rating = match measure.and_then(|(_, measure)| severity(measure, member, world)) {
-        Some(severity) => Some((severity_symbol(severity, look), severity_style(severity, look))),
-        None => {
-            (label == "state" && member.state != MemberState::Healthy).then(|| mark(member, world))
-        }
-    };
-    rating.map_or((value.to_owned(), look.theme.text), |(sign, style)| {
-        (format!("{sign} {value}"), style)
-    })
-}
-
-/// Describes the member's liveness state.
-fn state(member: &MemberSnapshot) -> String {
-    let state = &member.state;
-    let word = match state {
-        MemberState::Healthy => "healthy".to_owned(),
-        MemberState::Impaired { fault } => format!("degraded: {}", fault.word()),
-        MemberState::AccessDenied { refusal, reason } => {
-            format!("no access: {} ({reason}). {}", refusal.word(), refusal.advice())
-        }
-        state => state.word().to_owned(),
-    };
-    match state.silence() {
-        Some(since) => format!("{word} for {}", short_age(since)),
-        None => word,
-    }
-}
-
-/// Every address that was tried, and the result.
-fn addresses(member: &MemberSnapshot) -> Fields {
-    let address = |address: &quorate_cluster::model::Address| {
-        let origin = match address.origin {
-            Origin::Given => "configured",
-            Origin::Advertised => "advertised",
-            Origin::PeerHost => "derived from peer URL",
-        };
-        let contact = match &address.contact {
-            Contact::Answers => "responding".to_owned(),
-            Contact::NotPolled => "not polled".to_owned(),
-            Contact::Fails { reason, .. } => reason.clone(),
-        };
-        ("address", format!("{} ({origin}): {contact}", address.url))
-    };
-    member.addresses.iter().map(address).collect()
-}
-
-/// The peers' reports, which exist only while the member does not respond.
-fn peers(world: &World, member: &MemberSnapshot) -> Fields {
-    let says = |report: &quorate_cluster::model::PeerReport| {
-        let peer = world.cluster.member(report.peer);
-        let name = peer.map_or_else(|| report.peer.to_string(), |member| member.label());
-        let says = match report.says {
-            PeerContact::Hears => "in contact with this member".to_owned(),
-            PeerContact::HasLost { since } => format!("lost contact {} ago", short_age(since)),
-            PeerContact::CannotTell => "unknown".to_owned(),
-        };
-        ("peer", format!("{name}: {says}"))
-    };
-    member.peer_reports.iter().map(says).collect()
-}
-
-fn identity(world: &World, member: &MemberSnapshot) -> Fields {
-    let joined = |urls: &[String]| if urls.is_empty() { "none".into() } else { urls.join(", ") };
-    let mut fields = vec![("state", state(member))];
-    fields.extend(peers(world, member));
-    fields.extend(addresses(member));
-    fields.extend([
-        ("role", shown(&member.role, |role| role.word().into())),
-        ("id", member.id.to_string()),
-        ("voter", if member.is_learner { "no (learner)" } else { "yes" }.into()),
-        ("client URLs", joined(&member.client_urls)),
-        ("peer URLs", joined(&member.peer_urls)),
-        ("version", shown(&member.version, String::clone)),
-        ("storage version", shown(&member.storage_version, String::clone)),
-        ("started", shown(&member.started, |at| format!("{} ago", since(world, *at)))),
-        ("certificate", shown(&member.certificate_ends, |at| ends(world, *at))),
-    ]);
-    fields
-}
-
-fn since(world: &World, at: Timestamp) -> String {
-    short_age(world.now.duration_since(at).unsigned_abs())
-}
-
-fn ends(world: &World, at: Timestamp) -> String {
-    let left = short_age(at.duration_since(world.now).unsigned_abs());
-    if at > world.now { format!("expires in {left}") } else { format!("expired {left} ago") }
-}
-
-fn figures(world: &World, member: &MemberSnapshot) -> Fields {
-    let time = |value: &Value<Duration>| shown(value, |took| exact(*took));
-    let size = |value: &Value<u64>| shown(value, |n| bytes(*n));
-    let number = |value: &Value<u64>| shown(value, |n| count(*n));
-    let follows = shown(&member.leader, |leader| match leader {
-        None => "none".into(),
-        Some(id) if *id == member.id => "this member".into(),
-        Some(id) => world.cluster.member(*id).map_or_else(|| id.to_string(), |m| m.label()),
-    });
-    let alarms = shown(&member.alarms, |alarms| {
-        let words: Vec<_> = alarms.iter().map(|alarm| alarm.word()).collect();
-        if words.is_empty() { "none".into() } else { words.join(", ") }
-    });
-    vec![
-        ("term", number(&member.term)),
-        ("leader", follows),
-        ("commit index", number(&member.commit_index)),
-        ("applied index", number(&member.applied_index)),
-        ("lag", shown(&member.lag, |n| behind(*n))),
-        ("revision", shown(&member.revision, |n| count(n.unsigned_abs()))),
-        ("in use", size(&member.db_in_use)),
-        ("database file", size(&member.db_size)),
-        ("quota", size(&member.db_quota)),
-        ("alarms", alarms),
-        ("WAL fsync p99", time(&member.fsync_p99)),
-        ("commit p99", time(&member.commit_p99)),
-        ("p99 window", percentile_window(std::iter::once(member)).unwrap_or_else(|| "none".into())),
-        ("writes", shown(&member.puts_per_second, |n| format!("{} puts/s", rate(*n)))),
-        ("memory", size(&member.memory)),
-        (
-            "open files",
-            format!("{} of {}", number(&member.open_files), number(&member.files_limit)),
-        ),
-        ("slow applies", number(&member.slow_applies)),
-        ("round trip", time(&member.round_trip)),
-        ("linearizable read", time(&member.linearizable_read)),
-    ]
-}
-
-/// The lag is approximate, because members are not sampled at the same instant.
-fn behind(n_entries: u64) -> String {
-    match n_entries {
-        0 => "none".into(),
-        1 => "about 1 entry".into(),
-        n => format!("about {} entries", count(n)),
-    }
-}
-
-/// Formats a value, with its age if it is stale.
-fn shown<T>(value: &Value<T>, text: impl Fn(&T) -> String) -> String {
-    match value {
-        Value::Known(known) => text(known),
-        Value::Stale { value, age } => format!("{}  ({} ago)", text(value), short_age(*age)),
-        Value::Unknown(reason) => format!("unknown: {reason}"),
-    }
-}
-
-/// Shows tenths of a millisecond, which would flicker too much in the table.
-fn exact(took: Duration) -> String {
-    let ms = took.as_secs_f64() * 1e3;
-    if ms < 9.95 { format!("{ms:.1} ms") } else { milliseconds(took) }
-}
-
 impl Screen for MemberScreen {
     fn location(&self) -> Location {
         Location::Member(self.id)
     }
 
     fn breadcrumb(&self, world: &World) -> String {
-        world.cluster.member(self.id).map_or_else(|| self.id.to_string(), |member| member.label())
+        world.member_label(self.id)
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let quiet = [Action::Up, Action::Down, Action::PageUp, Action::PageDown, Action::Copy];
-        let mut hints = vec![
+        let hints = vec![
             (Action::Menu, "actions"),
             (Action::NextPoint, "next member"),
             (Action::PreviousPoint, ""),
             (Action::Screen(3), "charts"),
             (Action::Back, "back"),
         ];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::PageUp, Action::PageDown, Action::Copy])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -320,18 +141,23 @@ impl Screen for MemberScreen {
     fn listing(&self, world: &World) -> Listing {
         let Some(member) = world.cluster.member(self.id) else { return Listing::default() };
         let text = world.look.theme.text;
-        let mut fields = vec![("member", member.label())];
-        fields.extend(identity(world, member));
-        fields.extend(figures(world, member));
-        let row = |(label, value): (&str, String)| Row {
-            id: label.into(),
+        let fields = |is_exported| {
+            let details = Details { world, member, is_exported };
+            [vec![Field::new("member", member.label())], details.identity(), details.metrics()]
+                .concat()
+        };
+        let row = |(shown, exported): (Field, Field)| Row {
+            id: shown.label.into(),
             sign: None,
-            cells: vec![Cell::text(value, text), Cell::text(label, text)],
+            cells: vec![
+                Cell::text(shown.value, text).exported_as(exported.value),
+                Cell::text(shown.label, text).exported_as(exported.label),
+            ],
         };
         Listing {
             title: "member".into(),
             headings: vec!["VALUE".into(), "FIGURE".into()],
-            rows: fields.into_iter().map(row).collect(),
+            rows: fields(false).into_iter().zip(fields(true)).map(row).collect(),
             at: Some(0),
         }
     }

@@ -17,6 +17,7 @@ mod keys;
 mod leases;
 mod load;
 mod member;
+mod member_details;
 mod members;
 mod note_bar;
 mod past_banner;

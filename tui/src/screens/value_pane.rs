@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 
 use crate::app::{Effect, Request, World};
 use crate::keymap::Action;
-use crate::query::{KeyValue, Reply};
+use crate::query::{KeyValue, Reply, Response};
 use crate::style::{Area, bytes};
 use crate::value::{RenderJob, Rendered, Token, View};
 use crate::widgets::Scroll;
@@ -82,7 +82,7 @@ impl ValuePane {
         self.done = Some((job, rendered));
     }
 
-    pub fn on_reply(&mut self, ticket: u64, reply: &Result<Reply, String>) {
+    pub fn on_reply(&mut self, ticket: u64, reply: &Response) {
         if let Ok(Reply::Rendered(rendered)) = reply
             && let Some((_, job)) = self.running.take_if(|(own, _)| *own == ticket)
         {

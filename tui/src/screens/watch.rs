@@ -6,11 +6,11 @@ use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
-use crate::query::{Change, Query, Reply, WatchUpdate, reason};
+use crate::query::{Change, Query, Reply, Response, WatchUpdate, reason};
 use crate::style::{Align, Area, bytes, count, printable, several};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
@@ -103,7 +103,8 @@ impl Watch {
                 cells: vec![
                     Cell::text(count(from.unsigned_abs()), theme.quiet),
                     Cell::text("missed", theme.warning),
-                    Cell::text("compacted before it could be read", theme.text),
+                    Cell::text("compacted before it could be read", theme.text)
+                        .exported_as("compacted before it was seen"),
                     Cell::text("", theme.quiet),
                     Cell::text("", theme.quiet),
                 ],
@@ -139,17 +140,14 @@ impl Screen for Watch {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let mut hints = vec![
+        let hints = vec![
             (Action::Open, "value"),
             (Action::Filter, "filter"),
             (Action::Freeze, "pause"),
             (Action::Menu, "actions"),
             (Action::Back, "back"),
         ];
-        let quiet =
-            [Action::Up, Action::Down, Action::First, Action::Last, Action::Copy, Action::CopyRow];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::First, Action::Last, Action::Copy, Action::CopyRow])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -190,12 +188,7 @@ impl Screen for Watch {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if self.ticket != Some(ticket) {
             return Vec::new();
         }

@@ -11,15 +11,21 @@ pub struct Cell {
     pub style: Style,
     /// The sort key. Without one, the cell sorts as text.
     pub number: Option<f64>,
+    /// The text in exports, if it is not `text`. Scripts match exports, so they keep their released wording.
+    pub exported: Option<String>,
 }
 
 impl Cell {
     pub fn text(text: impl Into<String>, style: Style) -> Self {
-        Self { text: text.into(), style, number: None }
+        Self { text: text.into(), style, number: None, exported: None }
     }
 
     pub fn number(number: f64, text: impl Into<String>, style: Style) -> Self {
-        Self { text: text.into(), style, number: Some(number) }
+        Self { number: Some(number), ..Self::text(text, style) }
+    }
+
+    pub fn exported_as(self, text: impl Into<String>) -> Self {
+        Self { exported: Some(text.into()), ..self }
     }
 }
 
@@ -105,5 +111,15 @@ impl Listing {
             at: Some(list.at(&shown)),
             rows: shown.into_iter().cloned().collect(),
         }
+    }
+
+    /// The same listing with the [exported](Cell::exported) texts.
+    pub fn exported(mut self) -> Self {
+        for cell in self.rows.iter_mut().flat_map(|row| &mut row.cells) {
+            if let Some(text) = cell.exported.take() {
+                cell.text = text;
+            }
+        }
+        self
     }
 }

@@ -17,7 +17,7 @@ use super::watch::watch;
 use super::write_sample::write_sample;
 use super::{Source, leases_and_auth, prefix, space};
 use crate::app::Message;
-use crate::query::{Deleted, Found, KeyValue, LEASE_ENDED, Query, Reply, WatchUpdate};
+use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response, WatchUpdate};
 use crate::replay::NOTE;
 
 /// How long a linearizable read may take before falling back to a serializable one.
@@ -90,7 +90,7 @@ fn without_value(reply: &Reply) -> Reply {
 }
 
 /// A long query sends its progress to `replier`.
-async fn answer(source: &mut Source, question: Query, replier: &Replier) -> Result<Reply, String> {
+async fn answer(source: &mut Source, question: Query, replier: &Replier) -> Response {
     match question {
         Query::Folder { prefix, from, to, is_from_end } => {
             let entries =
@@ -116,7 +116,7 @@ async fn answer(source: &mut Source, question: Query, replier: &Replier) -> Resu
             let lease = member.lease().time_to_live(id, true).await;
             let lease = lease.map_err(|error| error.message())?;
             if lease.ttl < 0 {
-                return Err(LEASE_ENDED.into());
+                return Ok(Reply::LeaseExpired);
             }
             Ok(Reply::Lease { n_keys: lease.keys.len() as u64 })
         }

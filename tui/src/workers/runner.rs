@@ -9,7 +9,7 @@ use quorate_cluster::plan::{self, AuditRecord, Outcome, Plan, Progress, StepReco
 use tokio::sync::{mpsc, watch};
 
 use super::past::{self, PlannedWrites};
-use crate::actions::{Audit, AuditLine, Head, Journal};
+use crate::actions::{Audit, AuditLine, Head, Journal, LoggedState};
 use crate::app::{Message, Mode, World};
 use crate::past::resume_command;
 
@@ -39,7 +39,7 @@ impl Drop for Runner {
             // The dashboard is exiting, so an error could not be shown.
             let _ = self.audit.write(&AuditLine {
                 time: Timestamp::now(),
-                state: "unknown",
+                state: LoggedState::Unknown,
                 error,
                 ..line
             });
@@ -136,7 +136,7 @@ impl Runner {
                 time: Timestamp::now(),
                 act: id,
                 step: String::new(),
-                state: "begun",
+                state: LoggedState::Begun,
                 ms: None,
                 by: self.audit.by().to_owned(),
                 as_user: match &self.client.config().credentials {
@@ -269,13 +269,15 @@ impl AuditWriter {
 
     fn note(&mut self, progress: &Progress) {
         let (step, state, error) = match progress {
-            Progress::Begun { step } => (*step, "begun", None),
+            Progress::Begun { step } => (*step, LoggedState::Begun, None),
             Progress::Done { step, .. } => {
                 self.n_done = step + 1;
-                (*step, "done", None)
+                (*step, LoggedState::Done, None)
             }
-            Progress::Unknown { step, text } => (*step, "unknown", Some(text.clone())),
-            Progress::Stopped { step, reason } => (*step, "failed", Some(reason.clone())),
+            Progress::Unknown { step, text } => (*step, LoggedState::Unknown, Some(text.clone())),
+            Progress::Stopped { step, reason } => {
+                (*step, LoggedState::Failed, Some(reason.clone()))
+            }
             Progress::Doing { .. } | Progress::Waits { .. } => return,
             Progress::Ended => return self.close(),
         };
@@ -293,7 +295,8 @@ impl AuditWriter {
         }
         let Some(planned) = self.plan.steps.get(step) else { return };
         let now = Timestamp::now();
-        let since = if state == "begun" { None } else { self.begun };
+        let is_begun = state == LoggedState::Begun;
+        let since = if is_begun { None } else { self.begun };
         self.line = AuditLine {
             time: now,
             step: format!("{}/{}", step + 1, self.plan.steps.len()),
@@ -304,7 +307,6 @@ impl AuditWriter {
             error,
             ..self.line.clone()
         };
-        let is_begun = state == "begun";
         if is_begun {
             self.begun = Some(now);
         }

@@ -5,7 +5,7 @@ use quorate_keyspace::{DEFAULT_RATE, FileView, Progress};
 
 use super::Source;
 use super::tasks::{Replier, throttled};
-use crate::query::Reply;
+use crate::query::{Reply, Response};
 
 /// These limits keep the result small enough to draw and to record. The operator can measure any prefix again for more
 /// detail.
@@ -13,18 +13,14 @@ const DEPTH: usize = 8;
 const PREFIXES_MAX: usize = 4000;
 const TOP_KEYS: usize = 200;
 
-pub async fn cluster_usage(
-    source: &mut Source,
-    prefix: Vec<u8>,
-    replier: &Replier,
-) -> Result<Reply, String> {
+pub async fn cluster_usage(source: &mut Source, prefix: Vec<u8>, replier: &Replier) -> Response {
     let member = source.best().await?;
     let usage = of_cluster(&member, &options(prefix), DEFAULT_RATE, &progress(replier)).await;
     Ok(Reply::Usage(Box::new(usage.map_err(|error| error.to_string())?)))
 }
 
 /// Measures a file with blocking I/O.
-pub fn file_usage(view: &FileView, prefix: Vec<u8>, replier: &Replier) -> Result<Reply, String> {
+pub fn file_usage(view: &FileView, prefix: Vec<u8>, replier: &Replier) -> Response {
     let usage = of_file(view, &options(prefix), &progress(replier));
     Ok(Reply::Usage(Box::new(usage.map_err(|error| error.with_hint())?)))
 }

@@ -9,7 +9,7 @@ use tokio::sync::mpsc;
 use tokio::task::{AbortHandle, JoinSet};
 
 use crate::app::Message;
-use crate::query::Reply;
+use crate::query::{Reply, Response};
 
 /// The minimum time between progress reports. Each one redraws the screen.
 pub const REPORT_EVERY: Duration = Duration::from_millis(200);
@@ -43,7 +43,7 @@ pub struct Replier {
 }
 
 impl Replier {
-    pub async fn finish(&self, reply: Result<Reply, String>) {
+    pub async fn finish(&self, reply: Response) {
         // The channel only closes when the session ends.
         let _ = self.answers.send(Message::Answer { ticket: self.ticket, reply }).await;
     }

@@ -9,7 +9,7 @@ use quorate_client::{Client, ClientError, WatchOptions, Watcher, prefix_end};
 use tokio::sync::mpsc;
 
 use crate::app::Message;
-use crate::query::{Change, Reply, WatchUpdate};
+use crate::query::{Change, Reply, Response, WatchUpdate};
 
 /// The delay before restarting a watch after a compaction.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -29,7 +29,7 @@ struct Notifier<'a> {
 
 impl Notifier<'_> {
     /// Returns `false` if the receiver is gone. A slow screen applies backpressure instead of growing a queue.
-    async fn send_reply(&self, reply: Result<Reply, String>) -> bool {
+    async fn send_reply(&self, reply: Response) -> bool {
         self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
     }
 }

@@ -65,7 +65,8 @@ fn meanings(theme: &Theme) -> Vec<(char, Style)> {
         ('s', theme.literal),
     ];
     let badges = named.map(|(_, style)| ('B', style.patch(theme.badge)));
-    let series = (0..9).flat_map(|index| [false, true].map(|it| ('s', theme.series(index, it))));
+    let series = (0..9)
+        .flat_map(|index| [false, true].map(|is_selected| ('s', theme.series(index, is_selected))));
     named.into_iter().chain(badges).chain(series).collect()
 }
 

@@ -67,12 +67,13 @@ fn differences() -> Vec<KeyDifference> {
 
 fn impact() -> Impact {
     let differences = differences();
-    let deleted = differences.iter().filter(|it| it.kind == DifferenceKind::Deleted);
+    let deleted =
+        differences.iter().filter(|difference| difference.kind == DifferenceKind::Deleted);
     Impact {
         cluster: u64::from_str_radix(OWN, 16).ok().map(ClusterId),
         n_writes: 1204,
         n_bytes: 620 << 10,
-        writes: KeySample::by_kind(deleted.map(|it| (Action::Create, &it.key[..]))),
+        writes: KeySample::by_kind(deleted.map(|difference| (Action::Create, &difference.key[..]))),
         skipped: KeySample::by_kind([(SkipReason::HadLease, &b"/app/users/lock"[..])].into_iter()),
         undo_file: "/root/restore-keys-20260314T031207.000Z.undo".into(),
         ..Impact::default()
@@ -251,8 +252,8 @@ fn planned(keys: &str) -> KeyRestore {
 #[test]
 fn marks_select_what_is_restored() {
     let selection = |prefixes: &[&str], keys: &[&str]| KeySelection {
-        prefixes: prefixes.iter().map(|it| it.as_bytes().to_vec()).collect(),
-        keys: keys.iter().map(|it| it.as_bytes().to_vec()).collect(),
+        prefixes: prefixes.iter().map(|text| text.as_bytes().to_vec()).collect(),
+        keys: keys.iter().map(|text| text.as_bytes().to_vec()).collect(),
     };
     // The marked prefix is inside a branch that has been collapsed since.
     let tree = planned("j\nj hhj a\n");
@@ -267,8 +268,9 @@ fn marks_select_what_is_restored() {
 
 #[test]
 fn a_restore_has_the_usual_guards() {
-    let restores =
-        |session: Session| session.effects.iter().any(|it| matches!(it, Effect::Restore { .. }));
+    let restores = |session: Session| {
+        session.effects.iter().any(|effect| matches!(effect, Effect::Restore { .. }))
+    };
     let plan = |keys: &str| live((80, 24)).press(OPEN).press(keys);
     assert!(restores(plan(":write\n:restore-keys /app/\n").see_and_press("y")));
     assert!(!restores(plan(":restore-keys /app/\n").see_and_press("y")), "read-only");

@@ -2,6 +2,7 @@
 
 use quorate_cluster::model::samples;
 use quorate_cluster::plan::Progress;
+use quorate_tui::actions::LoggedState::{Begun, Done};
 use quorate_tui::actions::{Entry, Head, Interrupted};
 use quorate_tui::app::{Message, Playing};
 
@@ -114,7 +115,7 @@ fn interrupted_action() -> Interrupted {
     let step = |name: &str| {
         (format!("defragment {name}"), format!("etcdctl --endpoints=http://{name}:2379 defrag"))
     };
-    let entry = |step, state: &str| Entry { step, state: state.into() };
+    let entry = |step, state| Entry { step, state };
     Interrupted {
         path: "1773458527118-4711.jsonl".into(),
         head: Head {
@@ -128,6 +129,6 @@ fn interrupted_action() -> Interrupted {
             by: "mara@bastion-2".into(),
             steps: ["n2", "n3", "n1"].map(step).into(),
         },
-        entries: vec![entry(0, "begun"), entry(0, "done"), entry(1, "begun")],
+        entries: vec![entry(0, Begun), entry(0, Done), entry(1, Begun)],
     }
 }

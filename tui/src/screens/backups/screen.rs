@@ -11,12 +11,12 @@ use ratatui::text::{Line, Span};
 use super::rows::{
     POINT_COLUMNS, Point, TIMELINE_COLUMNS, origin, points, timeline_row, timelines,
 };
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{TimePicker, activity_line};
 use crate::past::{Activity, Backups, PastQuery, PastReply, alerts};
-use crate::query::Reply;
+use crate::query::{Reply, Response};
 use crate::screens::past_banner::facts;
 use crate::style::{Area, short_age};
 use crate::widgets::{List, Listing, Panel, Row, draw_table, place_columns, split_top};
@@ -92,7 +92,7 @@ impl BackupsScreen {
         let Some((backups, timeline)) = self.backups().zip(self.timeline(world)) else {
             return Vec::new();
         };
-        points(backups, timeline).iter().map(|it| it.row(backups, timeline, world)).collect()
+        points(backups, timeline).iter().map(|point| point.row(backups, timeline, world)).collect()
     }
 
     fn open_point(&self, world: &World) -> Option<Request> {
@@ -196,16 +196,14 @@ impl Screen for BackupsScreen {
             State::Listed { .. } => {}
             _ => return vec![(Action::Refresh, "try again"), (Action::Back, "back")],
         }
-        let mut hints = vec![
+        let hints = vec![
             (Action::Open, "open"),
             (Action::OpenTime, "type a time"),
             (Action::NextPart, if self.is_in_timelines { "points" } else { "timelines" }),
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
         ];
-        let unlabelled = [Action::Up, Action::Down, Action::Filter, Action::Sort, Action::Copy];
-        hints.extend(unlabelled.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::Filter, Action::Sort, Action::Copy])
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
@@ -230,12 +228,7 @@ impl Screen for BackupsScreen {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if matches!(self.state, State::Listing { ticket: own, .. } if own == ticket) {
             match reply {
                 Ok(Reply::Past(PastReply::Backups(backups))) => {

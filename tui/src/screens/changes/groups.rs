@@ -30,7 +30,10 @@ impl Group {
             Item::Prefix(prefix) => KeySelection::prefix(prefix.clone()),
             Item::Rest(ranges) => {
                 let rest = ranges.iter().flat_map(|range| &differences[range.clone()]);
-                KeySelection { keys: rest.map(|it| it.key.clone()).collect(), ..Default::default() }
+                KeySelection {
+                    keys: rest.map(|changed| changed.key.clone()).collect(),
+                    ..Default::default()
+                }
             }
         }
     }
@@ -38,11 +41,12 @@ impl Group {
 
 /// The groups with the most deleted keys come first, because that is where a mistake usually is.
 pub fn groups(differences: &[KeyDifference], prefix: &[u8]) -> Vec<Group> {
-    let mut at = differences.partition_point(|it| it.key.as_slice() < prefix);
+    let mut at = differences.partition_point(|changed| changed.key.as_slice() < prefix);
     let mut ranges = Vec::new();
-    while let Some(first) = differences.get(at).filter(|it| it.key.starts_with(prefix)) {
-        let in_branch =
-            |branch: Vec<u8>| differences[at..].partition_point(|it| it.key.starts_with(&branch));
+    while let Some(first) = differences.get(at).filter(|changed| changed.key.starts_with(prefix)) {
+        let in_branch = |branch: Vec<u8>| {
+            differences[at..].partition_point(|changed| changed.key.starts_with(&branch))
+        };
         let range = at..at + branch_of(prefix, &first.key).map_or(1, in_branch);
         at = range.end;
         ranges.push((counts(&differences[range.clone()]), range));
@@ -59,7 +63,8 @@ pub fn groups(differences: &[KeyDifference], prefix: &[u8]) -> Vec<Group> {
 }
 
 fn counts(differences: &[KeyDifference]) -> [u64; 3] {
-    DifferenceKind::ALL.map(|kind| differences.iter().filter(|it| it.kind == kind).count() as u64)
+    DifferenceKind::ALL
+        .map(|kind| differences.iter().filter(|changed| changed.kind == kind).count() as u64)
 }
 
 /// Identifies a group by its only key, or by the longest `/`-terminated prefix that all of its keys share.

@@ -9,12 +9,12 @@ use ratatui::layout::Rect;
 use ratatui::text::{Line, Span};
 
 use super::groups::{Group, Item, groups};
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::restore_entries;
 use crate::keymap::Action;
 use crate::overlays::{Menu, activity_line};
 use crate::past::{Activity, Comparison, DifferenceKind, KeySelection, PastQuery, PastReply};
-use crate::query::{Reply, reason};
+use crate::query::{Reply, Response, reason};
 use crate::style::{Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, Filter, List, Listing, Panel, Row, draw_table};
 
@@ -180,7 +180,7 @@ impl Screen for Changes {
         if matches!(self.state, State::Comparing { .. }) {
             return vec![(Action::Back, "cancel")];
         }
-        let mut hints = vec![
+        let hints = vec![
             (Action::Open, "open"),
             (Action::Mark, "mark"),
             (Action::Menu, "restore"),
@@ -188,10 +188,7 @@ impl Screen for Changes {
             (Action::Filter, "filter"),
             (Action::Back, "back"),
         ];
-        let unlabelled =
-            [Action::Up, Action::Down, Action::Left, Action::MarkAll, Action::Sort, Action::Copy];
-        hints.extend(unlabelled.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::Left, Action::MarkAll, Action::Sort, Action::Copy])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -228,12 +225,7 @@ impl Screen for Changes {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         match (&mut self.state, reply) {
             (State::Comparing { ticket: own, activity, .. }, reply) if *own == ticket => {
                 match reply {

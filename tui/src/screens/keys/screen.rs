@@ -10,12 +10,12 @@ use ratatui::text::{Line, Span};
 
 use super::space::{Item, Space};
 use super::tree::{self, Folder, Node};
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::{quoted_key, restore_entries};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin};
-use crate::query::{Reply, reason};
+use crate::query::{Reply, Response, reason};
 use crate::style::{Align, Area, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
@@ -163,7 +163,7 @@ impl Keys {
                 entries.push(MenuEntry::new("browse only this prefix", "", format!("keys {word}")));
             }
         }
-        let title = chosen.map_or_else(|_| "keys".to_owned(), |it| it.describe());
+        let title = chosen.map_or_else(|_| "keys".to_owned(), |selection| selection.describe());
         (!entries.is_empty()).then(|| Menu::new(title, entries))
     }
 
@@ -295,10 +295,7 @@ impl Screen for Keys {
                 [(Action::Compare, "compare"), (Action::Mark, "mark"), (Action::Menu, "restore")],
             );
         }
-        let quiet =
-            [Action::Up, Action::Down, Action::First, Action::Left, Action::Right, Action::Copy];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(hints, &[Action::First, Action::Left, Action::Right, Action::Copy])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -347,12 +344,7 @@ impl Screen for Keys {
         }
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         self.space.on_reply(ticket, reply);
         let answer = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),

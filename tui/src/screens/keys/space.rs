@@ -9,7 +9,7 @@ use quorate_keyspace::usage::{Node, Usage};
 use crate::app::{Effect, Request, World};
 use crate::keymap::Action;
 use crate::past::Origin;
-use crate::query::{Query, Reply, WatchUpdate};
+use crate::query::{Query, Reply, Response, WatchUpdate};
 use crate::style::printable;
 use crate::widgets::{List, Row};
 
@@ -131,7 +131,7 @@ impl Space {
         self.abandoned.drain(..).map(|ticket| Request::Do(Effect::Forget(ticket))).collect()
     }
 
-    pub fn on_reply(&mut self, ticket: u64, reply: &Result<Reply, String>) {
+    pub fn on_reply(&mut self, ticket: u64, reply: &Response) {
         if self.scan.is_some_and(|scan| scan.ticket == ticket) {
             self.scan = None;
             match reply {

@@ -75,13 +75,14 @@ impl Space {
         match self.page() {
             Some(Item::LargestKeys) => {
                 let keys = usage.largest_keys.iter();
-                keys.map(|it| sized(Share::of_key(&it.key, it.bytes, b""))).collect()
+                keys.map(|entry| sized(Share::of_key(&entry.key, entry.bytes, b""))).collect()
             }
             Some(Item::MostWritten) => {
-                let keys = usage.most_versions.iter().map(|it| {
-                    let writes = Cell::number(it.versions as f64, count(it.versions), theme.text);
-                    let name = Cell::text(printable(&it.key), theme.text);
-                    row(Item::Key(it.key.clone()), vec![name, writes])
+                let keys = usage.most_versions.iter().map(|entry| {
+                    let writes =
+                        Cell::number(entry.versions as f64, count(entry.versions), theme.text);
+                    let name = Cell::text(printable(&entry.key), theme.text);
+                    row(Item::Key(entry.key.clone()), vec![name, writes])
                 });
                 keys.collect()
             }
@@ -184,7 +185,8 @@ impl Space {
         let mut area = Area::new(buffer, rect, &look.symbols);
         area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
-        let mut summary: Vec<_> = usage.breakdown.iter().flat_map(|it| parts(it, world)).collect();
+        let mut summary: Vec<_> =
+            usage.breakdown.iter().flat_map(|breakdown| parts(breakdown, world)).collect();
         let notes = usage
             .notes
             .iter()
@@ -205,10 +207,11 @@ fn shares(usage: &Usage, node: &Node) -> Vec<Share> {
         bytes: child.size.live_bytes,
     });
     let is_own = |key: &[u8]| {
-        key.starts_with(&node.prefix) && !node.children.iter().any(|it| key.starts_with(&it.prefix))
+        key.starts_with(&node.prefix)
+            && !node.children.iter().any(|child| key.starts_with(&child.prefix))
     };
-    let own = usage.largest_keys.iter().filter(|it| is_own(&it.key));
-    let keys = own.map(|it| Share::of_key(&it.key, it.bytes, &node.prefix));
+    let own = usage.largest_keys.iter().filter(|entry| is_own(&entry.key));
+    let keys = own.map(|entry| Share::of_key(&entry.key, entry.bytes, &node.prefix));
     let mut shares: Vec<Share> = prefixes.chain(keys).collect();
     shares.sort_by_key(|share| std::cmp::Reverse(share.bytes));
     let keys = node.size.keys - shares.iter().map(|share| share.keys).sum::<u64>();

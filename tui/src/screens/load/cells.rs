@@ -71,7 +71,7 @@ impl Reading {
         let is_idle = self.value.is_none_or(|value| value == 0.0);
         let plain = if is_idle { look.theme.quiet } else { look.theme.text };
         let style = self.severity.map_or(plain, |severity| severity_style(severity, look));
-        Cell { text: self.text(look), style, number: self.value }
+        Cell { number: self.value, ..Cell::text(self.text(look), style) }
     }
 }
 

@@ -10,9 +10,9 @@ use ratatui::layout::Rect;
 use super::pane::{Pane, Table};
 use super::scope::Scope;
 use super::{layout, metrics_tables, top_tables};
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
-use crate::query::{Query, Reply, WriteSample};
+use crate::query::{Query, Reply, Response, WriteSample};
 use crate::widgets::{List, Listing};
 
 /// The time from the start of one sample of writes to the start of the next.
@@ -132,16 +132,10 @@ impl Screen for LoadScreen {
         hints.extend(open);
         hints.extend([(Action::Sort, "sort"), (Action::Filter, "filter")]);
         hints.push((Action::Back, "back"));
-        let quiet = [
-            Action::Up,
-            Action::Down,
-            Action::PreviousPart,
-            Action::ReverseSort,
-            Action::Copy,
-            Action::CopyRow,
-        ];
-        hints.extend(quiet.map(|action| (action, "")));
-        hints
+        with_unlabelled(
+            hints,
+            &[Action::PreviousPart, Action::ReverseSort, Action::Copy, Action::CopyRow],
+        )
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -165,12 +159,7 @@ impl Screen for LoadScreen {
         Vec::new()
     }
 
-    fn on_reply(
-        &mut self,
-        ticket: u64,
-        reply: &Result<Reply, String>,
-        world: &mut World,
-    ) -> Vec<Request> {
+    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
         if self.ticket.take_if(|ours| *ours == ticket).is_some() {
             self.sample = match reply {
                 Ok(Reply::WriteSample(sample))

@@ -21,6 +21,23 @@ pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
         MemberState::NeverStarted if width < STATE_WIDTH => "not started",
         state => state.word(),
     };
+    with_duration(word, state, width)
+}
+
+/// The STATE cell in exports.
+pub fn exported_state(member: &MemberSnapshot) -> String {
+    let word = match &member.state {
+        MemberState::Healthy => member.role.last().map_or("answers", |role| role.word()),
+        MemberState::Unreachable { .. } | MemberState::NotReady { .. } => "unreachable",
+        MemberState::NotPolled => "not asked",
+        MemberState::AccessDenied { .. } => "refuses us",
+        MemberState::Silent { .. } => "silent",
+        state => state.word(),
+    };
+    with_duration(word, &member.state, STATE_WIDTH)
+}
+
+fn with_duration(word: &str, state: &MemberState, width: usize) -> String {
     match state.silence().map(|since| format!("{word} {}", short_age(since))) {
         // In a narrow column, drop the duration.
         Some(text) if text.len() <= width => text,

@@ -210,9 +210,9 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
 /// The checks that a reader of "no problems found" is most likely to wonder about, one line each.
 fn passed(world: &World, width: u16) -> impl Iterator<Item = Line<'static>> {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-    let shown = world.report.passed.iter().filter(|it| NOTABLE_RULES.contains(&it.rule));
-    shown.map(move |it| {
-        let text = clip(&it.statement, text_width(width), symbols.cut);
+    let shown = world.report.passed.iter().filter(|check| NOTABLE_RULES.contains(&check.rule));
+    shown.map(move |check| {
+        let text = clip(&check.statement, text_width(width), symbols.cut);
         Line::styled(format!("{}{text}", " ".repeat(INDENT)), theme.quiet)
     })
 }

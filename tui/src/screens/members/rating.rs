@@ -84,7 +84,8 @@ pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
 
 /// Names the period that these members' percentiles cover. `None` if they have no percentiles.
 pub fn percentile_window<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> Option<String> {
-    let measured = members.filter(|it| it.fsync_p99.known().or(it.commit_p99.known()).is_some());
+    let measured =
+        members.filter(|member| member.fsync_p99.known().or(member.commit_p99.known()).is_some());
     let windows: Vec<_> = measured.map(|member| member.latency_window).collect();
     let (shortest, longest) =
         (short_age(*windows.iter().min()?), short_age(*windows.iter().max()?));

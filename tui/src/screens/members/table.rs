@@ -186,7 +186,9 @@ fn row(
         };
         area.cell(x, width, column.align(), &text, style);
         // The symbol is drawn separately, so that exports do not include it. It may use the gap before the column.
-        if let Some(severity) = column.measure().and_then(|it| severity(it, member, world)) {
+        if let Some(severity) =
+            column.measure().and_then(|measure| severity(measure, member, world))
+        {
             let x = x + width - text.width().min(width) - 1;
             area.cell(x, 1, Align::Left, severity_symbol(severity, look), style);
         }

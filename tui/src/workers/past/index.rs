@@ -16,7 +16,7 @@ use quorate_keyspace::{
 use super::scratch::Scratch;
 use super::worker::Reporter;
 use crate::past::{Comparison, DifferenceKind, KeyDifference};
-use crate::query::{Deleted, Found, KeyValue, Query, Reply};
+use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response};
 use crate::workers::prefix::{self, KeySource, in_range};
 use crate::workers::space::file_usage;
 
@@ -48,7 +48,7 @@ impl Index {
         View::File(self.file.clone())
     }
 
-    pub async fn answer(&self, query: Query, reporter: &Reporter) -> Result<Reply, String> {
+    pub async fn answer(&self, query: Query, reporter: &Reporter) -> Response {
         let reply = match query {
             Query::Folder { prefix, from, to, is_from_end } => {
                 let source = KeySource::Index(&self.entries);

@@ -68,7 +68,9 @@ impl Steps {
                 review: plan.review(None, safeguards).await?,
                 cluster: Some(ClusterId(plan.target.cluster_id())),
                 n_writes: plan.steps.len() as u64,
-                writes: KeySample::by_kind(plan.steps.iter().map(|it| (it.action(), &it.key[..]))),
+                writes: KeySample::by_kind(
+                    plan.steps.iter().map(|step| (step.action(), &step.key[..])),
+                ),
                 skipped: KeySample::by_kind(plan.skipped.iter().map(|(key, why)| (*why, &key[..]))),
                 n_bytes: plan.added_bytes(),
                 n_unchanged: plan.unchanged,

@@ -18,7 +18,7 @@ use super::restore::Steps;
 use super::scratch::Scratch;
 use crate::app::Message;
 use crate::past::{Activity, Agent, Impact, PastQuery, PastReply, PastState, Restore, Source};
-use crate::query::Reply;
+use crate::query::{Reply, Response};
 use crate::style::{bytes, printable};
 use crate::workers::tasks::{REPORT_EVERY, Replier, Tasks, throttled};
 
@@ -133,7 +133,7 @@ struct Task {
 }
 
 impl Task {
-    async fn answer(&self, query: PastQuery) -> Result<Reply, String> {
+    async fn answer(&self, query: PastQuery) -> Response {
         let reply = match query {
             PastQuery::ListBackups(agent) => match agent::list(&agent).await {
                 Ok(backups) => PastReply::Backups(Arc::new(backups)),
