@@ -66,7 +66,7 @@ impl StatusCommand {
     async fn fill(&self, report: &mut Report) -> Result<()> {
         let (store, catalogue, health) = self.flags.assess().await?;
         let (newest, timeline) = (&health.newest, health.newest.cluster_id.as_str());
-        report.problems = health.problems.iter().map(|(_, it)| it.to_string()).collect();
+        report.problems = health.problems.iter().map(|(_, problem)| problem.to_string()).collect();
         report.timeline = Some(selector(timeline));
         report.last_backup = Some(LastBackup {
             id: newest.id.to_string(),
@@ -77,8 +77,8 @@ impl StatusCommand {
         report.restorable = windows(&catalogue, timeline).pop();
         let unbroken = catalogue.unbroken_timelines(timeline).into_iter();
         report.oldest_backup_at =
-            unbroken.flat_map(|it| windows(&catalogue, it)).map(|it| it.since).min();
-        report.recorded_at = health.recorded.map(|it| it.at);
+            unbroken.flat_map(|name| windows(&catalogue, name)).map(|window| window.since).min();
+        report.recorded_at = health.recorded.map(|recorded| recorded.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
         if let Some(recorded) = health.recorded.filter(|_| health.problems.is_empty())
             && let Some(window) = catching_up(&windows(&catalogue, timeline), recorded.revision)
@@ -87,7 +87,7 @@ impl StatusCommand {
         }
         match ActiveAgent::find(&store, cluster_of(timeline)).await {
             Ok(agent) => {
-                report.warning = agent.as_ref().and_then(|it| warning(it, health.taken_at));
+                report.warning = agent.as_ref().and_then(|agent| warning(agent, health.taken_at));
                 report.agent = agent;
             }
             Err(error) => report.warning = Some(format!("Cannot read the agent's lease: {error}")),
@@ -98,7 +98,7 @@ impl StatusCommand {
 
 /// The window that is being recorded, if newer backups are ahead of it. The next delta will join them to it.
 fn catching_up(all: &[Window], recorded: i64) -> Option<Window> {
-    all.iter().rfind(|it| it.has_deltas || it.from <= recorded).cloned()
+    all.iter().rfind(|window| window.has_deltas || window.from <= recorded).cloned()
 }
 
 fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
@@ -150,7 +150,7 @@ impl Report {
         let size = print::bytes(backup.size_bytes);
         row("Last backup", &format!("{when}, {size}, revision {}", backup.revision));
         row("Can restore to", &self.restorable_text(now));
-        let drill = self.last_drill.as_ref().map(|it| format!("passed {}", ago(it.at, now)));
+        let drill = self.last_drill.as_ref().map(|drill| format!("passed {}", ago(drill.at, now)));
         row("Last drill", drill.as_deref().unwrap_or("none"));
         row("Next backup", &self.next_backup_text(now));
         if let Some(defrag) = self.agent.as_ref().and_then(|agent| agent.defrag.as_ref()) {
@@ -159,18 +159,20 @@ impl Report {
         self.stores.iter().for_each(|summary| row("Store", &summary.to_string()));
         // The first problem is printed last, as the command's error.
         self.problems.iter().skip(1).for_each(|problem| row("Also failing", problem));
-        let is_new = |warning: &&String| !self.problems.iter().any(|it| warning.contains(it));
+        let is_new =
+            |warning: &&String| !self.problems.iter().any(|problem| warning.contains(problem));
         if let Some(warning) = self.warning.as_ref().filter(is_new) {
             print!("{}", print::wrap("", warning));
         }
     }
 
     fn restorable_text(&self, now: Timestamp) -> String {
-        match self.restorable.as_ref().filter(|it| it.has_deltas || self.recorded_at.is_some()) {
-            Some(it) => {
-                let older = self.oldest_backup_at.filter(|at| *at < it.since);
+        let is_recorded = |window: &&Window| window.has_deltas || self.recorded_at.is_some();
+        match self.restorable.as_ref().filter(is_recorded) {
+            Some(window) => {
+                let older = self.oldest_backup_at.filter(|at| *at < window.since);
                 let older = older.map(|at| format!("; with gaps, back to {}", print::time(at)));
-                let (since, until) = (print::time(it.since), ago(it.until, now));
+                let (since, until) = (print::time(window.since), ago(window.until, now));
                 format!("any time from {since} to {until}{}", older.unwrap_or_default())
             }
             None => "the time of a backup; later changes are not recorded".to_owned(),
@@ -178,7 +180,7 @@ impl Report {
     }
 
     fn next_backup_text(&self, now: Timestamp) -> String {
-        let Some(agent) = self.agent.as_ref().filter(|it| it.running) else {
+        let Some(agent) = self.agent.as_ref().filter(|agent| agent.running) else {
             return "unknown: no running agent was found".to_owned();
         };
         match agent.next_backup_at.map(|at| at.duration_since(now).try_into()) {
@@ -204,7 +206,7 @@ mod tests {
             until,
             has_deltas: from < to,
         });
-        let start = |recorded| catching_up(&all, recorded).map(|it| it.from);
+        let start = |recorded| catching_up(&all, recorded).map(|window| window.from);
         assert_eq!([10, 15].map(start), [Some(1), Some(15)]);
     }
 }

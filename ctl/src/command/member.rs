@@ -86,7 +86,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 let is_responding_voter = |cluster: &ClusterSnapshot| {
                     cluster
                         .member(MemberId(id))
-                        .is_some_and(|it| !it.is_learner && it.state.is_reached())
+                        .is_some_and(|member| !member.is_learner && member.state.is_reached())
                 };
                 let confirmed = guard.confirm_comparing(session, is_responding_voter, plan).await?;
                 return apply(confirmed, session, &[]).await;

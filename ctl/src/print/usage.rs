@@ -86,11 +86,14 @@ pub fn json(usage: &Usage, source: &str) -> String {
             breakdown.parts.iter().map(|(part, bytes)| json!({"part": part, "bytes": bytes}));
         json!({"total_bytes": breakdown.total_bytes, "parts": Value::from_iter(parts)})
     });
-    let largest =
-        usage.largest_keys.iter().map(|it| named("key", &it.key, json!({"bytes": it.bytes})));
+    let largest = usage
+        .largest_keys
+        .iter()
+        .map(|entry| named("key", &entry.key, json!({"bytes": entry.bytes})));
     let versions = usage.most_versions.iter();
-    let versions = versions
-        .map(|it| named("key", &it.key, json!({"versions": it.versions, "bytes": it.bytes})));
+    let versions = versions.map(|entry| {
+        named("key", &entry.key, json!({"versions": entry.versions, "bytes": entry.bytes}))
+    });
     let document = json!({
         "source": source,
         "revision": usage.revision,

@@ -142,8 +142,10 @@ impl DiffCommand {
             let (old, new) = (old.as_ref(), new.as_ref());
             match &mut list {
                 Some(list) => {
-                    let (old, new) =
-                        (old.map(|it| it.json(new, BEFORE)), new.map(|it| it.json(old, AFTER)));
+                    let (old, new) = (
+                        old.map(|side| side.json(new, BEFORE)),
+                        new.map(|side| side.json(old, AFTER)),
+                    );
                     list.push(&with_key(&key, json!({"change": word, "old": old, "new": new})));
                 }
                 None => print_change(word, &key, old, new),

@@ -44,23 +44,24 @@ impl ExportCommand {
         let source = self.source.open(&self.source.point, &selection, Reach::default()).await?;
         let (objects, mut problems) = self.read(&source, &namespace).await?;
         let export = Export::new(objects);
-        let secrets = export.manifests.iter().filter(|it| it.object.kind() == "Secret").count();
+        let secrets =
+            export.manifests.iter().filter(|manifest| manifest.object.kind() == "Secret").count();
         if secrets > 0 && !self.reveal && !self.skip_secrets {
             return Err(AgentError::refused(
                 format!("namespace {} has Secrets, so nothing was exported", namespace.name()),
                 "Add --reveal to export them with their data unencrypted, or --skip-secrets.",
             ));
         }
-        let is_written = |it: &&Manifest| self.reveal || it.object.kind() != "Secret";
+        let is_written = |manifest: &&Manifest| self.reveal || manifest.object.kind() != "Secret";
         let manifests = Vec::from_iter(export.manifests.iter().filter(is_written));
-        for manifest in manifests.iter().filter(|it| !it.lost_fields.is_empty()) {
+        for manifest in manifests.iter().filter(|manifest| !manifest.lost_fields.is_empty()) {
             let (name, fields) = (name(&manifest.object), manifest.lost_fields.join(", "));
             problems.push(format!("{name} has fields that this version does not know: {fields}"));
         }
         self.check(&problems)?;
         match output {
             Output::Json => {
-                let items = Vec::from_iter(manifests.iter().map(|it| it.object.json()));
+                let items = Vec::from_iter(manifests.iter().map(|manifest| manifest.object.json()));
                 print::json(&json!({"apiVersion": "v1", "kind": "List", "items": items}));
             }
             Output::Table => manifests.iter().copied().for_each(print_manifest),

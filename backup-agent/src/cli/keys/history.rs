@@ -118,7 +118,7 @@ impl HistoryCommand {
         listing: &mut Listing,
     ) -> Result<()> {
         // Where two windows overlap, the earlier one also knows the times.
-        let overlap_end = source.earlier.as_ref().and_then(|it| it.revision).unwrap_or(0);
+        let overlap_end = source.earlier.as_ref().and_then(|point| point.revision).unwrap_or(0);
         let options = Options {
             after: self
                 .since
@@ -152,9 +152,9 @@ impl HistoryCommand {
         let revisions = events.clone().map(|event| event.first_revision);
         let last_late = revisions.filter(|at| source.late_revisions.contains(at)).max();
         listing.last_late = listing.last_late.max(last_late);
-        listing
-            .events
-            .splice(..0, events.map(|it| (it.clone(), self.undo_command(it, &deleted, source))));
+        let events =
+            events.map(|event| (event.clone(), self.undo_command(event, &deleted, source)));
+        listing.events.splice(..0, events);
         Ok(())
     }
 
@@ -177,7 +177,8 @@ impl HistoryCommand {
             });
             self.command_before(event.first_revision, words, source)
         };
-        let Some(deletion) = deletions.iter().find(|it| it.contains(&event.last_revision)) else {
+        let Some(deletion) = deletions.iter().find(|range| range.contains(&event.last_revision))
+        else {
             return undo_until(event.last_revision);
         };
         let whole = self.command_before(*deletion.start(), vec!["restore-keys".into()], source);
@@ -194,7 +195,7 @@ impl HistoryCommand {
         exists: bool,
         source: &Source,
     ) -> Option<String> {
-        let is_terminating = last_deletion.is_some_and(|it| *it.end() == i64::MAX);
+        let is_terminating = last_deletion.is_some_and(|range| *range.end() == i64::MAX);
         let (revision, text) = if exists && !is_terminating {
             if self.source.point.live {
                 return Some("The namespace exists now.".to_owned());
@@ -264,7 +265,9 @@ fn time(event: &Event) -> Option<Timestamp> {
 }
 
 fn event_line(event: &Event, namespace: Option<&Namespace>) -> String {
-    let scope = namespace.map(|it| format!(" of namespace {}", it.name())).unwrap_or_default();
+    let scope = namespace
+        .map(|namespace| format!(" of namespace {}", namespace.name()))
+        .unwrap_or_default();
     let time = time(event).map_or_else(|| "unknown".to_owned(), print::time);
     let revisions = match (event.first_revision, event.last_revision) {
         (first, last) if first == last => first.to_string(),

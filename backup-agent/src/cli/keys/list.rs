@@ -106,7 +106,7 @@ impl GetCommand {
         println!("{}", value.lines(None).join("\n"));
         let (size, revision) = (print::bytes(entry.size), entry.mod_revision);
         let encrypted =
-            Encrypted::of(&value.stored).map(|it| format!("{it}, ")).unwrap_or_default();
+            Encrypted::of(&value.stored).map(|cipher| format!("{cipher}, ")).unwrap_or_default();
         eprintln!("{size}, {encrypted}written at revision {revision}, read at {}", source.facts);
         if value.is_masked {
             eprintln!("This Secret is masked. Add --reveal to show its data.");
@@ -120,12 +120,15 @@ impl GetCommand {
             (None, Some(namespace)) => namespace.key(),
             (key, _) => key_bytes(key.clone().unwrap_or_default(), self.hex)?,
         };
-        let selection = namespace
-            .clone()
-            .map_or_else(|| exact_key(key.clone()), |it| Ok(Selection::namespace(it)))?;
+        let selection = namespace.clone().map_or_else(
+            || exact_key(key.clone()),
+            |namespace| Ok(Selection::namespace(namespace)),
+        )?;
         let source = self.source.open(&self.source.point, &selection, Reach::default()).await?;
         let mut found = source.view.entries(&selection, &display::progress("reading keys")).await?;
-        found.retain(|entry| namespace.as_ref().is_none_or(|it| is_named(it, &entry.key, &key)));
+        found.retain(|entry| {
+            namespace.as_ref().is_none_or(|namespace| is_named(namespace, &entry.key, &key))
+        });
         let (key, facts) = (printable(&key), &source.facts);
         if found.len() > 1 {
             let keys = Vec::from_iter(found.iter().map(|entry| printable(&entry.key)));

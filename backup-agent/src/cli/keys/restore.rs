@@ -185,7 +185,7 @@ impl RestoreKeysCommand {
         let source = self.source.open(point, &selection, reach).await?;
         if point.from_backup.is_some()
             && point.revision.is_none()
-            && let Some(last) = source.recorded_until.filter(|it| *it > source.view.revision())
+            && let Some(last) = source.recorded_until.filter(|last| *last > source.view.revision())
         {
             tracing::warn!(
                 "this leaves out the changes recorded after the backup. To include them, add --revision {last}, or an earlier revision if they contain the mistake"

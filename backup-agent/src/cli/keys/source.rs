@@ -210,10 +210,10 @@ impl SourceFlags {
         let timeline = viewed.base.cluster_id.as_str();
         // After a deletion, the full advice would repeat the `history` command that is probably running.
         if let Some(loss) =
-            catalogue.key_loss(timeline).filter(|it| it.last_good_revision.is_none())
+            catalogue.key_loss(timeline).filter(|loss| loss.last_good_revision.is_none())
         {
             let loss = loss.to_string();
-            for warning in viewed.warnings.iter_mut().filter(|it| it.starts_with(&loss)) {
+            for warning in viewed.warnings.iter_mut().filter(|text| text.starts_with(&loss)) {
                 *warning =
                     format!("{loss}. `history PREFIX --deletions` finds the state before the loss");
             }
@@ -221,7 +221,7 @@ impl SourceFlags {
         let related = catalogue.related_timelines(timeline).into_iter();
         let unbroken = catalogue.unbroken_timelines(timeline);
         let previous_timeline =
-            related.take_while(|it| !unbroken.contains(it)).last().map(selector);
+            related.take_while(|name| !unbroken.contains(name)).last().map(selector);
         let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
         let spans_timelines = catalogue.series(current) != current
             && catalogue.series(current) == catalogue.series(timeline)
@@ -307,8 +307,10 @@ impl Source {
 fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> Option<Point> {
     let (timeline, revision) = (&base.cluster_id, base.snapshot.revision);
     let timelines = catalogue.unbroken_timelines(timeline).into_iter();
-    let window = timelines.flat_map(|it| windows(catalogue, it).into_iter().rev()).find(|it| {
-        it.has_deltas && it.from < revision && (it.to < revision || it.cluster_id != *timeline)
+    let mut newest_first = timelines.flat_map(|name| windows(catalogue, name).into_iter().rev());
+    let window = newest_first.find(|window| {
+        let is_separate = window.to < revision || window.cluster_id != *timeline;
+        window.has_deltas && window.from < revision && is_separate
     })?;
     (base.captured_at() > since && window.until >= since).then(|| Point {
         revision: Some(window.to.min(revision)),

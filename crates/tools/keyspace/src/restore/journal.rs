@@ -55,7 +55,8 @@ impl Journal {
         let (mut records, mut conflicts) = (records.buffered(CONCURRENT_READS), Vec::new());
         while let Some(record) = records.next().await {
             let (record, index) = (record?, self.steps.len());
-            if record.guard() != plan.steps[index].current.as_ref().map_or(0, |it| it.mod_revision)
+            if record.guard()
+                != plan.steps[index].current.as_ref().map_or(0, |entry| entry.mod_revision)
             {
                 conflicts.push(index);
             }

@@ -146,7 +146,7 @@ impl Review {
         let keys: BTreeSet<_> = registry
             .items
             .iter()
-            .filter_map(|it| Some(it.encrypted.as_ref()?.to_string()))
+            .filter_map(|item| Some(item.encrypted.as_ref()?.to_string()))
             .collect();
         self.warnings.extend(keys.into_iter().map(|encrypted| {
             Finding::new(
@@ -167,8 +167,8 @@ impl Review {
         let names: BTreeSet<_> = registry
             .items
             .iter()
-            .filter(|it| it.is_created)
-            .filter_map(|it| registry.namespace_of(it))
+            .filter(|item| item.is_created)
+            .filter_map(|item| registry.namespace_of(item))
             .collect();
         let mut missing = Vec::new();
         for name in names {
@@ -183,7 +183,7 @@ impl Review {
                 .map(|kv| decode(&key, &kv.value, &registry.encryption))
             {
                 None => missing.push(key),
-                Some(Some(it)) if it.deletion_time().is_some() => {
+                Some(Some(object)) if object.deletion_time().is_some() => {
                     self.blockers.push(Finding::still_terminating(name))
                 }
                 Some(_) => {}
@@ -215,7 +215,8 @@ impl Review {
                 format!("It is {error}."),
             ));
         }
-        Ok(decode(&key, &value, encryption).and_then(|it| it.deletion_time().map(str::to_owned)))
+        Ok(decode(&key, &value, encryption)
+            .and_then(|object| object.deletion_time().map(str::to_owned)))
     }
 }
 

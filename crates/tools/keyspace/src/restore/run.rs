@@ -45,7 +45,8 @@ pub async fn execute(
         registry.items.retain(|item| journal.written_at(item.step).is_some());
     }
     // Other applications delete keys in normal operation, for example from a queue.
-    let has_controllers = registries.iter().any(|it| it.has_control_plane && !it.items.is_empty());
+    let has_controllers =
+        registries.iter().any(|registry| registry.has_control_plane && !registry.items.is_empty());
     outcome.watched =
         safeguards.watch.or(has_controllers.then_some(KUBERNETES_WATCH)).unwrap_or_default();
     if !outcome.watched.is_zero() {
@@ -53,7 +54,7 @@ pub async fn execute(
         tokio::time::sleep(outcome.watched).await;
         outcome.vanished = vanished(journal, &registries, client, safeguards).await?;
         outcome.address_conflict =
-            taken_address(&mut registries, journal, client).await?.map(|it| it.what);
+            taken_address(&mut registries, journal, client).await?.map(|conflict| conflict.what);
     }
     Ok(outcome)
 }
@@ -96,8 +97,8 @@ async fn vanished(
     client: &Client,
     safeguards: &Safeguards,
 ) -> Result<Vec<Bytes>> {
-    let items: HashMap<usize, &Item> =
-        registries.iter().flat_map(|it| &it.items).map(|it| (it.step, it)).collect();
+    let items = registries.iter().flat_map(|registry| &registry.items);
+    let items: HashMap<usize, &Item> = items.map(|item| (item.step, item)).collect();
     let uids: HashSet<&str> = items.values().map(|item| &*item.uid).collect();
     let mut steps = Vec::from_iter(0..journal.len());
     steps.retain(|step| {
@@ -132,7 +133,7 @@ async fn if_vanished(
     let is_gone = client.kv().get(record.key.clone()).await?.kvs.pop().is_none_or(|kv| {
         kv.create_revision > written
             || decode(&kv.key, &kv.value, &safeguards.encryption)
-                .is_some_and(|it| it.deletion_time().is_some())
+                .is_some_and(|object| object.deletion_time().is_some())
     });
     Ok(is_gone.then(|| record.key.to_vec().into()))
 }

@@ -29,8 +29,9 @@ impl Journal {
         let record = self.record(last).ok().filter(creates_namespace)?;
         let (prefix, name) = std::str::from_utf8(&record.key).ok()?.rsplit_once("/namespaces/")?;
         let namespace = Namespace::new(prefix, name);
-        let is_inside =
-            |index: usize| self.record(index).is_ok_and(|it| namespace.split(&it.key).is_some());
+        let is_inside = |index: usize| {
+            self.record(index).is_ok_and(|record| namespace.split(&record.key).is_some())
+        };
         let is_created = record.before.is_none() && matches!(self.status(last), Status::Written);
         (is_created && (0..last).all(is_inside)).then(|| name.to_owned())
     }
@@ -58,9 +59,9 @@ impl Plan {
                 && current
                     .as_ref()
                     .zip(journal.written_at(index))
-                    .is_none_or(|(it, at)| it.mod_revision == at);
+                    .is_none_or(|(entry, at)| entry.mod_revision == at);
             let (key, lease) =
-                (record.key.to_vec().into(), wanted.as_ref().map_or(0, |it| it.lease));
+                (record.key.to_vec().into(), wanted.as_ref().map_or(0, |entry| entry.lease));
             match (&wanted, &current) {
                 (None, None) => unchanged += 1,
                 (Some(wanted), Some(current)) if wanted.has_same_content(current) => unchanged += 1,

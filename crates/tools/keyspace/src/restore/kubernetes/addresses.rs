@@ -95,7 +95,8 @@ fn wanted(registry: &Registry) -> HashMap<Address, &Bytes> {
 /// Blocks a restore that would give a Service the address of another.
 pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
     let wanted = wanted(registry);
-    let opaque = registry.items.iter().find(|it| it.is_opaque() && registry.is_in(it, SERVICES));
+    let opaque =
+        registry.items.iter().find(|item| item.is_opaque() && registry.is_in(item, SERVICES));
     let (mut unreadable, mut taken) = (opaque.map(|item| item.key.clone()), None);
     if !wanted.is_empty() {
         let visit = |kv: &KeyValue| match decode(&kv.key, &kv.value, &registry.encryption) {
@@ -103,7 +104,7 @@ pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
             None => unreadable = Some(kv.key.clone()),
             Some(other) => {
                 if let Some(address) =
-                    Address::all_of(&other).iter().find(|it| wanted.contains_key(it))
+                    Address::all_of(&other).iter().find(|address| wanted.contains_key(address))
                 {
                     let (ours, theirs) = (wanted[address].escape_ascii(), kv.key.escape_ascii());
                     taken = Some(format!("{ours} had {address}, which now belongs to {theirs}"));
@@ -152,7 +153,8 @@ async fn reserve_in(registry: &Registry, key: Bytes, addresses: &[Address]) -> R
     let client = &registry.live.client;
     for _ in 0..ATTEMPTS_MAX {
         let Some(before) = client.kv().get(key.clone()).await?.kvs.pop() else { return Ok(()) };
-        let changed = with_reserved(&before.value, addresses).filter(|it| *it != before.value);
+        let changed =
+            with_reserved(&before.value, addresses).filter(|value| *value != before.value);
         let Some(value) = changed else { return Ok(()) };
         let after = Some(KeyValue { value, ..KeyValue::default() });
         let record = Record { key: key.clone(), before: Some(before), after, seen_at: 0 };

@@ -28,7 +28,7 @@ pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
         let depth = |item: &Item| {
             item.owners.iter().filter_map(|owner| Some(depths.get(&*owner.uid)? + 1)).max()
         };
-        depths = registry.items.iter().map(|it| (&*it.uid, depth(it).unwrap_or(0))).collect();
+        depths = registry.items.iter().map(|item| (&*item.uid, depth(item).unwrap_or(0))).collect();
     }
     let owners = owner_uids(registry);
     let rank = |item: &Item| match depths[&*item.uid] {
@@ -48,7 +48,8 @@ fn owner_uids(registry: &Registry) -> HashSet<&str> {
 }
 
 pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review) -> Result<()> {
-    let written: HashMap<&str, &Item> = registry.items.iter().map(|it| (&*it.uid, it)).collect();
+    let written: HashMap<&str, &Item> =
+        registry.items.iter().map(|item| (&*item.uid, item)).collect();
     let (owners, mut others) = (owner_uids(registry), LiveOwners::default());
     // The keys whose deletion a running collector must not have seen.
     let (mut exposed, mut orphans) = (opaque_risks(registry), Vec::new());
@@ -62,7 +63,7 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
                 None => match others.find(registry, item, owner).await? {
                     // An owner that is newer than the reference to it comes from an earlier restore.
                     Presence::Created(key, at) => {
-                        item.source_revision.filter(|it| at > *it).map(|_| key)
+                        item.source_revision.filter(|revision| at > *revision).map(|_| key)
                     }
                     Presence::Missing => {
                         n_missing += 1;
@@ -105,7 +106,7 @@ fn opaque_risks(registry: &Registry) -> BTreeSet<Bytes> {
     let is_at_risk = registry.items.len() > 1 && registry.items.iter().any(Item::is_opaque);
     let created = registry.items.iter().filter(|item| is_at_risk && item.is_created);
     created
-        .filter(|item| !passive.iter().any(|it| registry.is_in(item, it)))
+        .filter(|item| !passive.iter().any(|directory| registry.is_in(item, directory)))
         .map(|item| item.key.clone())
         .collect()
 }
@@ -134,7 +135,7 @@ impl LiveOwners {
             return Ok(*known);
         }
         let is_replaced = owner.is_created
-            || registry.object(&owner.key).await?.is_none_or(|it| it.uid() != owner.uid);
+            || registry.object(&owner.key).await?.is_none_or(|object| object.uid() != owner.uid);
         self.is_replaced.insert(owner.step, is_replaced);
         Ok(is_replaced)
     }
@@ -152,8 +153,8 @@ impl LiveOwners {
             _ => return Ok(Presence::Unknown),
         };
         if !self.is_readable.contains_key(&directory) {
-            let mut is_readable =
-                !registry.items.iter().any(|it| it.is_opaque() && registry.is_in(it, &directory));
+            let is_opaque = |item: &Item| item.is_opaque() && registry.is_in(item, &directory);
+            let mut is_readable = !registry.items.iter().any(is_opaque);
             let (selection, progress) =
                 (Selection::Prefix(registry.key(&directory)), Progress::default());
             let scan = registry.live.scan(&selection, &progress, |kv| {
@@ -215,7 +216,9 @@ async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>>
     earlier.revision = revision;
     let stored = earlier.get(&registry.key(LEADER_LEASE)).await?;
     let lease = stored.and_then(|kv| decode(&kv.key, &kv.value, &registry.encryption));
-    Ok(lease.map(|it| it.json()["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned()))
+    Ok(lease.map(|lease| {
+        lease.json()["spec"]["holderIdentity"].as_str().unwrap_or_default().to_owned()
+    }))
 }
 
 /// The last revision before `leader` acquired the lease, unless it has been compacted. Revisions are compared instead
