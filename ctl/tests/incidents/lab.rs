@@ -7,7 +7,7 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Patience, Tls};
 use tempfile::TempDir;
 use testbed::wait::{Polling, block_until};
-use testbed::{Pki, Process, Version, member_flags, reference};
+use testbed::{Pki, Process, Version, free_port, member_flags, reference};
 use tokio::runtime::Runtime;
 
 /// How long any condition may take. Generous, because the host may be busy.
