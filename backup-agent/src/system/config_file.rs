@@ -6,6 +6,7 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, lchown};
 use std::path::{Path, PathBuf};
 
 use quorate_etcd_files::datadir::resolve;
+use quorate_keyspace::diff::{Change, difference};
 use rustix::fs::{XattrFlags, getxattr, lsetxattr};
 
 use crate::error::{AgentError, Result};
@@ -135,4 +136,14 @@ pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.components().collect::<PathBuf>().into_os_string();
     name.push(suffix);
     name.into()
+}
+
+/// The removed (`-`) and added (`+`) lines. A line that both texts have is never shown, even if it has moved, because it may
+/// hold a secret.
+pub fn changed_lines(old: &[String], new: &[String]) -> impl Iterator<Item = (char, String)> {
+    difference(old, new).into_iter().filter_map(|change| match change {
+        Change::Removed(line) if !new.contains(&line) => Some(('-', line)),
+        Change::Added(line) if !old.contains(&line) => Some(('+', line)),
+        _ => None,
+    })
 }

@@ -6,7 +6,6 @@
 mod date;
 mod file;
 mod unpack;
-mod zip;
 
 pub use file::ExternalSnapshot;
 pub(crate) use unpack::unpack;

@@ -8,14 +8,16 @@ use std::path::Path;
 use flate2::read::MultiGzDecoder;
 use quorate_etcd_files::snapfile::DIGEST_BYTES;
 use sha2::{Digest, Sha256};
+use zip::ZipReadOptions;
+use zip::unstable::read::ZipIterable;
 
-use super::zip;
 use crate::error::{AgentError, Result};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
 const BUFFER_BYTES: u64 = 1 << 20;
+const ZIP_ENTRIES_MAX: usize = 64;
 /// The size of a database is a multiple of this.
 const SECTOR_BYTES: u64 = 512;
 /// bbolt's magic number, which follows the header of the first page.
@@ -30,7 +32,8 @@ pub(crate) struct Unpacked {
 pub(crate) fn unpack(source: &Path, target: &Path) -> Result<Unpacked> {
     let _progress = Progress::work("reading the file");
     let unreadable = |error: io::Error| damaged(source, &error);
-    let mut input = decompressed(open(source)?).map_err(unreadable)?;
+    let mut file = open(source)?;
+    let mut input = decompressed(&mut file).map_err(unreadable)?;
     let mut output = create_private_file(target)?;
     let (mut hasher, mut size_bytes, mut chunk) = (Sha256::new(), 0, Vec::new());
     loop {
@@ -80,13 +83,59 @@ fn open(source: &Path) -> Result<File> {
     Ok(file)
 }
 
-fn decompressed(file: File) -> io::Result<Box<dyn Read>> {
+fn decompressed(file: &mut File) -> io::Result<Box<dyn Read + '_>> {
     let mut magic = [0; 4];
     file.read_at(&mut magic, 0)?;
     Ok(match magic {
-        [b'P', b'K', ..] => zip::open(file)?,
+        [b'P', b'K', ..] => Box::new(unzip(file)?),
         [0x1f, 0x8b, ..] => Box::new(MultiGzDecoder::new(file)),
         [0x28, 0xb5, 0x2f, 0xfd] => Box::new(zstd::Decoder::new(file)?),
         _ => Box::new(file),
     })
+}
+
+/// Streams the only file of a zip archive, and fails at its end if the CRC differs.
+fn unzip(file: &mut File) -> io::Result<impl Read> {
+    let unsupported = |what| io::Error::other(format!("{what}; extract the snapshot first"));
+    let not_one = || unsupported("the zip archive must hold exactly one file".to_owned());
+    // `ZipArchive` would load every entry before they can be counted.
+    let mut archive = ZipIterable::try_new(&mut *file, zip::read::Config::default())?;
+    if archive.len() > ZIP_ENTRIES_MAX {
+        return Err(not_one());
+    }
+    let mut entries = archive.files()?.collect::<Result<Vec<_>, _>>()?;
+    entries.retain(|entry| !entry.is_dir() && !entry.name_raw().starts_with(b"__MACOSX/"));
+    let [entry] = <[_; 1]>::try_from(entries).map_err(|_| not_one())?;
+    entry.with_reader(file, ZipReadOptions::new()).map_err(|error| unsupported(error.to_string()))
+}
+
+#[cfg(test)]
+mod tests {
+    use zip::write::SimpleFileOptions;
+
+    use super::*;
+
+    /// Reads an archive in which each entry holds `content`, after changing that to `found`.
+    fn read(names: &[&str], found: &[u8; 7]) -> io::Result<String> {
+        let mut archive = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
+        let stored =
+            SimpleFileOptions::default().compression_method(zip::CompressionMethod::Stored);
+        for name in names {
+            archive.start_file(name, stored)?;
+            archive.write_all(b"content")?;
+        }
+        let mut bytes = archive.finish()?.into_inner();
+        let at = bytes.windows(7).position(|word| word == b"content").expect("an entry");
+        bytes[at..at + 7].copy_from_slice(found);
+        let mut file = tempfile::tempfile()?;
+        file.write_all(&bytes)?;
+        io::read_to_string(unzip(&mut file)?)
+    }
+
+    #[test]
+    fn a_zip_archive_must_hold_one_intact_file() {
+        assert_eq!(read(&["db", "dir/", "__MACOSX/db"], b"content").expect("read"), "content");
+        assert!(read(&["db"], b"damaged").is_err());
+        assert!(read(&["db", "other"], b"content").is_err());
+    }
 }

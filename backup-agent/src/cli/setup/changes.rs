@@ -62,7 +62,8 @@ impl Changes {
         describe: impl FnOnce(Option<&str>, &str) -> Vec<String>,
     ) -> Result<()> {
         let old = path.exists().then(|| read_text(&path)).transpose()?;
-        let old_mode = fs::metadata(&path).ok().map(|it| it.permissions().mode() & 0o777);
+        let old_mode =
+            fs::metadata(&path).ok().map(|metadata| metadata.permissions().mode() & 0o777);
         if old != new || (mode.is_some() && mode != old_mode) {
             let diff = describe(old.as_deref(), new.as_deref().unwrap_or_default());
             let mode = mode.or(old_mode).unwrap_or(PUBLIC);
@@ -118,15 +119,12 @@ impl Changes {
     }
 }
 
-/// The settings that only one of the texts has. Unchanged lines are not shown, because they may contain secrets.
+/// The changed settings, without comments and section headers.
 fn diff(old: &str, new: &str) -> Vec<String> {
-    let only_in = |sign: char, text: &str, other: &str| -> Vec<String> {
-        let is_setting = |line: &&str| !line.is_empty() && !line.starts_with(['#', '[']);
-        let lines =
-            text.lines().filter(is_setting).filter(|it| !other.lines().any(|line| line == *it));
-        lines.map(|line| format!("{sign} {line}")).collect()
-    };
-    [only_in('-', old, new), only_in('+', new, old)].concat()
+    let is_setting = |line: &&str| !line.is_empty() && !line.starts_with(['#', '[']);
+    let settings = |text: &str| Vec::from_iter(text.lines().filter(is_setting).map(str::to_owned));
+    let (old, new) = (settings(old), settings(new));
+    config_file::changed_lines(&old, &new).map(|(sign, line)| format!("{sign} {line}")).collect()
 }
 
 fn put(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
