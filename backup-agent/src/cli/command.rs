@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::path::PathBuf;
 
-use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
+use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 use tracing_subscriber::EnvFilter;
 
 use super::backup::BackupCommand;
@@ -12,7 +12,7 @@ use super::completion::{CompletionCommand, GenerateCommand};
 use super::copy::CopyCommand;
 use super::drill::DrillCommand;
 use super::fetch::FetchCommand;
-use super::flags::{LogFormat, Output};
+use super::flags::{ClusterFlags, LogFormat, Output, StoreFlags};
 use super::help::with_layout;
 use super::import::ImportCommand;
 use super::keys::{
@@ -24,12 +24,12 @@ use super::pod::PodCommand;
 use super::prune::PruneCommand;
 use super::recover::{HostOperationCommand, RecoverCommand, RejoinCommand};
 use super::restore::RestoreCommand;
-use super::run::{PRINT_CONFIG, RunCommand};
+use super::run::RunCommand;
 use super::service::adopt_settings;
-use super::settings::{cluster_arguments, print_settings, store_arguments, with_settings};
+use super::settings::Settings;
 use super::setup::SetupCommand;
 use super::status::StatusCommand;
-use super::variables::with_clean_variables;
+use super::variables::unknown_variable_warnings;
 use super::verify::VerifyCommand;
 use crate::advice;
 use crate::error::Result;
@@ -267,24 +267,29 @@ enum Command {
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
 pub fn read_command_line() -> Result<CommandLine> {
     let arguments: Vec<_> = std::env::args_os().collect();
-    adopt_settings(&CommandLine::command(), &arguments)?;
-    let arguments = with_clean_variables(&CommandLine::command(), arguments)?;
-    let (mut command, config_warnings, file) = with_settings(CommandLine::command(), &arguments)?;
-    if arguments.iter().any(|argument| argument == PRINT_CONFIG) {
-        // Required settings may be missing when the config is only printed.
-        command = command.mut_subcommand("run", |run| run.mut_args(|arg| arg.required(false)));
-        let matches = command.clone().get_matches_from(&arguments);
+    let mut command = CommandLine::command();
+    let shown = with_layout(command.clone(), &arguments);
+    let Some(settings) = Settings::resolve(&command, &arguments)? else {
+        // The help lists the variables, so it needs the command that still has them.
+        shown.try_get_matches().expect_err("the arguments ask for help").exit()
+    };
+    adopt_settings(&command, &settings)?;
+    let matches = settings.parse(shown).unwrap_or_else(|error| error.exit());
+    if let Some(given) = matches.subcommand_matches("run")
+        && settings.is_given("print-config")
+    {
+        // This copies the global flags into `run`.
         command.build();
-        if let (Some(run), Some(("run", given))) =
-            (command.find_subcommand("run"), matches.subcommand())
-        {
-            print!("{}", print_settings(run, given, &file));
-            std::process::exit(0);
-        }
+        print!("{}", settings.to_toml(command.find_subcommand("run").unwrap_or(&command), given));
+        std::process::exit(0);
     }
-    let matches = with_layout(command.clone(), &arguments).get_matches_from(arguments);
-    advice::set_store_arguments(store_arguments(&command, &matches));
-    advice::set_cluster_arguments(cluster_arguments(&command, &matches));
+    let config = command.get_arguments().filter(|arg| arg.get_id() == "config").cloned();
+    let store = StoreFlags::augment_args(clap::Command::new("store").args(config));
+    let cluster = ClusterFlags::augment_args(clap::Command::new("cluster"));
+    advice::set_store_arguments(settings.as_arguments(&store));
+    advice::set_cluster_arguments(settings.as_arguments(&cluster));
+    let mut config_warnings = unknown_variable_warnings(&command);
+    config_warnings.extend(settings.empty_recipients_warning());
     let line = CommandLine::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     Ok(CommandLine { config_warnings, ..line })
 }
@@ -337,7 +342,7 @@ pub async fn execute(line: CommandLine) -> Result<()> {
         Command::Rejoin(command) => Box::pin(command.run(output)).await,
         Command::HostOperation(command) => command.run().await,
         Command::Pod(command) => Box::pin(command.run()).await,
-        Command::Completion(command) => command.run(),
-        Command::Generate(command) => command.run(),
+        Command::Completion(command) => command.run(CommandLine::command()),
+        Command::Generate(command) => command.run(CommandLine::command()),
     }
 }

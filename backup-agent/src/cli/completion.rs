@@ -2,10 +2,9 @@
 
 use std::path::PathBuf;
 
-use clap::{Args, CommandFactory};
+use clap::{Args, Command};
 use clap_complete::Shell;
 
-use super::command::CommandLine;
 use crate::error::{AgentError, Result};
 
 const NAME: &str = "quorate-backup-agent";
@@ -17,8 +16,7 @@ pub struct CompletionCommand {
 }
 
 impl CompletionCommand {
-    pub fn run(self) -> Result<()> {
-        let mut command = CommandLine::command();
+    pub fn run(self, mut command: Command) -> Result<()> {
         clap_complete::generate(self.shell, &mut command, NAME, &mut std::io::stdout());
         Ok(())
     }
@@ -31,17 +29,17 @@ pub struct GenerateCommand {
 }
 
 impl GenerateCommand {
-    pub fn run(self) -> Result<()> {
-        self.write().map_err(AgentError::io("write into", &self.dir))
+    pub fn run(self, command: Command) -> Result<()> {
+        self.write(command).map_err(AgentError::io("write into", &self.dir))
     }
 
-    fn write(&self) -> std::io::Result<()> {
+    fn write(&self, command: Command) -> std::io::Result<()> {
         let (man, completions) = (self.dir.join("man"), self.dir.join("completions"));
         std::fs::create_dir_all(&man)?;
         std::fs::create_dir_all(&completions)?;
-        clap_mangen::generate_to(CommandLine::command(), &man)?;
+        clap_mangen::generate_to(command.clone(), &man)?;
         for shell in [Shell::Bash, Shell::Zsh, Shell::Fish] {
-            clap_complete::generate_to(shell, &mut CommandLine::command(), NAME, &completions)?;
+            clap_complete::generate_to(shell, &mut command.clone(), NAME, &completions)?;
         }
         Ok(())
     }

@@ -5,11 +5,10 @@
 //! command names another cluster.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::os::unix::process::CommandExt;
 use std::path::{Path, PathBuf};
 
-use clap::{ArgMatches, Command, FromArgMatches};
+use clap::{Command, FromArgMatches};
 use quorate_cluster::connection::{EtcdctlVariables, includes};
 use quorate_input::{split_list, tidy};
 use quorate_installation::syntax::{parse_environment_file, parse_flags, parse_unit};
@@ -17,7 +16,8 @@ use quorate_installation::{Problem, ServiceSettings, host_root, read_service, re
 
 use super::cluster_flags::DEFAULT_ENDPOINT;
 use super::recover::RecoverCommand;
-use super::settings;
+use super::settings::{self, Settings};
+use super::variables::variable;
 use crate::error::{AgentError, Result};
 use crate::system::secret::is_blank;
 
@@ -47,11 +47,6 @@ const CLUSTER_SETTINGS: [&str; 7] =
 /// Only the service's account can use this directory.
 const SERVICE_SPOOL_DIR: &str = "/var/lib/quorate-backup-agent";
 
-/// `QUORATE_BACKUP_KEEP_LAST` for `keep-last`.
-pub fn variable(flag: &str) -> String {
-    format!("QUORATE_BACKUP_{}", flag.to_uppercase().replace('-', "_"))
-}
-
 /// Resolves `path` under the host's root directory, which is `/` unless `QUORATE_HOST_ROOT` is set.
 pub fn on_host(path: &str) -> PathBuf {
     host_root().join(path.trim_start_matches('/'))
@@ -67,14 +62,18 @@ pub fn read() -> Result<ServiceSettings, Problem> {
         Ok(None) | Err(_) => {}
     }
     let assignments = parse_environment_file(&read_trusted(&root, &file)?.unwrap_or_default());
-    let loaded = parse_unit(UNIT_TEXT).into_iter().filter(|it| it.key == "LoadCredential");
-    let credentials = loaded.filter_map(|it| {
-        it.value.split_once(':').map(|(name, file)| (name.to_owned(), on_host(file)))
+    let loaded =
+        parse_unit(UNIT_TEXT).into_iter().filter(|directive| directive.key == "LoadCredential");
+    let credentials = loaded.filter_map(|directive| {
+        directive.value.split_once(':').map(|(name, file)| (name.to_owned(), on_host(file)))
     });
     Ok(ServiceSettings {
         files: vec![file],
         command: Vec::new(),
-        environment: assignments.into_iter().map(|it| (it.name, it.value)).collect(),
+        environment: assignments
+            .into_iter()
+            .map(|assignment| (assignment.name, assignment.value))
+            .collect(),
         credentials: credentials.collect(),
     })
 }
@@ -102,7 +101,7 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
         // Use a systemd credential only if its flag is not set. Use the client key only if a certificate is set too.
         let applies = !is_set(flag) && (flag != "key" || is_set("cert"));
         if let Some(file) =
-            service.credentials.get(credential).filter(|it| applies && !is_blank(it))
+            service.credentials.get(credential).filter(|file| applies && !is_blank(file))
         {
             variables.insert(variable(flag), file.display().to_string());
         }
@@ -112,24 +111,16 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
 
 /// Restarts this process with the service's variables, if they apply. The caller's own variables and flags still win.
 ///
-/// A restart is needed because the AWS SDK and the hooks read the environment too, and a process cannot safely change its own.
-pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
-    let is_set = |name: &str| std::env::var(name).is_ok_and(|it| !tidy(&it).value.is_empty());
-    let is_given = |flag: &str| {
-        arguments.iter().any(|word| word.to_string_lossy().split('=').next() == Some(flag))
-    };
-    let own = [variable("store"), variable("config")];
-    if ["--store", "--config", "--help", "-h"].into_iter().any(is_given)
-        || own.iter().any(|name| is_set(name))
+/// The service may set any variable, such as `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`. The libraries that use those
+/// read only the process's environment, and a process cannot safely change its own.
+pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
+    let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty());
+    let own = ["store", "config"];
+    if own.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
+        || !uses_settings(command, settings)
     {
         return Ok(());
     }
-    let matches = command.clone().ignore_errors(true).try_get_matches_from(arguments).ok();
-    let subcommand = matches.as_ref().and_then(ArgMatches::subcommand);
-    let Some((name, matches)) = subcommand.filter(|(name, it)| uses_settings(command, name, it))
-    else {
-        return Ok(());
-    };
     let service = match read() {
         Ok(service) => service,
         Err(problem) => {
@@ -138,12 +129,9 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
         }
     };
     let mut variables = variables(&service)?;
-    // `rejoin` takes the new endpoints of this host's cluster, and needs the service's credentials for them.
-    let has_endpoints = command.find_subcommand(name).is_some_and(|it| has_flag(it, "endpoints"));
-    let named = if has_endpoints && name != "rejoin" { named_endpoints(matches) } else { vec![] };
-    let is_other_cluster = remove_other_cluster(&mut variables, &named)?;
+    let is_other_cluster = remove_other_cluster(&mut variables, &named_endpoints(settings))?;
     // After the restart, one of these variables is set, so there is no second restart.
-    if !own.iter().any(|name| variables.contains_key(name)) {
+    if !own.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(());
     }
     variables.retain(|name, _| !is_set(name));
@@ -153,21 +141,22 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     }
     let source = service.files.last().map(|file| format!(" ({})", file.display()));
     let exception = if is_other_cluster { ", except for its endpoints and login" } else { "" };
-    let log_level = matches.try_get_one::<String>("log_level").ok().flatten();
-    if !log_level.is_some_and(|level| level == "warn" || level == "error") {
+    if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
         eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
     }
     let program = own_program()?;
-    let error = std::process::Command::new(&program).args(&arguments[1..]).envs(variables).exec();
+    let arguments = std::env::args_os().skip(1);
+    let error = std::process::Command::new(&program).args(arguments).envs(variables).exec();
     Err(AgentError::io("restart", &program)(error))
 }
 
 /// The endpoints of `--endpoints`, its variable or `ETCDCTL_ENDPOINTS`.
-fn named_endpoints(mut matches: &ArgMatches) -> Vec<String> {
-    while let Some((_, below)) = matches.subcommand() {
-        matches = below;
+fn named_endpoints(settings: &Settings) -> Vec<String> {
+    // `rejoin` takes the new endpoints of this host's cluster, and needs the service's credentials for them.
+    if !settings.has_flag("endpoints") || settings.subcommand.as_deref() == Some("rejoin") {
+        return Vec::new();
     }
-    let own = matches.try_get_raw("endpoints").ok().flatten().into_iter().flatten();
+    let own = settings.values("endpoints").iter();
     let own = own.map(|url| tidy(&url.to_string_lossy()).value.to_owned());
     let own = Vec::from_iter(own.filter(|url| !url.is_empty()));
     if own.is_empty() { EtcdctlVariables::from_env().endpoints } else { own }
@@ -206,19 +195,15 @@ pub fn own_program() -> Result<PathBuf> {
 }
 
 /// True for the commands that have a store, except for `setup`, which writes the settings. `rejoin` needs the service's credentials.
-fn uses_settings(command: &Command, name: &str, matches: &ArgMatches) -> bool {
-    match name {
-        "setup" => false,
-        "rejoin" => true,
-        "recover" => RecoverCommand::from_arg_matches(matches)
-            .ok()
-            .is_none_or(|it| it.may_use_service_store()),
-        _ => command.find_subcommand(name).is_some_and(|it| has_flag(it, "store")),
+fn uses_settings(command: &Command, settings: &Settings) -> bool {
+    match settings.subcommand.as_deref() {
+        Some("setup") => false,
+        Some("rejoin") => true,
+        Some(name @ "recover") => {
+            let matches = settings.parse(command.clone().ignore_errors(true)).unwrap_or_default();
+            let parsed = matches.subcommand_matches(name).map(RecoverCommand::from_arg_matches);
+            parsed.and_then(Result::ok).is_none_or(|recover| recover.may_use_service_store())
+        }
+        _ => settings.has_flag("store"),
     }
-}
-
-/// Whether the command or one of its subcommands has the flag.
-fn has_flag(command: &Command, flag: &str) -> bool {
-    command.get_arguments().any(|arg| arg.get_long() == Some(flag))
-        || command.get_subcommands().any(|below| has_flag(below, flag))
 }

@@ -1,127 +1,198 @@
-//! The TOML config file, with a key for every flag that has a variable. Flags override variables, which override the file.
+//! Resolves each flag from its layers: the command line, then its variable, then the TOML config file, then the default.
 //!
-//! Keys are derived from the flag definitions, and a value in the file becomes the flag's default.
+//! Every flag that has a variable also has a key in the file. The installed service's settings arrive as variables: see `service`.
 
+use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fmt::Write;
 use std::path::{Path, PathBuf};
 
-use clap::builder::{OsStr, Resettable};
 use clap::parser::ValueSource;
-use clap::{Arg, ArgMatches, Args, Command};
-use quorate_input::{decode, tidy};
+use clap::{Arg, ArgMatches, Command};
+use quorate_input::decode;
 use toml::{Table, Value};
 
-use super::flags::{ClusterFlags, StoreFlags};
-use super::variables::{canonical, is_replaced_global};
+use super::variables::{self, canonical, similar, variable};
 use crate::error::{AgentError, Result};
 
-const VARIABLE: &str = "QUORATE_BACKUP_CONFIG";
-/// The prefix of all environment variables.
-const PREFIX: &str = "QUORATE_BACKUP_";
-
-/// One setting: the flag's name, and its values as a command line would have them.
+/// One key of the config file: the flag's name, and its values as a command line would have them.
 pub type Setting = (String, Vec<String>);
 
-/// Applies the config file, if any, as the command's defaults. Also returns warnings and the file's settings.
-///
-/// # Errors
-/// The file is unreadable, is not TOML, or has an unknown key.
-pub fn with_settings(
-    command: Command,
-    arguments: &[OsString],
-) -> Result<(Command, Vec<String>, Vec<Setting>)> {
-    let settings = match named_file(arguments) {
-        Some(path) => known_settings(&path, &command)?,
-        None => Vec::new(),
-    };
-    let config_warnings = config_warnings(&command, arguments, &settings);
-    Ok((without_empty_variables(apply(command, &settings)), config_warnings, settings))
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Flag,
+    Variable,
+    File,
+    Default,
 }
 
-/// The flags that another invocation needs to find and read the store. Includes values that were set by environment variables.
-pub fn store_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
-    given_arguments(
-        command,
-        matches,
-        &StoreFlags::augment_args(Command::new("store").arg(Arg::new("config"))),
-    )
+/// The flags of the command that was invoked.
+pub struct Settings {
+    pub subcommand: Option<String>,
+    /// By flag name. The values of a default are left to clap.
+    resolved: BTreeMap<String, (Source, Vec<OsString>)>,
+    /// The whole config file, which may have keys for other commands too.
+    file: Vec<Setting>,
+    arguments: Vec<OsString>,
 }
 
-/// The flags that another invocation needs to connect to the cluster.
-pub fn cluster_arguments(command: &Command, matches: &ArgMatches) -> Vec<String> {
-    given_arguments(command, matches, &ClusterFlags::augment_args(Command::new("cluster")))
-}
-
-/// Formats this invocation's arguments as flags again, keeping only those that `wanted` accepts.
-fn given_arguments(command: &Command, matches: &ArgMatches, wanted: &Command) -> Vec<String> {
-    let (mut leaf, mut given) = (command, matches);
-    while let Some((name, below)) = given.subcommand() {
-        let Some(subcommand) = leaf.find_subcommand(name) else { break };
-        (leaf, given) = (subcommand, below);
+impl Settings {
+    /// Returns `None` if the arguments ask for help or the version. Usage errors are left to [`Self::parse`].
+    ///
+    /// # Errors
+    /// A variable is invalid, or the file is unreadable, is not TOML, or has an unknown key.
+    pub fn resolve(command: &Command, arguments: &[OsString]) -> Result<Option<Self>> {
+        let lenient = map_flags(command.clone(), &|arg| arg.env(None)).ignore_errors(true);
+        let Ok(matches) = lenient.try_get_matches_from(arguments) else { return Ok(None) };
+        let levels = std::iter::successors(Some((command, &matches)), |(command, given)| {
+            let (name, below) = given.subcommand()?;
+            Some((command.find_subcommand(name)?, below))
+        });
+        let (mut resolved, mut file) = (BTreeMap::new(), Vec::new());
+        // `--config` is the first flag, so the file is read before any other flag is looked up in it.
+        for (command, given) in levels {
+            for arg in command.get_arguments() {
+                let Some(name) = arg.get_long() else { continue };
+                let (source, values) = first_layer(arg, given, &file)?;
+                if let ("config", [path]) = (name, &values[..]) {
+                    file = known_settings(Path::new(path), command)?;
+                }
+                resolved.insert(name.to_owned(), (source, values));
+            }
+        }
+        let subcommand = matches.subcommand_name().map(str::to_owned);
+        Ok(Some(Self { subcommand, resolved, file, arguments: arguments.to_vec() }))
     }
-    let is_wanted = |arg: &&Arg| wanted.get_arguments().any(|own| own.get_id() == arg.get_id());
-    let config = command.get_arguments().filter(|arg| arg.get_id() == "config");
-    let mut arguments = Vec::new();
-    for arg in config.chain(leaf.get_arguments()).filter(is_wanted) {
-        let id = arg.get_id().as_str();
-        let is_given = given.value_source(id).is_some_and(|it| it != ValueSource::DefaultValue);
-        let Some(long) = arg.get_long().filter(|_| is_given) else { continue };
-        for value in given.get_raw(id).into_iter().flatten() {
+
+    pub fn has_flag(&self, name: &str) -> bool {
+        self.resolved.contains_key(name)
+    }
+
+    /// Whether the flag was set on the command line or by its variable.
+    pub fn is_given(&self, name: &str) -> bool {
+        matches!(self.resolved.get(name), Some((Source::Flag | Source::Variable, _)))
+    }
+
+    pub fn values(&self, name: &str) -> &[OsString] {
+        self.resolved.get(name).map_or(&[], |(_, values)| values)
+    }
+
+    /// Has clap validate and convert the values. It gets a variable as a flag, and a key of the file as a default, because
+    /// `requires` and `conflicts_with` apply to variables but not to the file.
+    pub fn parse(&self, command: Command) -> clap::error::Result<ArgMatches> {
+        let command = map_flags(command, &|arg| {
+            let arg = match setting_name(&arg).and_then(|name| self.resolved.get(name)) {
+                Some((Source::File, values)) => {
+                    // clap needs `'static` defaults.
+                    let values = values.iter().map(|value| &*value.clone().leak());
+                    arg.default_values(values).required(false)
+                }
+                _ if self.is_given("print-config") => arg.required(false),
+                _ => arg,
+            };
+            arg.env(None)
+        });
+        let variables = self.resolved.iter().filter(|(_, (source, _))| *source == Source::Variable);
+        let flags = variables.flat_map(|(name, (_, values))| {
+            let flag = OsString::from(format!("--{name}="));
+            values.iter().map(move |value| OsString::from_iter([&flag, value].map(|part| &**part)))
+        });
+        let end = self.arguments.iter().take_while(|word| *word != "--").count();
+        let (before, after) = self.arguments.split_at(end);
+        command.try_get_matches_from([before, &Vec::from_iter(flags), after].concat())
+    }
+
+    /// The given values of the flags in `group`, as arguments for another invocation.
+    pub fn as_arguments(&self, group: &Command) -> Vec<String> {
+        let mut arguments = Vec::new();
+        for arg in group.get_arguments() {
+            let Some(name) = arg.get_long().filter(|name| self.is_given(name)) else { continue };
             // The command may be run from another directory.
             let is_path = arg.get_value_parser().type_id() == std::any::TypeId::of::<PathBuf>();
-            let absolute = std::path::absolute(value).ok().filter(|_| is_path);
-            let value = absolute.as_deref().map_or(value, Path::as_os_str);
-            arguments.extend([format!("--{long}"), value.to_string_lossy().into_owned()]);
+            for value in self.values(name) {
+                let absolute = std::path::absolute(value).ok().filter(|_| is_path);
+                let value = absolute.unwrap_or_else(|| value.into());
+                arguments.extend([format!("--{name}"), value.display().to_string()]);
+            }
         }
+        arguments
     }
-    arguments
+
+    /// An empty recipient list is probably a mistake, because a template may have failed to fill it in.
+    pub fn empty_recipients_warning(&self) -> Option<String> {
+        const FLAG: &str = "encrypt-to";
+        let (Source::Default, _) = self.resolved.get(FLAG)? else { return None };
+        let source = match std::env::var_os(variable(FLAG)) {
+            Some(_) => variable(FLAG),
+            None if self.is_in_file(FLAG) => format!("{FLAG} in the config file"),
+            None => return None,
+        };
+        Some(format!("{source} is empty: nothing is encrypted"))
+    }
+
+    fn is_in_file(&self, name: &str) -> bool {
+        self.file.iter().any(|(key, _)| key == name)
+    }
+
+    /// Formats a command's settings as documented TOML. Defaults are commented out.
+    pub fn to_toml(&self, command: &Command, matches: &ArgMatches) -> String {
+        let mut text = String::from(
+            "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags override them.\n\
+             # Do not put secrets here: use the settings that point to files.\n",
+        );
+        for arg in command.get_arguments() {
+            let Some(name) = setting_name(arg) else { continue };
+            let help = arg.get_long_help().or(arg.get_help()).cloned().unwrap_or_default();
+            let help = help.to_string().replace("\n\n", "\n").replace('\n', "\n# ");
+            let values = matches.get_raw(arg.get_id().as_str()).into_iter().flatten();
+            let value = toml_value(values.map(|value| value.to_string_lossy()));
+            let mark = if self.is_given(name) || self.is_in_file(name) { "" } else { "# " };
+            let _ = writeln!(text, "\n# {help}\n{mark}{name} = {value}");
+        }
+        for (name, values) in self.file.iter().filter(|(name, _)| !self.has_flag(name)) {
+            let value = toml_value(values.iter());
+            let _ = writeln!(text, "\n# Used by another command\n{name} = {value}");
+        }
+        text
+    }
+}
+
+/// The first layer that sets a flag. An empty variable or key does not set it.
+fn first_layer(arg: &Arg, given: &ArgMatches, file: &[Setting]) -> Result<(Source, Vec<OsString>)> {
+    let id = arg.get_id().as_str();
+    if given.value_source(id) == Some(ValueSource::CommandLine) {
+        let values = given.get_raw(id).into_iter().flatten();
+        return Ok((Source::Flag, values.map(OsString::from).collect()));
+    }
+    if let Some(values) = variables::values_of(arg)? {
+        return Ok((Source::Variable, values));
+    }
+    Ok(match file.iter().find(|(key, _)| setting_name(arg) == Some(key)) {
+        Some((_, values)) if values.iter().any(|value| !value.trim().is_empty()) => {
+            (Source::File, values.iter().map(|value| canonical(arg, value).into()).collect())
+        }
+        _ => (Source::Default, Vec::new()),
+    })
+}
+
+/// Changes the flags of a command and of its subcommands.
+fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
+    command.mut_args(change).mut_subcommands(|below| map_flags(below, change))
 }
 
 fn known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
     let settings = read(path)?;
-    let known = names(command);
-    if let Some((unknown, _)) = settings.iter().find(|(name, _)| !known.contains(name)) {
+    let mut known = Vec::from_iter(variables::flags(command).into_iter().filter_map(setting_name));
+    known.sort_unstable();
+    if let Some((unknown, _)) = settings.iter().find(|(name, _)| !known.contains(&name.as_str())) {
+        let meant = similar(unknown, &known).map(|name| format!("; did you mean {name}?"));
+        let (path, meant) = (path.display(), meant.unwrap_or_default());
         return Err(AgentError::configuration(
-            format!(
-                "{}: \"{unknown}\" is not a known setting{}",
-                path.display(),
-                similar(unknown, &known)
-            ),
+            format!("{path}: \"{unknown}\" is not a known setting{meant}"),
             "`quorate-backup-agent run --print-config` lists all settings.",
         ));
     }
     Ok(settings)
-}
-
-/// `NAME=` in an environment file means unset, not an empty value.
-fn without_empty_variables(command: Command) -> Command {
-    let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
-    let is_empty = |arg: &Arg| {
-        let value = arg.get_env().and_then(std::env::var_os);
-        value.is_some_and(|value| tidy(&value.to_string_lossy()).value.is_empty())
-    };
-    let command = command.mut_args(|arg| match is_empty(&arg) || is_replaced_global(&arg) {
-        true => arg.env(Resettable::<OsStr>::Reset),
-        false => arg,
-    });
-    let inner = |command: Command, name| command.mut_subcommand(name, without_empty_variables);
-    below.into_iter().fold(command, inner)
-}
-
-fn named_file(arguments: &[OsString]) -> Option<PathBuf> {
-    let mut arguments = arguments.iter().skip(1);
-    while let Some(argument) = arguments.next() {
-        if argument == "--config" {
-            return arguments.next().map(PathBuf::from);
-        }
-        if let Some(path) = argument.to_str().and_then(|text| text.strip_prefix("--config=")) {
-            return Some(path.into());
-        }
-    }
-    std::env::var_os(VARIABLE)
-        .filter(|path| !tidy(&path.to_string_lossy()).value.is_empty())
-        .map(PathBuf::from)
 }
 
 pub fn read(path: &Path) -> Result<Vec<Setting>> {
@@ -167,132 +238,11 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<()
 
 /// The config key of an argument, if it has one.
 fn setting_name(arg: &Arg) -> Option<&str> {
-    let variable = arg.get_env()?.to_str()?;
-    (variable.starts_with(PREFIX) && variable != VARIABLE).then(|| arg.get_long())?
+    arg.get_long().filter(|name| arg.get_env().is_some() && *name != "config")
 }
 
-/// The names of all settings of a command and of its subcommands.
-fn names(command: &Command) -> Vec<String> {
-    let own = command.get_arguments().filter_map(setting_name).map(str::to_owned);
-    let below = command.get_subcommands().flat_map(names);
-    let mut all: Vec<_> = own.chain(below).collect();
-    all.sort();
-    all.dedup();
-    all
-}
-
-fn apply(command: Command, settings: &[Setting]) -> Command {
-    let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
-    let command = command.mut_args(|arg| {
-        let found = setting_name(&arg)
-            .and_then(|name| settings.iter().find(|(known, _)| known == name))
-            .map(|(_, values)| values.iter().map(|it| canonical(&arg, it)).collect::<Vec<_>>())
-            .filter(|values| values.iter().any(|value| !value.trim().is_empty()));
-        match found {
-            // clap needs `'static` defaults.
-            Some(values) => {
-                arg.default_values(values.into_iter().map(|value| &*value.leak())).required(false)
-            }
-            None => arg,
-        }
-    });
-    below
-        .into_iter()
-        .fold(command, |command, name| command.mut_subcommand(name, |below| apply(below, settings)))
-}
-
-/// Secrets that have no flag, because other users of the host can see command lines.
-const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT_URL"];
-
-/// The variable and the flag that set the encryption recipients.
-const ENCRYPTION: &str = "QUORATE_BACKUP_ENCRYPT_TO";
-const ENCRYPTION_FLAG: &str = "encrypt-to";
-
-/// Warnings about likely mistakes. An unknown variable is not an error, because it may be meant for another release. An
-/// empty recipient list gets a warning, because a template may have failed to fill it in.
-fn config_warnings(command: &Command, arguments: &[OsString], settings: &[Setting]) -> Vec<String> {
-    let mut known = variables(command);
-    known.extend(SECRETS.map(str::to_owned));
-    let set = std::env::vars_os().filter(|(_, value)| !value.is_empty());
-    let set = set.filter_map(|(name, _)| name.into_string().ok());
-    let unknown = set.filter(|name| name.starts_with(PREFIX) && !known.contains(name));
-    let own_part = |name: &str| name.strip_prefix(PREFIX).unwrap_or_default().to_owned();
-    let parts: Vec<_> = known.iter().map(|name| own_part(name)).collect();
-    let meant = |name: &str| {
-        similar(&own_part(name), &parts).replace("did you mean ", &format!("did you mean {PREFIX}"))
-    };
-    let unknown = unknown.map(|name| format!("{name} is not a known setting{}", meant(&name)));
-    unknown.chain(empty_recipients_warning(arguments, settings)).collect()
-}
-
-fn empty_recipients_warning(arguments: &[OsString], settings: &[Setting]) -> Option<String> {
-    let flag = format!("--{ENCRYPTION_FLAG}");
-    if arguments.iter().any(|argument| argument.to_string_lossy().starts_with(&flag)) {
-        return None;
-    }
-    let message = |source_name: &str| Some(format!("{source_name} is empty: nothing is encrypted"));
-    let is_blank = |value: &String| tidy(value).value.is_empty();
-    let in_file = settings.iter().find(|(name, _)| name == ENCRYPTION_FLAG);
-    let names_keys = in_file.is_some_and(|(_, keys)| !keys.iter().all(is_blank));
-    match std::env::var(ENCRYPTION) {
-        Ok(keys) if !is_blank(&keys) => None,
-        _ if names_keys => None,
-        Ok(_) => message(ENCRYPTION),
-        Err(_) => in_file.and_then(|_| message(&format!("{ENCRYPTION_FLAG} in the config file"))),
-    }
-}
-
-fn variables(command: &Command) -> Vec<String> {
-    let own = command.get_arguments().filter_map(|arg| arg.get_env()?.to_str());
-    let below = command.get_subcommands().flat_map(variables);
-    own.map(str::to_owned).chain(below).collect()
-}
-
-/// Suggests the known key that has the most in common with an unknown one.
-fn similar(unknown: &str, known: &[String]) -> String {
-    let shared = |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
-    let best = known.iter().max_by_key(|name| (shared(name), usize::MAX - name.len()));
-    match best.filter(|name| shared(name) >= 3) {
-        Some(name) => format!("; did you mean {name}?"),
-        None => String::new(),
-    }
-}
-
-/// Prints a command's settings as documented TOML. Defaults are commented out.
-pub fn print_settings(command: &Command, matches: &ArgMatches, file: &[Setting]) -> String {
-    let mut text = String::from(
-        "# Settings of quorate-backup-agent. Variables (QUORATE_BACKUP_…) and flags override them.\n\
-         # Do not put secrets here: use the settings that point to files.\n",
-    );
-    for arg in command.get_arguments() {
-        let Some(name) = setting_name(arg) else { continue };
-        let help =
-            arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
-        let _ = write!(text, "\n# {}\n", help.replace("\n\n", "\n").replace('\n', "\n# "));
-        let values: Vec<_> = matches
-            .get_raw(arg.get_id().as_str())
-            .into_iter()
-            .flatten()
-            .map(|value| toml_word(&value.to_string_lossy()))
-            .collect();
-        let is_given = matches!(
-            matches.value_source(arg.get_id().as_str()),
-            Some(ValueSource::CommandLine | ValueSource::EnvVariable)
-        );
-        let is_in_file = file.iter().any(|(known, _)| known == name);
-        let mark = if is_given || is_in_file { "" } else { "# " };
-        let _ = writeln!(text, "{mark}{name} = {}", toml_value(&values));
-    }
-    let own = names(command);
-    for (name, values) in file.iter().filter(|(name, _)| !own.contains(name)) {
-        let values: Vec<_> = values.iter().map(|value| toml_word(value)).collect();
-        let _ = writeln!(text, "\n# Used by another command\n{name} = {}", toml_value(&values));
-    }
-    text
-}
-
-fn toml_value(items: &[String]) -> String {
-    match items {
+fn toml_value(values: impl Iterator<Item = impl AsRef<str>>) -> String {
+    match &Vec::from_iter(values.map(|value| toml_word(value.as_ref())))[..] {
         [] => "\"\"".to_owned(),
         [one] => one.clone(),
         several => format!("[{}]", several.join(", ")),

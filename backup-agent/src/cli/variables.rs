@@ -1,69 +1,39 @@
 //! Tolerates the formatting that environment files leave in `QUORATE_BACKUP_*` values: CRLF, quotes, spaces and a
 //! different letter case.
 //!
-//! clap reads variables verbatim, and its error for an invalid value names the flag instead of the variable. So each
-//! variable is checked here first. If it needs cleaning, the cleaned value is passed to clap as a flag.
+//! clap would read them verbatim, and its error for an invalid value names the flag instead of the variable.
 
 use std::error::Error;
 use std::ffi::OsString;
 
-use clap::builder::{OsStr, Resettable};
-use clap::parser::ValueSource;
 use clap::{Arg, ArgAction, Command};
 use quorate_input::{split_list, tidy};
 
 use crate::error::{AgentError, Result};
 
+const PREFIX: &str = "QUORATE_BACKUP_";
 /// These settings are shell commands, so quotes and `#` are part of their values.
-const SHELL_COMMANDS: [&str; 3] = ["on-failure", "on-success", "start-hook"];
+const SHELL_COMMANDS: [&str; 2] = ["on-failure", "on-success"];
+/// Secrets that have no flag, because other users of the host can see command lines.
+const SECRETS: [&str; 2] = ["QUORATE_BACKUP_PASSWORD", "QUORATE_BACKUP_HEARTBEAT_URL"];
 
-/// Adds a flag for each variable that needs cleaning, unless the command line overrides it.
-pub fn with_clean_variables(
-    command: &Command,
-    mut arguments: Vec<OsString>,
-) -> Result<Vec<OsString>> {
-    let parsed = without_variables(command.clone()).ignore_errors(true);
-    let Ok(matches) = parsed.try_get_matches_from(&arguments) else { return Ok(arguments) };
-    let mut flags = Vec::new();
-    let mut level = Some((command, &matches));
-    while let Some((command, given)) = level {
-        for arg in command.get_arguments() {
-            if given.value_source(arg.get_id().as_str()) != Some(ValueSource::CommandLine) {
-                flags.extend(clean_flag(arg)?);
-            }
-        }
-        level = given
-            .subcommand()
-            .and_then(|(name, below)| Some((command.find_subcommand(name)?, below)));
-    }
-    let end = arguments.iter().position(|argument| argument == "--").unwrap_or(arguments.len());
-    arguments.splice(end..end, flags.into_iter().map(OsString::from));
-    Ok(arguments)
+/// `QUORATE_BACKUP_KEEP_LAST` for `keep-last`.
+pub fn variable(flag: &str) -> String {
+    format!("{PREFIX}{}", flag.to_uppercase().replace('-', "_"))
 }
 
-fn without_variables(command: Command) -> Command {
-    let below: Vec<_> = command.get_subcommands().map(|it| it.get_name().to_owned()).collect();
-    let command = command.mut_args(|arg| arg.env(Resettable::<OsStr>::Reset));
-    below.into_iter().fold(command, |command, name| command.mut_subcommand(name, without_variables))
-}
-
-/// Whether `arg` is a global flag whose variable was cleaned and converted to a flag. Such a variable must be hidden
-/// from clap, which would otherwise still parse its raw value for every subcommand level that lacks the flag.
-pub fn is_replaced_global(arg: &Arg) -> bool {
-    arg.is_global_set() && matches!(clean_flag(arg), Ok(Some(_)))
-}
-
-fn clean_flag(arg: &Arg) -> Result<Option<String>> {
+/// The cleaned values of a flag's variable. `NAME=` in an environment file means unset, not an empty value.
+pub fn values_of(arg: &Arg) -> Result<Option<Vec<OsString>>> {
     let (Some(variable), Some(long)) = (arg.get_env(), arg.get_long()) else { return Ok(None) };
-    let (Ok(raw), variable) = (std::env::var(variable), variable.to_string_lossy()) else {
-        return Ok(None);
+    let raw = match std::env::var_os(variable).map(OsString::into_string) {
+        Some(Ok(raw)) if !tidy(&raw).value.is_empty() => raw,
+        Some(Err(not_text)) => return Ok(Some(vec![not_text])),
+        _ => return Ok(None),
     };
-    if tidy(&raw).value.is_empty() || !arg.get_action().takes_values() {
-        return Ok(None);
-    }
     if SHELL_COMMANDS.contains(&long) {
-        return Ok((raw.trim() != raw).then(|| format!("--{long}={}", raw.trim())));
+        return Ok(Some(vec![raw.trim().into()]));
     }
+    let variable = variable.display();
     // Stripping the comment could change the store URL that earlier backups used, so the operator has to decide.
     if raw.split_whitespace().skip(1).any(|word| word.starts_with('#')) {
         return Err(AgentError::configuration(
@@ -83,7 +53,32 @@ fn clean_flag(arg: &Arg) -> Result<Option<String>> {
             format!("Correct or unset {variable}. `--help` describes it under --{long}."),
         ));
     }
-    Ok((value != raw).then(|| format!("--{long}={value}")))
+    Ok(Some(value.split(|c| Some(c) == arg.get_value_delimiter()).map(OsString::from).collect()))
+}
+
+/// An unknown variable is only a warning, because it may be meant for another release.
+pub fn unknown_variable_warnings(command: &Command) -> Vec<String> {
+    let known = flags(command).into_iter().filter_map(|arg| arg.get_env()?.to_str()).chain(SECRETS);
+    let known = Vec::from_iter(known.filter_map(|name| name.strip_prefix(PREFIX)));
+    let warning = |(name, value): (OsString, OsString)| {
+        let name = name.to_str()?.strip_prefix(PREFIX)?;
+        let meant = similar(name, &known).map(|name| format!("; did you mean {PREFIX}{name}?"));
+        (!value.is_empty() && !known.contains(&name))
+            .then(|| format!("{PREFIX}{name} is not a known setting{}", meant.unwrap_or_default()))
+    };
+    std::env::vars_os().filter_map(warning).collect()
+}
+
+/// The flags of a command and of its subcommands.
+pub fn flags(command: &Command) -> Vec<&Arg> {
+    command.get_arguments().chain(command.get_subcommands().flat_map(flags)).collect()
+}
+
+/// The known name that has the most in common with an unknown one.
+pub fn similar<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
+    let shared = |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
+    let best = known.iter().copied().max_by_key(|name| (shared(name), usize::MAX - name.len()));
+    best.filter(|name| shared(name) >= 3)
 }
 
 /// The spelling that clap accepts, for a setting that has a fixed set of values.
@@ -94,7 +89,8 @@ pub fn canonical(arg: &Arg, value: &str) -> String {
         _ => value,
     };
     let choices = arg.get_possible_values();
-    let choice = choices.iter().find(|it| it.matches(value, true) || it.matches(boolean, true));
+    let choice =
+        choices.iter().find(|choice| choice.matches(value, true) || choice.matches(boolean, true));
     choice.map_or(value, |choice| choice.get_name()).to_owned()
 }
 

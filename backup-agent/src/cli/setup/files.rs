@@ -14,7 +14,8 @@ use super::changes::Changes;
 use super::settings::Settings;
 use super::store::{KEY_ID, SECRET_KEY};
 use super::systemd::{self, ACCOUNT};
-use crate::cli::service::{self, SETTINGS_FILE, UNIT, UNIT_TEXT, on_host, own_program, variable};
+use crate::cli::service::{self, SETTINGS_FILE, UNIT, UNIT_TEXT, on_host, own_program};
+use crate::cli::variables::variable;
 use crate::error::{AgentError, Result};
 use crate::system::secret::{is_blank, read_text};
 
@@ -47,7 +48,7 @@ pub(super) fn plan(
     let file = on_host(SETTINGS_FILE);
     let text = if file.exists() { read_text(&file)? } else { SETTINGS_TEMPLATE.to_owned() };
     changes.write_generated_from(file, &text, with_settings(text.clone(), settings, command))?;
-    let uses_s3 = settings.get("store").is_some_and(|it| it.to_lowercase().contains("s3://"));
+    let uses_s3 = settings.get("store").is_some_and(|url| url.to_lowercase().contains("s3://"));
     for (flag, target) in SECRET_FILES {
         if let Some(source) = settings.get(flag) {
             changes.write_secret(on_host(target), read_text(Path::new(source))?)?;
@@ -78,10 +79,11 @@ pub(super) fn describe_policy(settings: &Settings) -> Result<[(&'static str, Str
     let mut variables = service::variables(&service::read().unwrap_or_default())?;
     if !on_host(SETTINGS_FILE).exists() {
         let defaults = parse_environment_file(SETTINGS_TEMPLATE).into_iter();
-        variables.extend(defaults.map(|it| (it.name, it.value)));
+        variables.extend(defaults.map(|default| (default.name, default.value)));
     }
     let rules = RETENTION_RULES.iter().filter_map(|rule| {
-        let value = variables.get(&variable(&format!("keep-{rule}"))).filter(|it| *it != "0")?;
+        let value =
+            variables.get(&variable(&format!("keep-{rule}"))).filter(|count| *count != "0")?;
         Some(format!("{rule} {value}"))
     });
     let (rules, deltas) = (Vec::from_iter(rules).join(", "), variable("delta-every"));
@@ -106,10 +108,11 @@ fn with_settings(mut text: String, settings: &Settings, command: &Command) -> St
     for flag in managed.filter_map(|arg| arg.get_long()) {
         let is_credential = TLS_FILES.iter().chain(&SECRET_FILES).any(|(name, _)| *name == flag);
         let (name, value) = (variable(flag), settings.get(flag).filter(|_| !is_credential));
-        let current = parse_environment_file(&text).into_iter().rfind(|it| it.name == name);
+        let current =
+            parse_environment_file(&text).into_iter().rfind(|assignment| assignment.name == name);
         // On the first run, the template's schedule applies.
         let keeps_default = flag == "schedule" && value.is_none();
-        if !keeps_default && current.as_ref().map(|it| it.value.as_str()) != value {
+        if !keeps_default && current.as_ref().map(|assignment| assignment.value.as_str()) != value {
             text = set_environment_variable(&text, &name, value);
         }
     }
@@ -148,7 +151,7 @@ fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
         // The files of a dynamic user would belong to a different user ID after a restart.
         _ = writeln!(service, "DynamicUser=no\nUser={ACCOUNT}");
     }
-    for directory in directories.iter().map(|it| unit_word(&it.to_string_lossy())) {
+    for directory in directories.iter().map(|path| unit_word(&path.to_string_lossy())) {
         _ = writeln!(unit, "RequiresMountsFor={directory}");
         _ = writeln!(service, "ReadWritePaths={directory}");
     }

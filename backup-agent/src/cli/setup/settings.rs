@@ -6,7 +6,8 @@ use std::path::{Path, PathBuf};
 use clap::parser::ValueSource;
 use clap::{ArgMatches, Args, Command};
 
-use crate::cli::service::{self, SETTINGS_FILE, UNIT, variable};
+use crate::cli::service::{self, SETTINGS_FILE, UNIT};
+use crate::cli::variables::variable;
 use crate::error::{AgentError, Result};
 
 /// Values by flag name. A secret is represented by the file that holds it.
@@ -80,7 +81,8 @@ impl Settings {
         let flags = command.get_arguments().filter_map(|arg| arg.get_long());
         let words = flags.filter_map(|flag| Some(format!("--{flag}={}", self.get(flag)?)));
         let words = Vec::from_iter(words);
-        let parsed = command.try_get_matches_from(words).and_then(|it| T::from_arg_matches(&it));
+        let parsed =
+            command.try_get_matches_from(words).and_then(|matches| T::from_arg_matches(&matches));
         parsed.map_err(|error| {
             let text = error.to_string();
             let first = text.split("\n\n").next().unwrap_or_default();
