@@ -13,6 +13,8 @@ pub const CHART_SOURCE: &str = "Pass a snapshot with --from-file. Or set backup.
 pub const CHART_LOGIN: &str = "Put the data's root password into a Secret, under the key \
     `password`. Set auth.enabled and auth.existingSecret with `helm upgrade`, delete the \
     release's pods (not their volumes), and run this command again.";
+pub const CHART_WAITING: &str = "The pods' events say what they wait for. Run this command again \
+    to continue, with --leave-out POD for a pod that cannot run.";
 pub const CHART_SPACE: &str = "Enlarge the pod's volume claim, and run this command again.";
 
 static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();

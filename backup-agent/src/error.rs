@@ -23,6 +23,8 @@ pub enum AgentError {
         /// Includes the server's error message.
         what: String,
     },
+    #[error("the members respond, but have had no quorum since they started")]
+    NoQuorum,
     /// The store is unreachable or returned an error.
     #[error("{store}: {what}")]
     Store {
@@ -54,6 +56,9 @@ pub enum AgentError {
         /// The newest backup and its age.
         what: String,
     },
+    /// Fewer than `--stores-needed` stores are up to date.
+    #[error("{what}")]
+    TooFewStores { what: String },
     /// A precondition does not hold, so nothing was done.
     #[error("{what}")]
     Refused { what: String, hint: String },
@@ -137,11 +142,11 @@ impl AgentError {
             Self::Configuration { .. } => 2,
             Self::Integrity { .. } => 3,
             Self::EmptyStore | Self::NotFound { .. } => 4,
-            Self::Cluster { .. } => 5,
+            Self::Cluster { .. } | Self::NoQuorum => 5,
             Self::Store { .. } => 6,
             Self::Refused { .. } => 7,
             Self::Server { .. } | Self::Host { .. } => 8,
-            Self::TooOld { .. } => 9,
+            Self::TooOld { .. } | Self::TooFewStores { .. } => 9,
             Self::Incomplete { .. } => 10,
             Self::Cancelled => 130,
         }
@@ -172,11 +177,20 @@ impl AgentError {
                 });
                 Some(&HINT)
             }
-            Self::Cluster { what } => Some(on_host_or_in_pod(
-                cluster_hint(what),
-                "The pods' events say what they wait for. Run this command again to continue, \
-                 with --leave-out POD for a pod that cannot run.",
-            )),
+            Self::Cluster { what } => {
+                Some(on_host_or_in_pod(cluster_hint(what), advice::CHART_WAITING))
+            }
+            Self::NoQuorum => {
+                static HINT: LazyLock<String> = LazyLock::new(|| {
+                    let in_pods = Plugin::current().and_then(Plugin::recovery);
+                    let recover =
+                        in_pods.as_deref().unwrap_or("run `quorate-backup-agent recover`");
+                    format!(
+                        "Start a majority of the members. If they are permanently lost, {recover}."
+                    )
+                });
+                Some(on_host_or_in_pod(&HINT, advice::CHART_WAITING))
+            }
             Self::Store { .. } if self.is_checksum_refusal() => Some(
                 "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified.",
             ),
@@ -189,7 +203,7 @@ impl AgentError {
             Self::Store { retryable: false, .. } => {
                 Some("Check the store's address, credentials and permissions.")
             }
-            Self::TooOld { what } if what.contains("--stores-needed") => Some(
+            Self::TooFewStores { .. } => Some(
                 "Run `quorate-backup-agent copy` with all stores. If that fails, or the agent is not running, read the agent's log.",
             ),
             Self::TooOld { .. } => Some(
@@ -249,13 +263,14 @@ impl AgentError {
     /// True if a retry may succeed without operator action.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Cluster { .. } | Self::Server { .. } => true,
+            Self::Cluster { .. } | Self::NoQuorum | Self::Server { .. } => true,
             Self::Store { retryable, .. } => *retryable,
             Self::Configuration { .. }
             | Self::Integrity { .. }
             | Self::EmptyStore
             | Self::NotFound { .. }
             | Self::TooOld { .. }
+            | Self::TooFewStores { .. }
             | Self::Refused { .. }
             | Self::Host { .. }
             | Self::Incomplete { .. }
@@ -299,20 +314,13 @@ fn cluster_hint(what: &str) -> &'static str {
         "Authentication is enabled. Pass --user root with --password-file, or a client certificate whose CommonName is root."
     } else if what.contains("InvalidContentType") {
         "This port does not use TLS. Use http:// in --endpoints, or check the port."
-    } else if what.contains("no quorum since") {
-        static HINT: LazyLock<String> = LazyLock::new(|| {
-            let in_pods = Plugin::current().and_then(Plugin::recovery);
-            let recover = in_pods.as_deref().unwrap_or("run `quorate-backup-agent recover`");
-            format!("Start a majority of the members. If they are permanently lost, {recover}.")
-        });
-        &HINT
     } else {
         "Check that the members are running. Test --endpoints, the TLS files and the credentials with `quoratectl endpoint status`."
     }
 }
 
-/// Recognizes the errors with which stores reject Object Lock headers on an upload.
+/// Recognizes the errors with which stores reject Object Lock headers on an upload, as opposed to a denied deletion.
 fn is_lock_refusal(what: &str) -> bool {
     let what = what.to_ascii_lowercase().replace(' ', "");
-    what.contains("objectlock") && !what.contains("delete:")
+    what.contains("objectlock") && !what.contains("accessdenied") && !what.contains("protected")
 }

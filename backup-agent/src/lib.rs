@@ -21,6 +21,7 @@
 //! format      object names, manifests, deltas, compression, encryption
 //! system      files, HTTP, the terminal
 //! error       errors, hints and exit codes
+//! advice      the commands that hints tell the operator to run
 //! ```
 //! A backup is valid only once its manifest is stored. `quorate-client` speaks etcd's protocol, and `quorate-etcd-files` reads its
 //! file formats.
@@ -29,22 +30,22 @@
 mod system;
 
 mod advice;
-pub mod backup;
+mod backup;
 pub mod catalogue;
 pub mod cli;
-pub mod daemon;
+mod daemon;
 pub mod error;
 pub mod format;
-pub mod health;
+mod health;
 #[cfg(test)]
 mod model_test;
-pub mod notify;
-pub mod pod;
-pub mod policy;
-pub mod recover;
-pub mod resolve;
+mod notify;
+mod pod;
+mod policy;
+mod recover;
+mod resolve;
 pub mod restore;
-pub mod retention;
+mod retention;
 pub mod snapshot;
 pub mod store;
-pub mod timeline;
+mod timeline;

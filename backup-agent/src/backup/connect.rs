@@ -14,7 +14,8 @@ pub async fn connect(
 ) -> Result<MemberClient, MemberError> {
     let first = client.find_member(state.member_id, &state.endpoint).await;
     if first.is_err() {
-        let advertised = survey.member(state.member_id).into_iter().flat_map(|it| &it.client_urls);
+        let advertised =
+            survey.member(state.member_id).into_iter().flat_map(|member| &member.client_urls);
         for url in advertised.filter(|url| **url != state.endpoint).collect::<Vec<_>>() {
             if let Ok(member) = client.member(state.member_id, url).await {
                 return Ok(member);

@@ -17,7 +17,5 @@ pub use cross_check::hash_at;
 pub use pipeline::{BackupOptions, disputed, store_import, store_snapshot, take, take_witnessed};
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};
-pub use select::{Selection, rank};
-pub use stream::{Streamed, stream};
-pub use survey::{MemberState, Survey};
+pub use survey::Survey;
 pub use upload::{ReadBack, check_stored, copy_backup};

@@ -62,7 +62,7 @@ pub async fn take_witnessed(
 ) -> Result<Manifest> {
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
-    let included = included::pack(options, spool.path()).await?;
+    let included = included::pack(&options.include, &options.packing.keys, spool.path()).await?;
     let survey = Survey::make(client).await?;
     // Read the catalogue before taking the snapshot. Otherwise another agent could store a newer backup in between, and
     // the cluster would appear to have gone back to an earlier revision.
@@ -188,8 +188,10 @@ pub async fn store_snapshot(
 ) -> Result<Manifest> {
     // Date the backup by its file, not by the current time. If it looked newer than the recovered cluster's backups,
     // both the old and the recovered cluster would count as live.
-    let written =
-        file.metadata().and_then(|it| it.modified()).map_err(AgentError::io("stat", file))?;
+    let written = file
+        .metadata()
+        .and_then(|metadata| metadata.modified())
+        .map_err(AgentError::io("stat", file))?;
     let captured_at = Timestamp::try_from(written).unwrap_or_else(|_| Timestamp::now());
     let manifest = seal(provenance, content, hash_file(file).await?, captured_at);
     let placement = {

@@ -22,7 +22,11 @@ pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<Membe
     let statuses: Vec<_> = statuses.into_iter().flatten().collect();
     let newest = statuses.iter().max_by_key(|status| status.raft_applied_index)?;
     let header = newest.header?;
-    if statuses.iter().filter_map(|it| it.header).all(|it| it.member_id == header.member_id) {
+    if statuses
+        .iter()
+        .filter_map(|status| status.header)
+        .all(|other| other.member_id == header.member_id)
+    {
         // A proxy with an advertised URL lists itself, without an ID, in place of the members.
         let members = proxy.cluster().member_list_local().await.ok()?.members;
         members.first().filter(|member| member.id == 0)?;
@@ -52,8 +56,8 @@ pub(super) async fn await_members(proxy: &MaintenanceClient, revision: i64) {
             if statuses
                 .iter()
                 .flatten()
-                .filter_map(|it| it.header)
-                .all(|it| it.revision >= revision)
+                .filter_map(|status| status.header)
+                .all(|header| header.revision >= revision)
             {
                 return;
             }

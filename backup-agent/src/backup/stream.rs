@@ -35,8 +35,6 @@ pub struct Streamed {
     pub sha256: String,
     /// SHA-256 of the database: equal to the digest at the end of the file.
     pub database_sha256: String,
-    /// The storage version that the server reported. Empty before etcd 3.6.
-    pub storage_version: String,
     /// When the first bytes arrived. The member had fixed the snapshot's content by then.
     pub captured_at: Timestamp,
 }
@@ -89,7 +87,6 @@ pub async fn stream(
         size: snapshot.received(),
         sha256: hex(&hasher.finalize()),
         database_sha256,
-        storage_version: snapshot.version().to_owned(),
         captured_at: captured_at.unwrap_or_else(Timestamp::now),
     })
 }

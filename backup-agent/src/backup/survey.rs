@@ -69,9 +69,9 @@ impl Survey {
         let cluster = Collector::poll_once(client.config().clone(), STATUS_TIMEOUT).await;
         let survey = Self::of(&cluster, &client.endpoints());
         if let Some(foreign) =
-            cluster.unmatched_endpoints.iter().find_map(|stranger| match stranger.state {
+            cluster.unmatched_endpoints.iter().find_map(|unmatched| match unmatched.state {
                 UnmatchedState::OtherCluster { cluster_id } => {
-                    Some((&stranger.endpoint, cluster_id))
+                    Some((&unmatched.endpoint, cluster_id))
                 }
                 _ => None,
             })
@@ -99,7 +99,7 @@ impl Survey {
                 false => format!("no usable endpoint ({})", reasons.join("; ")),
                 true if cluster.cluster_id.last().is_none() => "no endpoint has responded".into(),
                 // Before its first election, a member reports neither revision nor role.
-                true => "the members respond, but have had no quorum since they started".into(),
+                true => return Err(AgentError::NoQuorum),
             };
             return Err(AgentError::Cluster { what });
         }
@@ -114,7 +114,8 @@ impl Survey {
         }
         let mut endpoints = client.endpoints();
         endpoints.retain(|endpoint| used.is_empty() || used.contains(endpoint));
-        let proxies = join_all(endpoints.iter().map(|it| proxy_state(client, it))).await;
+        let proxies =
+            join_all(endpoints.iter().map(|endpoint| proxy_state(client, endpoint))).await;
         let proxies: Vec<_> = proxies.into_iter().flatten().collect();
         if proxies.is_empty() {
             return None;
@@ -139,11 +140,11 @@ impl Survey {
                 is_learner: member.is_learner,
             });
         }
-        for stranger in &cluster.unmatched_endpoints {
+        for unmatched in &cluster.unmatched_endpoints {
             if let UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } =
-                &stranger.state
+                &unmatched.state
             {
-                survey.silent.push((stranger.endpoint.clone(), reason.clone()));
+                survey.silent.push((unmatched.endpoint.clone(), reason.clone()));
             }
         }
         survey.states.sort_by_key(|state| {

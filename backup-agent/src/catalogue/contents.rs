@@ -7,7 +7,6 @@ use jiff::{SignedDuration, Timestamp};
 
 use crate::catalogue::notes::{Failure, Notes, PassedDrill};
 use crate::catalogue::pins::KeyLoss;
-use crate::catalogue::quarantine::Quarantine;
 use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
 use crate::format::checkpoint::Checkpoint;
 use crate::format::delta::DeltaName;
@@ -34,7 +33,7 @@ pub struct Catalogue {
     /// Readable manifests whose snapshot is missing or truncated.
     pub(super) incomplete: Vec<Manifest>,
     /// Backups that turned out to be damaged when they were last downloaded.
-    pub(super) quarantine: Quarantine,
+    pub(super) quarantine: BTreeMap<BackupId, String>,
     pub(super) pins: BTreeSet<(BackupId, Pin)>,
     pub(super) timelines: BTreeMap<String, Timeline>,
     /// A cluster's newest checkpoint, if pruning has emptied its timeline.
@@ -79,7 +78,9 @@ impl Catalogue {
 
     /// The backups of one timeline, or of all.
     pub fn of_timeline(&self, timeline: Option<&str>) -> impl Iterator<Item = &Manifest> {
-        self.backups.iter().filter(move |it| timeline.is_none_or(|name| name == it.cluster_id))
+        self.backups
+            .iter()
+            .filter(move |backup| timeline.is_none_or(|name| name == backup.cluster_id))
     }
 
     /// All readable manifests of a timeline. Those whose snapshot is missing or truncated come first, followed by the
@@ -113,8 +114,8 @@ impl Catalogue {
         &self,
         all: impl Iterator<Item = &'a Manifest>,
     ) -> Option<&'a Manifest> {
-        all.max_by_key(|it| {
-            (it.snapshot.revision, !self.is_in_future(it.started_at), it.started_at)
+        all.max_by_key(|backup| {
+            (backup.snapshot.revision, !self.is_in_future(backup.started_at), backup.started_at)
         })
     }
 
@@ -182,14 +183,16 @@ impl Catalogue {
         let ended_timeline = |backup: &Manifest| {
             let newest = self.newest_of(&backup.cluster_id);
             let is_followed =
-                newest.is_some_and(|it| it.snapshot.revision > backup.snapshot.revision);
+                newest.is_some_and(|newest| newest.snapshot.revision > backup.snapshot.revision);
             backup.cluster_id != timeline && !is_followed
         };
         pinned.sort_by_key(|backup| (ended_timeline(backup), backup.started_at));
         let before = pinned.last()?;
-        let mut origins = related.iter().filter_map(|it| self.origin(it));
+        let mut origins = related.iter().filter_map(|timeline| self.origin(timeline));
         let is_replaced = ended_timeline(before)
-            && origins.any(|it| it.is_break() && it.parent.as_ref() == Some(&before.cluster_id));
+            && origins.any(|origin| {
+                origin.is_break() && origin.parent.as_ref() == Some(&before.cluster_id)
+            });
         Some(KeyLoss {
             last_good_revision: is_replaced.then(|| self.recorded_until(before)),
             last_good_backup_at: before.captured_at(),
@@ -211,7 +214,8 @@ impl Catalogue {
 
     /// A cluster's timelines, oldest first.
     pub fn timelines_of(&self, cluster_id: &str) -> Vec<&str> {
-        let mut all: Vec<_> = self.timelines().filter(|it| cluster_of(it) == cluster_id).collect();
+        let mut all: Vec<_> =
+            self.timelines().filter(|name| cluster_of(name) == cluster_id).collect();
         all.sort_by_key(|timeline| number(timeline));
         all
     }
@@ -231,7 +235,7 @@ impl Catalogue {
         let cluster_id = cluster_of(timeline);
         let own = self.timelines_of(cluster_id);
         let parent = own.first().and_then(|first| self.origin(first)?.parent.as_deref());
-        let is_source = |it: &&str| self.notes(it).successors.iter().any(|id| id == cluster_id);
+        let is_source = |name: &&str| self.notes(name).successors.iter().any(|id| id == cluster_id);
         let source = parent.or_else(|| self.timelines().find(is_source)).map(cluster_of);
         let source = source.filter(|source| *source != cluster_id);
         source.into_iter().flat_map(|source| self.timelines_of(source)).chain(own).collect()
@@ -250,7 +254,7 @@ impl Catalogue {
     pub fn unbroken_timelines(&self, timeline: &str) -> Vec<&str> {
         let numbers = number(self.series(timeline))..=number(timeline);
         let all = self.timelines_of(cluster_of(timeline)).into_iter().rev();
-        all.filter(|it| numbers.contains(&number(it))).collect()
+        all.filter(|name| numbers.contains(&number(name))).collect()
     }
 
     /// The highest revision of any backup or delta in the timeline, including unusable ones.
@@ -270,7 +274,8 @@ impl Catalogue {
     }
 
     fn unreadable_times(&self, timeline: &str) -> impl Iterator<Item = Timestamp> {
-        let ids = self.timelines.get(timeline).into_iter().flat_map(|it| &it.unreadable);
+        let ids =
+            self.timelines.get(timeline).into_iter().flat_map(|contents| &contents.unreadable);
         ids.filter_map(BackupId::time)
     }
 
@@ -279,7 +284,7 @@ impl Catalogue {
         let backups = self.valid_backups(Some(timeline)).filter(|backup| backup.has_quorum());
         let backups = backups.map(|backup| (backup.snapshot.revision, backup.started_at));
         let recorded = self.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed);
-        let all = backups.chain(recorded.map(|it| (it.revision, it.at)));
+        let all = backups.chain(recorded.map(|confirmed| (confirmed.revision, confirmed.at)));
         let times = all.filter(|(at_revision, _)| *at_revision <= revision).map(|(_, at)| at);
         times.filter(|at| !self.is_in_future(*at)).max()
     }
@@ -301,8 +306,8 @@ impl Catalogue {
     /// The cluster's newest timeline that has a checkpoint. It may have nothing else left.
     pub fn last_recorded_timeline(&self, cluster_id: &str) -> Option<&str> {
         let all = self.timelines().chain(self.orphaned_checkpoints.keys().map(String::as_str));
-        all.filter(|it| cluster_of(it) == cluster_id && self.checkpoint(it).is_some())
-            .max_by_key(|it| number(it))
+        all.filter(|name| cluster_of(name) == cluster_id && self.checkpoint(name).is_some())
+            .max_by_key(|name| number(name))
     }
 
     pub fn notes(&self, timeline: &str) -> &Notes {
@@ -313,14 +318,14 @@ impl Catalogue {
     /// The newest drill since the last known break.
     pub fn last_drill(&self, timeline: &str) -> Option<&PassedDrill> {
         let timelines = self.unbroken_timelines(timeline).into_iter();
-        timelines.filter_map(|it| self.notes(it).proved.as_ref()).max_by_key(|drill| drill.at)
+        timelines.filter_map(|name| self.notes(name).proved.as_ref()).max_by_key(|drill| drill.at)
     }
 
     /// Looks back to the last known break. Skips timelines without backups, because no prune clears their notes.
     pub fn pruning_failure(&self, timeline: &str) -> Option<&Failure> {
         let mut timelines = self.unbroken_timelines(timeline);
-        timelines.retain(|it| self.of_timeline(Some(it)).next().is_some());
-        timelines.into_iter().find_map(|it| self.notes(it).pruning_fails.as_ref())
+        timelines.retain(|name| self.of_timeline(Some(name)).next().is_some());
+        timelines.into_iter().find_map(|name| self.notes(name).pruning_fails.as_ref())
     }
 
     /// Whether `recover --undo` has abandoned this cluster.

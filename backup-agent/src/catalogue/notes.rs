@@ -70,10 +70,11 @@ impl Notes {
 
     /// Records a restored member. Returns when it was last restored with the same IDs, if ever.
     pub fn add_restored(&mut self, restored: Restored) -> Option<Timestamp> {
-        let is_same = |it: &&Restored| {
-            (&it.id, &it.token, &it.member) == (&restored.id, &restored.token, &restored.member)
+        let is_same = |earlier: &&Restored| {
+            (&earlier.id, &earlier.token, &earlier.member)
+                == (&restored.id, &restored.token, &restored.member)
         };
-        let before = self.restored.iter().filter(is_same).map(|it| it.at).max();
+        let before = self.restored.iter().filter(is_same).map(|earlier| earlier.at).max();
         self.restored.push(restored);
         let n_old = self.restored.len().saturating_sub(REMEMBERED_MAX);
         self.restored.drain(..n_old);

@@ -34,7 +34,8 @@ impl Catalogue {
     /// Dates in the store are compared with `now`.
     pub async fn read_as_of(store: &dyn SnapshotStore, now: Timestamp) -> Result<Self> {
         let objects = store.list().await?;
-        let sizes: Sizes<'_> = objects.iter().map(|it| (it.name.as_str(), it.size)).collect();
+        let sizes: Sizes<'_> =
+            objects.iter().map(|object| (object.name.as_str(), object.size)).collect();
         let mut catalogue = Self { read_at: now, ..Self::default() };
         let finished = catalogue.read_manifests(store, &objects, &sizes).await?;
         for object in &objects {
@@ -77,7 +78,9 @@ impl Catalogue {
         }
         for timeline in catalogue.with_orphaned_checkpoint(&sizes) {
             let checkpoint = newest_checkpoint(store, &checkpoint_object(&timeline)).await;
-            catalogue.orphaned_checkpoints.extend(checkpoint.map(|it| (timeline, it)));
+            catalogue
+                .orphaned_checkpoints
+                .extend(checkpoint.map(|checkpoint| (timeline, checkpoint)));
         }
         Ok(catalogue)
     }
@@ -87,10 +90,12 @@ impl Catalogue {
         let suffix = checkpoint_object("");
         let newest = self.current_timelines().into_iter().filter_map(|current| {
             let all = sizes.keys().filter_map(|name| name.strip_suffix(&suffix));
-            all.filter(|it| cluster_of(it) == cluster_of(current) && number(it) <= number(current))
-                .max_by_key(|it| number(it))
+            all.filter(|name| {
+                cluster_of(name) == cluster_of(current) && number(name) <= number(current)
+            })
+            .max_by_key(|name| number(name))
         });
-        newest.filter(|it| !self.timelines.contains_key(*it)).map(str::to_owned).collect()
+        newest.filter(|name| !self.timelines.contains_key(*name)).map(str::to_owned).collect()
     }
 
     /// Returns the ids of all backups that have a manifest, readable or not.
@@ -173,7 +178,8 @@ impl Catalogue {
 
     /// Rewrites a timeline's index if it lacks many manifests. Without an index everything works, only slower.
     pub async fn refresh_index(&self, store: &dyn SnapshotStore, timeline: &str) {
-        if self.timelines.get(timeline).is_none_or(|it| it.n_unindexed < UNINDEXED_MAX) {
+        if self.timelines.get(timeline).is_none_or(|contents| contents.n_unindexed < UNINDEXED_MAX)
+        {
             return;
         }
         let mut index = Index::default();
@@ -212,8 +218,9 @@ async fn newest_checkpoint(store: &dyn SnapshotStore, object: &str) -> Option<Ch
     let reads = stores.into_iter().map(|store| store.get_bytes(object, CHECKPOINT_SIZE_MAX));
     let copies = join_all(reads).await.into_iter().flatten();
     let copies = copies.filter_map(|bytes| serde_json::from_slice::<Checkpoint>(&bytes).ok());
-    copies
-        .min_by_key(|it| Reverse(it.confirmed.map(|confirmed| (confirmed.revision, confirmed.at))))
+    copies.min_by_key(|copy| {
+        Reverse(copy.confirmed.map(|confirmed| (confirmed.revision, confirmed.at)))
+    })
 }
 
 /// Detects a missing or truncated snapshot from the store listing.

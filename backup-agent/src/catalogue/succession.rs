@@ -45,7 +45,8 @@ pub(crate) fn predecessor<'a>(catalogue: &'a Catalogue, first: &Manifest) -> Opt
 /// restored at other addresses replaces nothing.
 fn replaces(catalogue: &Catalogue, new: &str, old: &str) -> bool {
     // A wrong clock must not make a cluster the successor of a cluster that was recovered from it.
-    let is_parent = catalogue.origin(old).is_some_and(|it| it.parent.as_deref() == Some(new));
+    let is_parent =
+        catalogue.origin(old).is_some_and(|origin| origin.parent.as_deref() == Some(new));
     if cluster_of(new) == cluster_of(old) || is_parent || is_imported(new) || is_imported(old) {
         return false;
     }

@@ -89,7 +89,10 @@ impl CheckCommand {
         let report = Report {
             checked,
             max_age_seconds: self.flags.max_age.as_secs(),
-            from_future: catalogue.from_future(Some(&newest.cluster_id)).map(|it| &it.id).collect(),
+            from_future: catalogue
+                .from_future(Some(&newest.cluster_id))
+                .map(|backup| &backup.id)
+                .collect(),
             pruning_fails: health.notes.pruning_fails.as_ref(),
             proved: health.notes.proved.as_ref(),
             stores: &health.stores,

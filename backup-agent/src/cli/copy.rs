@@ -65,9 +65,9 @@ impl CopyCommand {
                         pin.set(to.as_ref(), backup).await?;
                     }
                     let is_present = other.backups.iter().any(|known| known.id == backup.id)
-                        || copied
-                            .iter()
-                            .any(|it: &CopiedBackup| it.id == backup.id && it.to == to.describe());
+                        || copied.iter().any(|copy: &CopiedBackup| {
+                            copy.id == backup.id && copy.to == to.describe()
+                        });
                     if is_present {
                         continue;
                     }
@@ -111,7 +111,8 @@ impl CopyCommand {
     ) -> Result<usize> {
         let requested = self.cluster_id.as_deref();
         let mut n_copied = 0;
-        let is_selected = |timeline: &&str| requested.is_none_or(|it| is_of(timeline, it));
+        let is_selected =
+            |timeline: &&str| requested.is_none_or(|cluster| is_of(timeline, cluster));
         for timeline in catalogue.timelines().filter(is_selected) {
             let coverage = other.coverage(timeline);
             for delta in catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
@@ -128,7 +129,7 @@ impl CopyCommand {
         let Some(requested) = &self.id else {
             let all = catalogue.backups.iter();
             let is_selected =
-                |it: &&Manifest| cluster_id.is_none_or(|id| is_of(&it.cluster_id, id));
+                |backup: &&Manifest| cluster_id.is_none_or(|id| is_of(&backup.cluster_id, id));
             return Ok(all.filter(is_selected).cloned().collect());
         };
         match find_backup(catalogue, cluster_id, requested).map_err(AgentError::from) {

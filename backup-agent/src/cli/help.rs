@@ -59,8 +59,8 @@ pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
 fn arrange(command: Command, shared: &[&Arg], is_long: bool) -> Command {
     let command = command.mut_args(|mut arg| {
         // clap also applies the heading of a flattened group to the command's own flags that follow it.
-        if shared.iter().any(|it| it.get_help_heading() == arg.get_help_heading())
-            && shared.iter().all(|it| it.get_id() != arg.get_id())
+        if shared.iter().any(|other| other.get_help_heading() == arg.get_help_heading())
+            && shared.iter().all(|other| other.get_id() != arg.get_id())
         {
             arg = arg.help_heading(None::<&str>);
         }

@@ -113,7 +113,8 @@ impl ImportCommand {
     ) -> Result<Imported<'a>> {
         let spool = Spool::open(&self.spool_dir)?;
         let snapshot = ExternalSnapshot::open(file, spool.path(), self.taken_at).await?;
-        let is_same = |it: &&Manifest| it.snapshot.sha256 == snapshot.manifest.snapshot.sha256;
+        let is_same =
+            |backup: &&Manifest| backup.snapshot.sha256 == snapshot.manifest.snapshot.sha256;
         if let Some(known) = catalogue.valid_backups(Some(IMPORTED)).find(is_same) {
             let mut imported = Imported::of(file, known, false);
             if self.taken_at.is_some_and(|at| at != known.started_at) {

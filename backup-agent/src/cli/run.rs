@@ -24,9 +24,6 @@ use crate::policy::{Jitter, Schedule, parse_duration};
 use crate::restore::drill::default_server;
 use crate::system::secret::systemd_credentials;
 
-/// The flag that shows the settings instead of running.
-pub const PRINT_CONFIG: &str = "--print-config";
-
 #[derive(Args, Debug)]
 pub struct RunCommand {
     #[command(flatten)]
@@ -125,7 +122,8 @@ impl RunCommand {
                 "no drill will succeed: backups are encrypted, and --identity-file has no key to decrypt them"
             );
         }
-        crate::backup::included::check_options(&connections.take)?;
+        let take = &connections.take;
+        crate::backup::included::check_options(&take.include, &take.packing.keys)?;
         let stop = stop_on_signal()?;
         if let Some(address) = address {
             serve(address, status.subscribe()).await?;

@@ -40,7 +40,7 @@ impl ActiveAgent {
                 }
             }
         }
-        let newest = found.into_iter().max_by_key(|it| it.seen_at);
+        let newest = found.into_iter().max_by_key(|agent| agent.seen_at);
         failure.filter(|_| newest.is_none()).map_or(Ok(newest), Err)
     }
 
@@ -55,7 +55,7 @@ impl ActiveAgent {
                 running,
                 seen_at: stored.modified,
                 next_backup_at: lease.report.next_run_at.filter(|_| running),
-                problem: lease.report.problem.filter(|it| running && it != STARTING),
+                problem: lease.report.problem.filter(|problem| running && problem != STARTING),
                 defrag: lease.report.defrag.filter(|_| running),
             }
         }))

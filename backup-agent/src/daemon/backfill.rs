@@ -44,7 +44,7 @@ pub(super) async fn keep_stores_complete(
     if all.replicas().len() < 2 {
         return std::future::pending().await;
     }
-    let _ = progress.wait_for(|it| !it.timeline.is_empty()).await;
+    let _ = progress.wait_for(|progress| !progress.timeline.is_empty()).await;
     let (mut pause, mut short_since) = (RETRY_PAUSE, None);
     loop {
         let (stored, started) = (progress.borrow().clone(), Instant::now());
@@ -59,8 +59,9 @@ pub(super) async fn keep_stores_complete(
                 behind.join("; ")
             )
         });
-        status
-            .update_if_changed(|it| (it.recording_lacks, it.store_shortfall) = (lacks, shortfall));
+        status.update_if_changed(|status| {
+            (status.recording_lacks, status.store_shortfall) = (lacks, shortfall)
+        });
         if behind.is_empty() {
             pause = RETRY_PAUSE;
             let has_missed = progress.wait_for(|now| now.n_missed != stored.n_missed);
@@ -140,7 +141,8 @@ fn missing<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&
     let Some(newest) = own.newest_of(timeline) else { return Vec::new() };
     let coverage = own.coverage(timeline);
     let start = coverage.start().unwrap_or(i64::MAX).min(newest.snapshot.revision);
-    let is_marked_damaged = |it: &DeltaName| own.damaged.iter().any(|(name, _)| *name == it.object);
-    let lacking = offered.deltas_of(timeline).filter(|it| !coverage.includes(it));
-    lacking.filter(|it| it.last > start && !is_marked_damaged(it)).collect()
+    let is_marked_damaged =
+        |delta: &DeltaName| own.damaged.iter().any(|(name, _)| *name == delta.object);
+    let lacking = offered.deltas_of(timeline).filter(|delta| !coverage.includes(delta));
+    lacking.filter(|delta| delta.last > start && !is_marked_damaged(delta)).collect()
 }

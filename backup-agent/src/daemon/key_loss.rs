@@ -11,7 +11,7 @@ impl Daemon {
     pub(super) fn report_timeline(&mut self, catalogue: &Catalogue) {
         let cluster_id = self.cluster_id.as_deref().map(cluster_of);
         // The cluster ID is unknown while the cluster is down. If the store has only one live cluster, use that one.
-        let only = || Some(live_clusters(catalogue)).filter(|it| it.len() == 1)?.pop();
+        let only = || Some(live_clusters(catalogue)).filter(|clusters| clusters.len() == 1)?.pop();
         let timeline = cluster_id.map_or_else(only, |id| catalogue.current_timeline(id));
         let Some(timeline) = timeline else { return };
         let loss = catalogue.key_loss(timeline);

@@ -104,7 +104,8 @@ impl Candidate {
         let mut has_won = store.replace(&self.object, bytes.clone(), current.as_ref()).await?;
         if has_won && !is_own {
             tokio::time::sleep(SETTLE_TIME).await;
-            has_won = store.observe(&self.object).await?.is_some_and(|it| it.bytes == bytes);
+            has_won =
+                store.observe(&self.object).await?.is_some_and(|observed| observed.bytes == bytes);
         }
         (self.observation, self.better_since) = (None, None);
         self.has_held |= has_won;
@@ -148,7 +149,11 @@ impl Candidate {
             return Ok(());
         }
         let current = store.observe(&self.object).await?;
-        if current.as_ref().and_then(Lease::decode).is_some_and(|it| it.process == own.process) {
+        if current
+            .as_ref()
+            .and_then(Lease::decode)
+            .is_some_and(|lease| lease.process == own.process)
+        {
             let released = Lease { is_released: true, ..own.clone() };
             store.replace(&self.object, released.encode(), current.as_ref()).await?;
         }

@@ -11,6 +11,7 @@ mod election;
 mod empty_store_guard;
 mod endpoints;
 mod identity;
+mod interruption;
 mod key_loss;
 mod lease;
 mod notifications;
@@ -37,6 +38,4 @@ pub use reload::{Connect, Connections, Reloader};
 pub use scheduled_defrag::DefragOptions;
 pub use scheduled_drill::DrillOptions;
 pub use scheduler::{Daemon, DaemonOptions};
-pub use status_file::{
-    DaemonState, DefragOutcome, DefragRun, DefragStatus, LastBackup, Role, Status, StatusFile,
-};
+pub use status_file::{DefragOutcome, DefragStatus, StatusFile};

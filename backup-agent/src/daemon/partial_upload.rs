@@ -19,7 +19,8 @@ impl Daemon {
             return;
         };
         let Ok(catalogue) = Catalogue::read(&*self.store).await else { return };
-        let newest = catalogue.newest_of(cluster_id).filter(|it| it.started_at >= started_at);
+        let newest =
+            catalogue.newest_of(cluster_id).filter(|backup| backup.started_at >= started_at);
         self.partial_upload = newest.cloned().or(self.partial_upload.take());
     }
 

@@ -43,7 +43,8 @@ pub(super) async fn keep_probing(
     let mut known = None;
     loop {
         let client = connections.borrow().client.clone();
-        let had_quorum = contact.borrow().is_some_and(|it| it.reach == Reachability::Quorum);
+        let had_quorum =
+            contact.borrow().is_some_and(|contact| contact.reach == Reachability::Quorum);
         let started = tokio::time::Instant::now();
         let mut found = probe(&client, known).await;
         while had_quorum

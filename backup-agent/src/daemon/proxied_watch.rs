@@ -5,7 +5,7 @@
 
 use quorate_client::{Client, WatchOptions};
 
-use super::session::{Interruption, WATCH_TIMEOUT, broken};
+use super::interruption::{Interruption, WATCH_TIMEOUT, broken};
 use super::watch_start::{all_keys, compacted_at, position};
 use crate::format::delta::by_revision;
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH};
@@ -25,7 +25,7 @@ impl ProxiedWatch {
         let created = tokio::time::timeout(WATCH_TIMEOUT, watch.next()).await.ok().flatten();
         let created =
             created.ok_or_else(|| broken("the watch was not created"))?.map_err(broken)?;
-        let is_proxy = created.header.is_some_and(|it| it.revision == FAR_FUTURE);
+        let is_proxy = created.header.is_some_and(|header| header.revision == FAR_FUTURE);
         Ok(is_proxy.then_some(Self { verified_revision: 0 }))
     }
 
@@ -35,12 +35,14 @@ impl ProxiedWatch {
         proxy: &Client,
         recording: &mut Recording,
     ) -> Result<(), Interruption> {
-        let Some(delta) = recording.pending().filter(|it| it.last() > self.verified_revision)
+        let Some(delta) = recording.pending().filter(|delta| delta.last() > self.verified_revision)
         else {
             return Ok(());
         };
         let (last, mut expected) = (delta.last(), Vec::from_iter(delta.fingerprints()));
-        expected.retain(|it| it.revision > self.verified_revision - TAIL_LENGTH as i64);
+        expected.retain(|fingerprint| {
+            fingerprint.revision > self.verified_revision - TAIL_LENGTH as i64
+        });
         let now = position(proxy).await?;
         if now.revision < last
             || recording.is_log_restarted(now)
@@ -55,9 +57,10 @@ impl ProxiedWatch {
 
 /// Whether a new watch delivers those of the revisions that are not compacted.
 async fn replays(proxy: &Client, expected: &[Fingerprint]) -> Result<bool, Interruption> {
-    let before = expected.first().map_or(0, |it| it.revision - 1).max(1);
+    let before = expected.first().map_or(0, |fingerprint| fingerprint.revision - 1).max(1);
     let start = compacted_at(proxy, before).await?.unwrap_or(before);
-    let mut left = &expected[expected.partition_point(|it| it.revision <= start)..];
+    let mut left =
+        &expected[expected.partition_point(|fingerprint| fingerprint.revision <= start)..];
     // The empty key selects the same range, but keeps the proxy from merging this watch with the recorder's.
     let options = WatchOptions { key: bytes::Bytes::new(), ..all_keys(start) };
     let mut watch = proxy.watch().start(options);

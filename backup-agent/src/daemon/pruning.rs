@@ -91,7 +91,9 @@ async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue,
     let mut timelines = BTreeSet::from_iter(catalogue.related_timelines(own));
     timelines.extend(catalogue.last_recorded_timeline(cluster_of(own)));
     for timeline in timelines {
-        let Some(last) = catalogue.checkpoint(timeline).filter(|it| it.interval.is_some()) else {
+        let Some(last) =
+            catalogue.checkpoint(timeline).filter(|checkpoint| checkpoint.interval.is_some())
+        else {
             continue;
         };
         let off = Checkpoint { interval: None, ..last.clone() };
@@ -108,7 +110,8 @@ fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str>
     let mut open: Vec<_> = replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();
     let is_source_of = |old: &str, own: &[&str]| {
         let timelines = catalogue.timelines_of(old);
-        let mut successors = timelines.iter().flat_map(|it| &catalogue.notes(it).successors);
+        let mut successors =
+            timelines.iter().flat_map(|timeline| &catalogue.notes(timeline).successors);
         successors.any(|new| own.contains(&new.as_str()))
     };
     // A cluster may have been recovered more than once.

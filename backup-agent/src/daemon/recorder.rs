@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 
 use super::backfill::{Progress, keep_stores_complete};
 use super::backup_requests::BackupRequests;
-use super::session::{Interruption, Session, SessionState};
+use super::interruption::Interruption;
+use super::session::{Session, SessionState};
 use super::status_file::StatusFile;
 use crate::format::encryption::Keys;
 use crate::store::SnapshotStore;

@@ -173,7 +173,9 @@ impl Daemon {
                 }
             };
             self.has_started = true;
-            self.status.update(|it| (it.next_run_at, it.is_reading_store) = (Some(due_at), false));
+            self.status.update(|status| {
+                (status.next_run_at, status.is_reading_store) = (Some(due_at), false)
+            });
             self.expect_backup_at(due_at);
             match Box::pin(self.wait(due_at, term)).await {
                 WakeReason::Stopped => break Ok(()),
@@ -251,8 +253,9 @@ impl Daemon {
         // If this process was suspended, another agent may have taken the lease in the meantime.
         let (age_max, has_no_lease) =
             (self.options.lease_duration, self.options.runs_max.is_some());
-        let is_current =
-            |it: &Decision| it.role.is_working() && (has_no_lease || it.at.elapsed() < age_max);
+        let is_current = |decision: &Decision| {
+            decision.role.is_working() && (has_no_lease || decision.at.elapsed() < age_max)
+        };
         match term.run_until_cancelled(decisions.wait_for(is_current)).await {
             Some(_) => WakeReason::Due,
             None => WakeReason::Stopped,
@@ -384,7 +387,7 @@ impl Daemon {
                     self.cluster_id =
                         id.map(|id| catalogue.current_timeline(&id).unwrap_or(&id).to_owned());
                 }
-                Err(error @ AgentError::Cluster { .. }) => {
+                Err(error @ (AgentError::Cluster { .. } | AgentError::NoQuorum)) => {
                     tracing::warn!(%error, "cluster is down")
                 }
                 Err(error) => return Err(error),
@@ -440,7 +443,7 @@ mod tests {
 
     #[test]
     fn only_transient_errors_are_outages() {
-        let error = |it: Errno| AgentError::io("write", std::path::Path::new("a"))(it.into());
+        let error = |errno: Errno| AgentError::io("write", std::path::Path::new("a"))(errno.into());
         let errors = [Errno::STALE, Errno::NOSPC, Errno::ACCESS].map(error);
         assert_eq!(errors.each_ref().map(is_store_outage), [true, false, false]);
     }

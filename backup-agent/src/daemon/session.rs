@@ -5,7 +5,6 @@
 //! a stalled recording look current.
 
 use std::collections::BTreeSet;
-use std::fmt::Display;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
 use super::delta_writer::put_to_each;
+use super::interruption::{Interruption, REQUEST_TIMEOUT, WATCH_TIMEOUT, broken};
 use super::proxied_watch::ProxiedWatch;
 use super::read_ahead::{ReadAhead, ReceivedMessage};
 use super::recorder::Recorder;
@@ -38,33 +38,10 @@ const CONFIRM_EVERY: Duration = Duration::from_secs(10);
 const CHECKPOINT_EVERY: Duration = Duration::from_secs(30);
 /// How often the recorder checks that the store can still restore what it has written.
 const AUDIT_EVERY: Duration = Duration::from_secs(60);
-/// How long a watch may deliver nothing while events are known to be outstanding.
-pub(super) const WATCH_TIMEOUT: Duration = Duration::from_secs(15);
-pub(super) const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long a recorder that is stopping waits for the last changes.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(3);
 const STORE_RETRY_PAUSE: Duration = Duration::from_secs(2);
 const CONCURRENT_LEASE_LOOKUPS: usize = 16;
-
-/// Why a session ended.
-pub enum Interruption {
-    Stopped,
-    /// The store has changed, for example because a new timeline has started, and has to be read again.
-    Outdated,
-    /// The next connection can resume.
-    Broken(String),
-    NeedsBackup(NeedsBackup),
-}
-
-impl From<NeedsBackup> for Interruption {
-    fn from(reason: NeedsBackup) -> Self {
-        Self::NeedsBackup(reason)
-    }
-}
-
-pub(super) fn broken(error: impl Display) -> Interruption {
-    Interruption::Broken(error.to_string())
-}
 
 /// State that is kept across sessions.
 pub struct SessionState {

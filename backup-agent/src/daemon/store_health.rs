@@ -140,7 +140,7 @@ impl Daemon {
                 | AgentError::Integrity { .. }),
             ) => {
                 // A listing skips a store that fails, and that one may have the backups.
-                if !(0..self.store.replicas().len()).any(|it| self.store.is_unavailable(it)) {
+                if !(0..self.store.replicas().len()).any(|index| self.store.is_unavailable(index)) {
                     self.replace_lost_backups(catalogue, None);
                 }
                 vec![(Cause::NoRecentBackup, error)]
@@ -165,28 +165,35 @@ impl Daemon {
 
     /// Reacts only to a change since the last read, so that a store that never lists a backup cannot cause a loop.
     fn replace_lost_backups(&mut self, catalogue: &Catalogue, health: Option<&Health>) {
-        let stores = health.map_or(&[][..], |it| it.stores.as_slice());
-        let (watch, taken_at) = (&mut self.store_watch, health.and_then(|it| it.taken_at));
-        let previous = std::mem::replace(&mut watch.newest, health.map(|it| it.newest.clone()));
+        let stores = health.map_or(&[][..], |health| health.stores.as_slice());
+        let (watch, taken_at) = (&mut self.store_watch, health.and_then(|health| health.taken_at));
+        let previous =
+            std::mem::replace(&mut watch.newest, health.map(|health| health.newest.clone()));
         // A store that has missed the first backup of a timeline has lost nothing.
-        if previous.as_ref().map(|it| &it.cluster_id) != health.map(|it| &it.newest.cluster_id) {
+        if previous.as_ref().map(|backup| &backup.cluster_id)
+            != health.map(|health| &health.newest.cluster_id)
+        {
             watch.n_empty = stores.len();
         }
-        if stores.iter().any(|it| it.error.is_some()) {
+        if stores.iter().any(|summary| summary.error.is_some()) {
             return;
         }
-        let empty: Vec<_> =
-            stores.iter().filter(|it| it.n_backups == 0).map(|it| it.store.as_str()).collect();
+        let empty: Vec<_> = stores
+            .iter()
+            .filter(|summary| summary.n_backups == 0)
+            .map(|summary| summary.store.as_str())
+            .collect();
         let is_emptied = empty.len() > watch.n_empty;
-        let is_gone = |old: &Manifest| catalogue.valid_backups(None).all(|it| it.id != old.id);
+        let is_gone =
+            |old: &Manifest| catalogue.valid_backups(None).all(|backup| backup.id != old.id);
         let is_refilled = previous.as_ref().is_some_and(|old| has_started_over(catalogue, old));
         let lost =
             previous.filter(|old| (is_refilled || taken_at < watch.taken_at) && is_gone(old));
         (watch.taken_at, watch.n_empty) = (taken_at, empty.len());
         let message = match lost {
             Some(Manifest { id, .. }) => {
-                self.status.update(|it| {
-                    (it.last_success_at, it.last_backup_id, it.last_backup) =
+                self.status.update(|status| {
+                    (status.last_success_at, status.last_backup_id, status.last_backup) =
                         (taken_at, None, None);
                 });
                 match health {
@@ -215,7 +222,7 @@ impl Daemon {
             Cause::RecordingStopped => status.recorded_at.is_none(),
             // An agent that does not prune could never clear this.
             Cause::PruningFails => {
-                replicas(&self.store).iter().any(|it| !it.retention(rules).is_empty())
+                replicas(&self.store).iter().any(|replica| !replica.retention(rules).is_empty())
             }
             _ => true,
         });
@@ -233,15 +240,16 @@ impl Daemon {
         if let Some((_, problem)) = problem.as_ref().filter(|_| status.healthy) {
             tracing::error!("{problem}");
         }
-        self.status
-            .update_if_changed(|it| (it.store_problem, it.is_reading_store) = (problem, false));
+        self.status.update_if_changed(|status| {
+            (status.store_problem, status.is_reading_store) = (problem, false)
+        });
     }
 }
 
 /// Whether a backup later than `old` found the store empty. Pruning never changes a timeline's origin.
 fn has_started_over(catalogue: &Catalogue, old: &Manifest) -> bool {
     let first = catalogue.origin(cluster_of(&old.cluster_id));
-    first.is_some_and(|it| it.parent.is_none() && it.began_at > old.finished_at)
+    first.is_some_and(|origin| origin.parent.is_none() && origin.began_at > old.finished_at)
         && catalogue.origin(&old.cluster_id)
-            != old.lineage.as_ref().and_then(|it| it.origin.as_ref())
+            != old.lineage.as_ref().and_then(|lineage| lineage.origin.as_ref())
 }

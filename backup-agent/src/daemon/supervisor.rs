@@ -129,7 +129,8 @@ impl Daemon {
                     self.notifications.taken_over_by(&lease.holder);
                 }
                 // A restarted agent has no verdict yet. Keep the last one, but not through a crash loop.
-                let problem = decision.holder.as_ref().and_then(|it| it.report.problem.as_deref());
+                let problem =
+                    decision.holder.as_ref().and_then(|holder| holder.report.problem.as_deref());
                 starting_since =
                     (problem == Some(STARTING)).then_some(starting_since.unwrap_or(decision.at));
                 let is_restart =

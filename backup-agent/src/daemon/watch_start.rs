@@ -5,8 +5,8 @@ use std::time::Duration;
 use quorate_client::proto::etcdserverpb::{RangeRequest, StatusResponse};
 use quorate_client::{Client, ClientError, EtcdError, WatchOptions};
 
+use super::interruption::{Interruption, REQUEST_TIMEOUT, WATCH_TIMEOUT, broken};
 use super::read_ahead::ReadAhead;
-use super::session::{Interruption, REQUEST_TIMEOUT, WATCH_TIMEOUT, broken};
 use crate::backup::linearizable_read;
 use crate::format::fingerprint::StateDigest;
 use crate::timeline::{ClusterPosition, KvHash, Recording};
@@ -109,7 +109,11 @@ async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Inter
             answer => Some(answer.map_err(broken)?),
         },
     };
-    Ok(answer.map(|it| KvHash { revision, compact_revision: it.compact_revision, hash: it.hash }))
+    Ok(answer.map(|answer| KvHash {
+        revision,
+        compact_revision: answer.compact_revision,
+        hash: answer.hash,
+    }))
 }
 
 /// `None` if the keys cannot be read, for example because the revision is compacted. A full backup then takes over.

@@ -33,7 +33,8 @@ pub(super) async fn run(
     for n_checks in 0_u64.. {
         status
             .update_if_changed(|status| time_recording(status, &mut interrupted_at, overdue_after));
-        let missed = expectations.borrow().clone().filter(|it| Timestamp::now() > it.by);
+        let missed =
+            expectations.borrow().clone().filter(|expectation| Timestamp::now() > expectation.by);
         let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
         if let (Some(message), None) = (&overdue, &current.overdue) {
             tracing::error!("{message}");

@@ -146,7 +146,7 @@ fn read_identities(path: &Path) -> Result<Vec<Identity>> {
     let identities: Option<Vec<_>> = lines
         .map(|line| {
             let classic = line.parse().map(Identity::Classic).ok();
-            classic.or_else(|| line.parse().map(|it| Identity::PostQuantum(Box::new(it))).ok())
+            classic.or_else(|| line.parse().map(|key| Identity::PostQuantum(Box::new(key))).ok())
         })
         .collect();
     identities.filter(|identities| !identities.is_empty()).ok_or_else(|| {

@@ -7,8 +7,6 @@ use quorate_proto::mvccpb::{Event, KeyValue};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest, Sha256};
 
-use crate::format::delta::revision;
-
 /// How many of the newest revisions are compared. One revision is not enough, because a client may repeat the same
 /// write after a rollback and so produce an identical revision.
 pub const TAIL_LENGTH: usize = 16;
@@ -43,7 +41,9 @@ impl Fingerprint {
     pub fn of(events: &[Event]) -> Self {
         let mut hasher = Hasher::default();
         events.iter().for_each(|event| hasher.push(event));
-        hasher.finish(events.first().map_or(0, revision))
+        hasher.finish(
+            events.first().and_then(|event| event.kv.as_ref()).map_or(0, |kv| kv.mod_revision),
+        )
     }
 }
 

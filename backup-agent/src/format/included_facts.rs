@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::format::manifest::StoredFacts;
+use crate::format::packing::StoredFacts;
 
 /// The part of the object's name between the backup ID and the compression and encryption suffixes.
 pub const OBJECT_SUFFIX: &str = ".included.tar";

@@ -13,7 +13,7 @@ use crate::format::backup_id::BackupId;
 use crate::format::import_facts::ImportFacts;
 use crate::format::included_facts::IncludedFacts;
 use crate::format::origin::{Lineage, Origin};
-use crate::format::packing::Compression;
+use crate::format::packing::StoredFacts;
 use crate::system::file_hash::hex;
 
 /// Marks the file as ours.
@@ -99,21 +99,6 @@ pub struct SnapshotFacts {
     pub status_hash: u32,
     /// HashKV at `revision`, computed from the file.
     pub hash_kv: u32,
-}
-
-/// A compressed or encrypted snapshot object.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredFacts {
-    pub size_bytes: u64,
-    pub sha256: String,
-    /// How the file was packed.
-    pub compression: Compression,
-    /// `age`, or absent if the object is not encrypted.
-    #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub encryption: Option<String>,
-    /// The public keys it was encrypted to. Empty if it is not encrypted, or an older release wrote it.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub recipients: Vec<String>,
 }
 
 impl SnapshotFacts {

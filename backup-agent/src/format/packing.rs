@@ -9,7 +9,6 @@ use sha2::{Digest, Sha256};
 
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
-use crate::format::manifest::StoredFacts;
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
@@ -41,6 +40,21 @@ impl Compression {
             Self::Zstd => ".zst",
         }
     }
+}
+
+/// A compressed or encrypted snapshot object.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StoredFacts {
+    pub size_bytes: u64,
+    pub sha256: String,
+    /// How the file was packed.
+    pub compression: Compression,
+    /// `age`, or absent if the object is not encrypted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub encryption: Option<String>,
+    /// The public keys it was encrypted to. Empty if it is not encrypted, or an older release wrote it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub recipients: Vec<String>,
 }
 
 /// How a file is packed: compressed, then encrypted.

@@ -26,13 +26,20 @@ pub async fn store_summaries(
         };
         let error = read.as_ref().err().map(AgentError::to_string);
         let catalogue = read.unwrap_or_default();
-        let timelines =
-            || catalogue.timelines().filter(|it| scope.is_none_or(|scope| is_of(it, scope)));
+        let timelines = || {
+            catalogue
+                .timelines()
+                .filter(|timeline| scope.is_none_or(|scope| is_of(timeline, scope)))
+        };
         let restorable = current.map(|timeline| restorable_revision(&catalogue, timeline));
         summaries.push(StoreSummary {
             store: replica.store.describe(),
-            n_backups: timelines().flat_map(|it| catalogue.of_timeline(Some(it))).count(),
-            newest_at: timelines().filter_map(|it| catalogue.last_success(Some(it))).max(),
+            n_backups: timelines()
+                .flat_map(|timeline| catalogue.of_timeline(Some(timeline)))
+                .count(),
+            newest_at: timelines()
+                .filter_map(|timeline| catalogue.last_success(Some(timeline)))
+                .max(),
             restorable_revision: restorable.filter(|revision| *revision > 0),
             error,
         });

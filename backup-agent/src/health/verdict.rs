@@ -72,7 +72,8 @@ impl Health {
         let newest = find_backup(catalogue, Some(&selector(timeline)), &BackupSelector::Latest)?;
         let recording = recording(catalogue, timeline);
         let recorded = recording.and_then(|_| catalogue.checkpoint(timeline)?.confirmed);
-        let required = recorded.filter(|_| !limits.ignore_recording).map(|it| it.revision);
+        let required =
+            recorded.filter(|_| !limits.ignore_recording).map(|confirmed| confirmed.revision);
         let missing = missing_changes(store.as_ref(), catalogue, timeline, required).await?;
         let taken_at = catalogue.last_success(Some(&newest.cluster_id));
         let key_loss = catalogue.key_loss(timeline);
@@ -82,7 +83,8 @@ impl Health {
             ..catalogue.notes(timeline).clone()
         };
         let stores = store_summaries(store, catalogue, Some(&selector(&newest.cluster_id))).await;
-        let lost = |it: &KeyLoss| AgentError::Integrity { what: it.to_string(), hint: it.hint() };
+        let lost =
+            |loss: &KeyLoss| AgentError::Integrity { what: loss.to_string(), hint: loss.hint() };
         let problems = [
             (Cause::MissingChanges, missing),
             (Cause::KeyLoss, key_loss.as_ref().map(lost)),
@@ -92,7 +94,8 @@ impl Health {
             (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| old_drill(&notes, max))),
             (Cause::PruningFails, failed_pruning(store.as_ref(), &notes)),
         ];
-        let problems = problems.into_iter().filter_map(|(cause, it)| Some((cause, it?))).collect();
+        let problems =
+            problems.into_iter().filter_map(|(cause, error)| Some((cause, error?))).collect();
         Ok(Self { newest, taken_at, recorded, key_loss, notes, stores, problems })
     }
 
@@ -123,7 +126,8 @@ async fn missing_changes(
     timeline: &str,
     recorded: Option<i64>,
 ) -> Result<Option<AgentError>> {
-    let Some(recorded) = recorded.filter(|it| *it > restorable_revision(catalogue, timeline))
+    let Some(recorded) =
+        recorded.filter(|revision| *revision > restorable_revision(catalogue, timeline))
     else {
         return Ok(None);
     };
@@ -196,10 +200,12 @@ fn too_few(
     max_age: SignedDuration,
     recorded: Option<i64>,
 ) -> Option<AgentError> {
-    require(stores, n_needed, "have a recent backup", |it| it.is_recent(max_age)).or_else(|| {
-        let property = format!("can restore the recorded revision {}", recorded?);
-        require(stores, n_needed, &property, |it| it.restorable_revision >= recorded)
-    })
+    require(stores, n_needed, "have a recent backup", |store| store.is_recent(max_age)).or_else(
+        || {
+            let property = format!("can restore the recorded revision {}", recorded?);
+            require(stores, n_needed, &property, |store| store.restorable_revision >= recorded)
+        },
+    )
 }
 
 fn require(
@@ -208,9 +214,10 @@ fn require(
     property: &str,
     has_it: impl Fn(&StoreSummary) -> bool,
 ) -> Option<AgentError> {
-    let lacking: Vec<_> = stores.iter().filter(|it| !has_it(it)).map(ToString::to_string).collect();
+    let lacking: Vec<_> =
+        stores.iter().filter(|store| !has_it(store)).map(ToString::to_string).collect();
     let (n_good, n_stores) = (stores.len() - lacking.len(), stores.len());
-    (n_stores > 0 && n_good < n_needed).then(|| AgentError::TooOld {
+    (n_stores > 0 && n_good < n_needed).then(|| AgentError::TooFewStores {
         what: format!(
             "{n_good} of {n_stores} stores {property}, but --stores-needed is {n_needed}: {}",
             lacking.join("; ")

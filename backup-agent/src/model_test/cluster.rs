@@ -106,7 +106,8 @@ impl History for Data {
     }
 
     fn state_at(&self, at: i64) -> Result<StateDigest> {
-        let rows = self.rows.range(..=at).flat_map(|(_, events)| events).flat_map(|it| &it.kv);
+        let rows =
+            self.rows.range(..=at).flat_map(|(_, events)| events).flat_map(|event| &event.kv);
         let newest: BTreeMap<_, _> = rows.map(|kv| (&kv.key[..], kv)).collect();
         let live = newest.into_values().filter(|kv| kv.version > 0);
         Ok(live.map(StateDigest::of).fold(StateDigest::default(), StateDigest::merge))

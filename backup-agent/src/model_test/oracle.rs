@@ -170,7 +170,8 @@ impl Oracle {
 
     pub fn damaged(&mut self, object: &str) {
         let (timeline, file) = object.split_once('/').expect("a timeline's object");
-        let number = |text: &str, n| text.split('-').nth(n).and_then(|it| it.parse::<i64>().ok());
+        let number =
+            |text: &str, n| text.split('-').nth(n).and_then(|part| part.parse::<i64>().ok());
         let range = match file.strip_prefix("deltas/") {
             Some(delta) => number(delta, 0).zip(number(delta, 1)),
             None => number(file, 1).map(|revision| (revision - 1, revision)),
@@ -183,13 +184,15 @@ impl Oracle {
 
     /// `kept` has the IDs of the remaining backups, and `cutoff` is the oldest time that `--keep-deltas` covers.
     pub fn pruned(&mut self, kept: &[String], keep_last: u32, cutoff: Timestamp) -> Verdict {
-        let is_gone = |it: &Promise| it.backup.as_ref().is_some_and(|id| !kept.contains(id));
-        let newest = self.promises.iter().max_by_key(|it| it.position).cloned();
+        let is_gone =
+            |promise: &Promise| promise.backup.as_ref().is_some_and(|id| !kept.contains(id));
+        let newest = self.promises.iter().max_by_key(|promise| promise.position).cloned();
         if let Some(newest) = newest.as_ref().filter(|_| self.damage.is_empty()) {
-            let own = self.promises.iter().rev().filter(|it| it.timeline == newest.timeline);
+            let own =
+                self.promises.iter().rev().filter(|promise| promise.timeline == newest.timeline);
             let n_last = if self.has_clock_jumped { 0 } else { keep_last as usize };
-            let mut last = own.filter(|it| it.backup.is_some()).take(n_last);
-            if let Some(lost) = last.find(|it| is_gone(it)) {
+            let mut last = own.filter(|promise| promise.backup.is_some()).take(n_last);
+            if let Some(lost) = last.find(|promise| is_gone(promise)) {
                 return Err(format!("prune deleted one of the last backups: {lost:?}"));
             }
             if let Some((id, _)) = self.losses.iter().find(|(id, _)| !kept.contains(id)) {
@@ -198,10 +201,11 @@ impl Oracle {
         }
         // An idle cluster produces no deltas, so its state stays restorable only while the keep rules retain a backup
         // of it.
-        let gone: Vec<_> = self.promises.iter().filter(|it| is_gone(it)).cloned().collect();
+        let gone: Vec<_> =
+            self.promises.iter().filter(|promise| is_gone(promise)).cloned().collect();
         for promise in &mut self.promises {
-            let is_same = |it: &Promise| {
-                it.timeline == promise.timeline && it.position.1 == promise.position.1
+            let is_same = |other: &Promise| {
+                other.timeline == promise.timeline && other.position.1 == promise.position.1
             };
             if promise.backup.is_some() {
                 promise.has_lapsed |= is_gone(promise);
@@ -222,9 +226,9 @@ impl Oracle {
     pub fn backed_up(&mut self, id: &str, timeline: &str, state: &State, at: Timestamp) -> Verdict {
         let position = self.find(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
         let timeline = full_name(timeline);
-        let backups = self.promises.iter().filter(|it| it.backup.is_some());
-        let last = backups.filter(|it| cluster(&it.timeline) == cluster(&timeline));
-        if let Some(last) = last.max_by_key(|it| it.position)
+        let backups = self.promises.iter().filter(|promise| promise.backup.is_some());
+        let last = backups.filter(|promise| cluster(&promise.timeline) == cluster(&timeline));
+        if let Some(last) = last.max_by_key(|promise| promise.position)
             && self.eras[position.0].is_wiped
             && last.position.0 < position.0
             && last.timeline != timeline
@@ -245,9 +249,12 @@ impl Oracle {
     }
 
     fn promise(&mut self, new: Promise) -> Verdict {
-        let own = self.promises.iter().filter(|it| it.timeline == new.timeline && self.holds(it));
+        let own = self
+            .promises
+            .iter()
+            .filter(|promise| promise.timeline == new.timeline && self.holds(promise));
         let era = &self.eras[new.position.0];
-        if let Some(end) = own.max_by_key(|it| it.position)
+        if let Some(end) = own.max_by_key(|promise| promise.position)
             && end.position.0 < new.position.0
             && era.states.get(end.position.1 as usize - 1).map(|(state, _)| state)
                 != Some(self.state(end.position))
@@ -273,12 +280,14 @@ impl Oracle {
     fn holds_at(&self, promise: &Promise, time: Timestamp) -> bool {
         let Promise { timeline, position: (_, revision), .. } = promise;
         let is_bridged = |last: i64| {
-            let mut intact =
-                self.promises.iter().filter(|it| it.backup.is_some() && !it.has_lapsed);
-            intact.any(|it| {
-                it.timeline == *timeline
-                    && (last..=*revision).contains(&it.position.1)
-                    && it.at <= time
+            let mut intact = self
+                .promises
+                .iter()
+                .filter(|promise| promise.backup.is_some() && !promise.has_lapsed);
+            intact.any(|promise| {
+                promise.timeline == *timeline
+                    && (last..=*revision).contains(&promise.position.1)
+                    && promise.at <= time
             })
         };
         let mut damage = self.damage.iter().filter(|(damaged, ..)| damaged == timeline);
@@ -346,9 +355,11 @@ impl Oracle {
     }
 
     fn in_scope(&self, question: &Question) -> impl DoubleEndedIterator<Item = &Promise> {
-        self.promises.iter().filter(move |it| {
+        self.promises.iter().filter(move |promise| {
             let scope = question.scope.as_deref();
-            scope.is_none_or(|scope| scope == it.timeline || scope == cluster(&it.timeline))
+            scope.is_none_or(|scope| {
+                scope == promise.timeline || scope == cluster(&promise.timeline)
+            })
         })
     }
 
@@ -356,40 +367,46 @@ impl Oracle {
     fn due(&self, question: &Question) -> Option<Promise> {
         let current = &self.in_scope(question).next_back()?.timeline;
         // With several clusters in the store, only the order of their backups tells which one is live.
-        let is_clear = self.in_scope(question).all(|it| cluster(&it.timeline) == cluster(current));
-        let applies = |it: &&Promise| match &question.goal {
-            Goal::Backup(id) => it.backup.as_ref() == Some(id) && self.holds(it),
-            _ if self.contested.contains(&it.timeline) => false,
+        let is_clear =
+            self.in_scope(question).all(|promise| cluster(&promise.timeline) == cluster(current));
+        let applies = |promise: &&Promise| match &question.goal {
+            Goal::Backup(id) => promise.backup.as_ref() == Some(id) && self.holds(promise),
+            _ if self.contested.contains(&promise.timeline) => false,
             Goal::Latest => {
-                it.backup.is_some()
-                    && self.holds(it)
+                promise.backup.is_some()
+                    && self.holds(promise)
                     && (is_clear || !self.has_clock_jumped && self.damage.is_empty())
             }
             _ if !is_clear => false,
-            Goal::LatestRecorded => self.holds(it),
+            Goal::LatestRecorded => self.holds(promise),
             Goal::Revision(revision) => {
-                it.position.1 == *revision && it.timeline == *current && self.holds(it)
+                promise.position.1 == *revision
+                    && promise.timeline == *current
+                    && self.holds(promise)
             }
             // Recorded times are rounded up to milliseconds.
             Goal::Time(time) => {
-                !self.has_clock_jumped && self.holds_at(it, *time - SignedDuration::from_millis(1))
+                !self.has_clock_jumped
+                    && self.holds_at(promise, *time - SignedDuration::from_millis(1))
             }
         };
-        self.in_scope(question).filter(applies).max_by_key(|it| it.position).cloned()
+        self.in_scope(question).filter(applies).max_by_key(|promise| promise.position).cloned()
     }
 
     /// The agent must not fall back to an earlier timeline or choose between clusters, so it may refuse in those cases.
     fn is_required(&self, question: &Question, due: &Promise) -> bool {
         let by = if let Goal::Time(time) = question.goal { time } else { Timestamp::MAX };
-        let last = self.in_scope(question).rfind(|it| it.backup.is_some() && it.at <= by);
-        let is_clear =
-            self.in_scope(question).all(|it| cluster(&it.timeline) == cluster(&due.timeline));
+        let last =
+            self.in_scope(question).rfind(|promise| promise.backup.is_some() && promise.at <= by);
+        let is_clear = self
+            .in_scope(question)
+            .all(|promise| cluster(&promise.timeline) == cluster(&due.timeline));
         matches!(question.goal, Goal::Backup(_))
             || is_clear && last.is_some_and(|last| last.timeline == due.timeline)
     }
 
     fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
-        let mut backups = self.promises.iter().filter(|it| it.backup.is_some());
+        let mut backups = self.promises.iter().filter(|promise| promise.backup.is_some());
         error.contains("lost most of its keys")
             && !question.scope.as_ref().is_some_and(|scope| scope.contains('.'))
             && backups.any(|backup| self.may_look_lost(backup.position))
@@ -401,7 +418,7 @@ impl Oracle {
         self.eras.iter().enumerate().skip(position.0).any(|(index, era)| {
             let from = if index == position.0 { position.1 } else { era.forked_at };
             let mut later = era.states.iter().skip(from as usize - 1);
-            let has_shrunk = n_keys >= 10 && later.any(|(it, _)| it.keys.len() * 2 < n_keys);
+            let has_shrunk = n_keys >= 10 && later.any(|(state, _)| state.keys.len() * 2 < n_keys);
             let first_write = |era: &Era| era.states.get(1).map(|(state, _)| state.clone());
             let is_unrelated = era.forked_at == 1 || first_write(era) != first_write(own);
             let is_erased = era.compact_revision.max(own.compact_revision) > 0;

@@ -25,11 +25,13 @@ fn writes(rng: &mut StdRng, workload: u64) -> Vec<Txn> {
     match workload {
         0 => Vec::new(),
         1 => (0..rng.random_range(0..3))
-            .map(|key| vec![(key, value.filter(|it| *it > 50))])
+            .map(|key| vec![(key, value.filter(|roll| *roll > 50))])
             .collect(),
         // No row outlives two compactions.
         2 => (0..18).map(|n| vec![(n % 12, value)]).collect(),
-        _ => vec![(0..20).map(|n| (FIRST_LEASED_KEY + n, value.filter(|it| *it > 127))).collect()],
+        _ => vec![
+            (0..20).map(|n| (FIRST_LEASED_KEY + n, value.filter(|roll| *roll > 127))).collect(),
+        ],
     }
 }
 
@@ -64,7 +66,9 @@ fn month(seed: u64) -> (Script, bool) {
                     ops.extend([Op::Write(writes(&mut rng, workload)), Op::Backup { agent }]);
                 }
                 agent = rng.random_range(0..N_AGENTS);
-                ops.extend((0..N_AGENTS).filter(|it| *it != agent).map(|agent| Op::Stop { agent }));
+                ops.extend(
+                    (0..N_AGENTS).filter(|other| *other != agent).map(|agent| Op::Stop { agent }),
+                );
             }
             _ => {}
         }
@@ -87,7 +91,7 @@ fn month(seed: u64) -> (Script, bool) {
 }
 
 fn all_windows(catalogue: &Catalogue) -> Vec<Window> {
-    catalogue.timelines().flat_map(|it| windows(catalogue, it)).collect()
+    catalogue.timelines().flat_map(|timeline| windows(catalogue, timeline)).collect()
 }
 
 async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
@@ -95,7 +99,7 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
     // `--keep-deltas` needs one base for each window that it covers, and the successor of the oldest base. With
     // `--keep-last 1`, the gaps that pruning leaves look like clock jumps, which delays expiry by one backup.
     let cutoff = before.read_at().as_second() - script.keep_deltas_seconds;
-    let is_covered = |it: &Window| it.has_deltas && it.until.as_second() >= cutoff;
+    let is_covered = |window: &Window| window.has_deltas && window.until.as_second() >= cutoff;
     let n_bases = all_windows(&before).into_iter().filter(is_covered).count();
     let n_spare = if script.keep_last == 1 { 2 } else { 1 };
     let n_bases = n_bases + before.deltas().next().map_or(0, |_| n_spare);
@@ -110,11 +114,14 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
         (restorable_revision(&catalogue, current) != world.data.revision(), "the store is behind"),
         (catalogue.backups.len() > script.keep_last as usize + n_bases, "too many backups"),
         (
-            catalogue.deltas().any(|it| it.until.as_second() < cutoff - 10 * DAY),
+            catalogue.deltas().any(|delta| delta.until.as_second() < cutoff - 10 * DAY),
             "deltas do not expire",
         ),
         (!reconnects && current != world.cluster_id, "a timeline was started"),
-        (all.iter().any(|it| is_refused(it.from) || is_refused(it.to)), "a revision was refused"),
+        (
+            all.iter().any(|window| is_refused(window.from) || is_refused(window.to)),
+            "a revision was refused",
+        ),
     ];
     faults.iter().find(|fault| fault.0).map_or(Ok(()), |fault| Err(fault.1.to_owned()))
 }
@@ -173,7 +180,7 @@ async fn deltas_cover_their_age_limit_and_then_expire() {
                 assert_eq!(plan.last_revision(), world.data.revision(), "{case}");
             }
             assert!(catalogue.backups.len() <= keep_last.max(2) as usize + 2, "{case}");
-            assert!(catalogue.deltas().all(|it| it.until > ago(2 * age + DAY)), "{case}");
+            assert!(catalogue.deltas().all(|delta| delta.until > ago(2 * age + DAY)), "{case}");
         }
     }
 }

@@ -88,7 +88,8 @@ impl World {
             return Ok(Err(NeedsBackup::NoBase));
         };
         let evidence = Evidence::read(&self.store, &catalogue, timeline, &Keys::default()).await;
-        Ok(Recording::resume(&catalogue, timeline, evidence).and_then(|it| self.open_watch(it)))
+        Ok(Recording::resume(&catalogue, timeline, evidence)
+            .and_then(|recording| self.open_watch(recording)))
     }
 
     fn open_watch(&self, mut recording: Recording) -> Result<Session, NeedsBackup> {
@@ -122,7 +123,8 @@ impl World {
         if session.link != Link::Up {
             return true;
         }
-        let received = self.data.watch(session.next).map(|it| session.recording.receive(it, now));
+        let received =
+            self.data.watch(session.next).map(|events| session.recording.receive(events, now));
         session.next = self.data.revision() + 1;
         if received != Some(Ok(())) {
             session.link = Link::Broken;
@@ -146,7 +148,10 @@ impl World {
     }
 
     pub fn has_pending(&mut self, agent: usize) -> bool {
-        self.agents[agent].session.as_mut().is_some_and(|it| it.recording.pending().is_some())
+        self.agents[agent]
+            .session
+            .as_mut()
+            .is_some_and(|session| session.recording.pending().is_some())
     }
 
     pub async fn write_checkpoint(&self, agent: usize) -> Result<()> {

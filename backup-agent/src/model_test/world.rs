@@ -168,7 +168,9 @@ impl World {
     fn partition(&mut self) {
         self.cut_off = Some(self.data.clone());
         let sessions = self.agents.iter_mut().flat_map(|agent| &mut agent.session);
-        sessions.filter(|it| it.link == Link::Up).for_each(|it| it.link = Link::CutOff);
+        sessions
+            .filter(|session| session.link == Link::Up)
+            .for_each(|session| session.link = Link::CutOff);
     }
 
     /// Replaces the cluster with restored data, or with an empty one.

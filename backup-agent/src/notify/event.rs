@@ -81,7 +81,7 @@ impl Event {
             backup_id: Some(backup.id.to_string()),
             revision: Some(backup.snapshot.revision),
             keys: Some(backup.snapshot.total_keys),
-            keys_before_loss: backup.lineage.as_ref().and_then(|it| it.keys_before_loss),
+            keys_before_loss: backup.lineage.as_ref().and_then(|lineage| lineage.keys_before_loss),
             ..self
         }
     }
@@ -103,7 +103,7 @@ impl Event {
             });
             Self { hint, ..Self::new(Kind::NewTimeline, message) }
         });
-        let loss = backup.lineage.as_ref().and_then(|it| it.keys_before_loss).map(|before| {
+        let loss = backup.lineage.as_ref().and_then(|lineage| lineage.keys_before_loss).map(|before| {
             let keys = backup.snapshot.total_keys;
             let message = format!(
                 "the key count went from {before} to {keys}; the last backups before the loss are pinned"

@@ -5,7 +5,7 @@ use quorate_installation::LocalClient;
 use super::host::{MemberSetup, kept_path, word};
 use super::k3s::reset_procedure;
 use super::steps::prepared_snapshot;
-use super::summary::list;
+use super::text::list;
 use super::{InPlace, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
@@ -121,7 +121,10 @@ pub fn leftovers(workspace: &Workspace) -> Vec<String> {
 
 pub fn leftovers_of(id: &str, member: &MemberSetup) -> String {
     let (name, kept) = (member.name(), kept_path(id, member).display().to_string());
-    let other = member.supervisor().leftover(id).map_or(String::new(), |it| format!(", and {it}"));
+    let other = member
+        .supervisor()
+        .leftover(id)
+        .map_or(String::new(), |leftover| format!(", and {leftover}"));
     format!(
         "Once a fresh backup has passed a drill, remove the old data of {name} in {kept}{other}. If a \
          tool generates its settings, make the same edits there."

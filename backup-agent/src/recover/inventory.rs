@@ -139,7 +139,9 @@ impl Inventory {
     pub fn has_nospace_alarm(&self) -> bool {
         match self {
             Self::Survivor(survivor) => survivor.has_nospace_alarm,
-            Self::Backup(backup) => backup.manifest.alarms.iter().any(|it| it.contains("NOSPACE")),
+            Self::Backup(backup) => {
+                backup.manifest.alarms.iter().any(|alarm| alarm.contains("NOSPACE"))
+            }
         }
     }
 

@@ -10,7 +10,7 @@ use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
 use super::request::{MemberTarget, RecoverRequest};
-use super::steps::StepId;
+use super::step_id::StepId;
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::system::durable::sync_parent;

@@ -2,14 +2,15 @@
 
 use std::fmt;
 
-use jiff::Timestamp;
-use quorate_cluster::text::ago;
 use serde::Serialize;
 
 use super::afterwards::{leftovers, next_steps};
+use super::losses::{known_losses, side_effects};
+use super::sources::Comparison;
 use super::steps::{PlannedStep, steps_of};
 use super::summary::Summary;
-use super::{Inventory, Recovery, Workspace};
+use super::text::{section, time};
+use super::{Inventory, Workspace};
 use crate::error::Result;
 use crate::format::manifest::{SnapshotFacts, Verdict};
 
@@ -30,10 +31,10 @@ pub struct Plan {
     pub summary: Summary,
 }
 
-impl Recovery {
-    pub fn plan(&self) -> Result<Plan> {
-        let (workspace, request) = (&self.workspace, &self.workspace.request);
-        let summary = Summary::of(workspace, self.sources.as_ref())?;
+impl Plan {
+    pub(super) fn of(workspace: &Workspace, sources: Option<&Comparison>) -> Result<Plan> {
+        let request = &workspace.request;
+        let summary = Summary::of(workspace, sources)?;
         let (mut found, mut edits) = (found(workspace), Vec::new());
         if let Some(in_place) = &request.in_place {
             found.extend(in_place.findings.iter().cloned());
@@ -72,13 +73,6 @@ impl fmt::Display for Plan {
             sections.into_iter().chain([("Steps", &steps), ("Afterwards", &self.afterwards)]);
         sections.try_for_each(|(title, lines)| f.write_str(&section(title, lines)))
     }
-}
-
-/// A heading with indented lines. Empty if there are no lines.
-pub fn section(title: &str, lines: &[String]) -> String {
-    let body: String =
-        lines.iter().map(|line| format!("  {}\n", line.replace('\n', "\n    "))).collect();
-    if body.is_empty() { body } else { format!("{title}\n{body}") }
 }
 
 fn found(workspace: &Workspace) -> Vec<String> {
@@ -130,79 +124,4 @@ fn found(workspace: &Workspace) -> Vec<String> {
         ));
     }
     lines
-}
-
-/// The losses for which there is evidence.
-pub fn known_losses(workspace: &Workspace) -> Vec<String> {
-    let (request, revision) = (&workspace.request, workspace.revision());
-    let mut lines = Vec::new();
-    match &workspace.inventory {
-        Inventory::Backup(backup) => {
-            let (until, age) = (time(backup.as_of()), ago(backup.as_of(), Timestamp::now()));
-            let next = revision + 1;
-            lines.push(format!("from revision {next} on: all writes after {until} ({age})"));
-            lines.extend(backup.manifest.import_warning());
-        }
-        Inventory::Survivor(survivor) => {
-            let (lost, n_tail) = (survivor.lost.iter(), survivor.n_tail());
-            lines.extend(lost.map(|lost| format!("what this disk has lost: {lost}")));
-            if n_tail > 0 && !request.keeps_tail() {
-                lines.push(format!("{n_tail} log entries, left out by --tail committed-only"));
-            }
-        }
-    }
-    if request.known_revision > revision {
-        let known = request.known_revision;
-        lines.push(format!("writes up to revision {known} that another source may have"));
-    }
-    lines.extend(request.exported.iter().flat_map(|exported| exported.missing.clone()));
-    lines
-}
-
-/// The loss that nothing on this side can show.
-pub fn possible_loss(workspace: &Workspace) -> Option<String> {
-    let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
-    let has_others =
-        survivor.members.iter().any(|old| !old.is_learner && old.id != survivor.member_id);
-    let until = survivor.written_at.map_or_else(|| "an unknown time".to_owned(), time);
-    has_others.then(|| {
-        format!(
-            "from revision {} on: writes that reached only the other members, if there were any. The \
-             survivor's log ends at {until}",
-            workspace.revision() + 1
-        )
-    })
-}
-
-fn side_effects(workspace: &Workspace) -> Vec<String> {
-    let mut lines = Vec::from_iter(possible_loss(workspace));
-    if let Inventory::Survivor(survivor) = &workspace.inventory
-        && survivor.n_tail() > 0
-    {
-        let (n_tail, shown) = (survivor.n_tail(), survivor.tail.iter());
-        lines.push(format!("{n_tail} log entries may not have been acknowledged; see --tail"));
-        lines.extend(shown.map(|entry| format!("  entry {}: {}", entry.index, entry.what)));
-    }
-    lines.push(revision_change(workspace));
-    lines.push("cluster and member IDs change, so a member with old data cannot join".to_owned());
-    lines
-}
-
-/// What becomes of the clients' watches and caches.
-pub fn revision_change(workspace: &Workspace) -> String {
-    match (workspace.request.bump_revision, &workspace.inventory) {
-        (Some(amount), _) => format!(
-            "the revision is bumped by {amount}, so watches and caches resync automatically; restart \
-             clients that store revisions on disk"
-        ),
-        (None, Inventory::Backup(_)) => {
-            "the revision goes back: restart every client that watches or caches".into()
-        }
-        (None, Inventory::Survivor(_)) => "revisions continue, and so do watches".into(),
-    }
-}
-
-/// Formats a time in UTC, to the second.
-pub(super) fn time(at: Timestamp) -> String {
-    at.strftime("%Y-%m-%d %H:%M:%SZ").to_string()
 }

@@ -30,6 +30,10 @@ pub struct Outcome {
 }
 
 impl Recovery {
+    pub fn plan(&self) -> Result<Plan> {
+        Plan::of(&self.workspace, self.sources.as_ref())
+    }
+
     pub(super) fn new(
         options: &Options,
         workspace: Workspace,

@@ -7,9 +7,11 @@ use std::path::PathBuf;
 use quorate_etcd_files::snapfile::{SnapshotFile, current_revision};
 use serde::Serialize;
 
-use super::plan::{Plan, known_losses, possible_loss, revision_change, section};
+use super::losses::{known_losses, possible_loss, revision_change};
+use super::plan::Plan;
 use super::steps::StepId;
 use super::summary::source_name;
+use super::text::section;
 use super::{Journal, Mode, Workspace};
 use crate::error::Result;
 use crate::snapshot::file_error;

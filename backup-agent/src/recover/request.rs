@@ -6,7 +6,7 @@ use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
 use quorate_host::is_loopback;
 use serde::{Deserialize, Serialize};
 
-use super::{Exported, InPlace, ServerKind};
+use super::{Exported, InPlace, ServerKind, Tail};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::snapshot::file_error;
@@ -38,16 +38,6 @@ pub enum SourceRequest {
         /// What the file held, so that resuming and undoing work without it.
         manifest: Box<Manifest>,
     },
-}
-
-/// What to do with log entries that are not known to be committed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum Tail {
-    /// The old leader may have acknowledged some of them.
-    #[default]
-    Keep,
-    CommittedOnly,
 }
 
 /// A member of the new cluster.

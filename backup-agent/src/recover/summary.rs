@@ -1,8 +1,9 @@
 //! The plan on one screen: the verdict, the source, the loss and the changes.
 
 use super::host::kept_path;
-use super::plan::{known_losses, possible_loss, time};
+use super::losses::{known_losses, possible_loss};
 use super::sources::Comparison;
+use super::text::{list, time};
 use super::{InPlace, Inventory, Mode, SourceRequest, Workspace};
 use crate::advice::on_host_or_in_pod;
 use crate::error::Result;
@@ -153,12 +154,4 @@ fn losses(workspace: &Workspace) -> Vec<String> {
         (false, false) => {}
     }
     lines
-}
-
-/// `a, b and c`
-pub fn list(names: &[&str]) -> String {
-    match names {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        _ => names.concat(),
-    }
 }

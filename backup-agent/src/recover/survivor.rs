@@ -15,7 +15,6 @@ use serde::{Deserialize, Serialize};
 
 use super::inventory::{ServerKind, SurvivorFacts, TailEntry};
 use super::preflight::Administrators;
-use super::request::Tail;
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::snapshot::{file_error, member_facts, stored_alarms};
@@ -25,6 +24,16 @@ use crate::system::progress::Progress;
 const TAIL_SHOWN_MAX: usize = 20;
 /// How long to wait for a stopping server to release its directory.
 const STOP_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// What to do with log entries that are not known to be committed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Tail {
+    /// The old leader may have acknowledged some of them.
+    #[default]
+    Keep,
+    CommittedOnly,
+}
 
 /// What an export holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -54,7 +63,8 @@ pub async fn read_stopped(data_dir: DataDir) -> Result<SurvivorFacts> {
 
 /// [`SurvivorFacts::log_end`] alone, which is faster to read.
 pub fn read_log_end(data_dir: &DataDir) -> Result<(u64, u64)> {
-    let read = stopped(data_dir).salvage_outline().map(|it| it.salvage.survivor().log_end());
+    let read =
+        stopped(data_dir).salvage_outline().map(|outline| outline.salvage.survivor().log_end());
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
@@ -202,7 +212,9 @@ fn has_nospace_alarm(survivor: &Survivor) -> quorate_etcd_files::Result<bool> {
     let mut members: Vec<_> = stored.map(|alarm| alarm.member_id).collect();
     for entry in survivor.pending(TailPolicy::KeepTail) {
         let alarm = request_of(&entry?).and_then(|request| request.alarm);
-        let Some(alarm) = alarm.filter(|it| it.alarm() == AlarmType::Nospace) else { continue };
+        let Some(alarm) = alarm.filter(|alarm| alarm.alarm() == AlarmType::Nospace) else {
+            continue;
+        };
         match alarm.action() {
             AlarmAction::Activate => members.push(alarm.member_id),
             AlarmAction::Deactivate => members.retain(|id| *id != alarm.member_id),

@@ -72,8 +72,10 @@ pub(super) fn auth_warning(
     }
     let next = catalogue
         .valid_backups(Some(&base.cluster_id))
-        .filter(|it| it.snapshot.revision >= revision && it.captured_at() > base.captured_at())
-        .min_by_key(|it| it.captured_at());
+        .filter(|backup| {
+            backup.snapshot.revision >= revision && backup.captured_at() > base.captured_at()
+        })
+        .min_by_key(|backup| backup.captured_at());
     let before = base_auth_revision.unwrap_or_default().max(INITIAL_AUTH_REVISION);
     let may_differ = match next.and_then(|next| next.lineage.as_ref()?.auth_revision) {
         Some(after) => after > before,

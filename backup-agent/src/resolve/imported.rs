@@ -13,7 +13,7 @@ pub(super) fn newest(catalogue: &Catalogue) -> Result<&Manifest, Refusal> {
         return Err(Refusal::NoUsableBackup { timeline: IMPORTED.to_owned(), elsewhere: None });
     };
     let is_dated = |backup: &Manifest| {
-        backup.import.as_ref().is_some_and(|it| it.dated_by != DateSource::ModificationTime)
+        backup.import.as_ref().is_some_and(|import| import.dated_by != DateSource::ModificationTime)
     };
     let precedes = |older: &Manifest| {
         let mut members = older.members.iter();

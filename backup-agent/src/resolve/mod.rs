@@ -15,10 +15,8 @@ mod view;
 mod windows;
 
 pub use materialize::{Materialized, Request, materialize};
-pub use refusal::Refusal;
-pub use replay::{Replay, ReplayError};
-pub use resolver::{
-    Plan, Stop, Target, find_backup, resolve, restorable_revision, select_timeline,
-};
-pub use view::{Viewed, open_view};
+pub use resolver::{Target, find_backup, resolve, restorable_revision, select_timeline};
+pub use view::open_view;
 pub use windows::{Window, windows};
+#[cfg(test)]
+pub use {refusal::Refusal, replay::Replay, replay::ReplayError, resolver::Plan};

@@ -109,8 +109,9 @@ impl From<Refusal> for AgentError {
             }
             Refusal::FutureTime(time) => (format!("{time} is in the future"), None),
         };
-        let other = elsewhere
-            .map(|it| format!("; another timeline has it: add --cluster-id {}", selector(&it)));
+        let other = elsewhere.map(|timeline| {
+            format!("; another timeline has it: add --cluster-id {}", selector(&timeline))
+        });
         Self::NotFound { what: what + &other.unwrap_or_default() }
     }
 }

@@ -47,7 +47,9 @@ impl Remnants {
             found.is_none_or(|found| found.n_events <= kept.n_events && found != kept)
         };
         let differing = delta.fingerprints().find(has_more);
-        differing.or_else(|| self.survivors(delta).into_iter().find(has_less)).map(|it| it.revision)
+        differing
+            .or_else(|| self.survivors(delta).into_iter().find(has_less))
+            .map(|fingerprint| fingerprint.revision)
     }
 
     /// The fingerprints of the delta's puts that the compaction must have kept.

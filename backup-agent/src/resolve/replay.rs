@@ -43,7 +43,7 @@ impl Replay {
     /// `base` is the content of the plan's base backup.
     pub fn new(plan: &Plan, base: &dyn History) -> Result<Self, AgentError> {
         // The manifest may also have the fingerprints of revisions that the snapshot has lost to compaction.
-        let watched = plan.base.lineage.iter().flat_map(|it| it.tail.as_slice());
+        let watched = plan.base.lineage.iter().flat_map(|lineage| lineage.tail.as_slice());
         let tail = watched.chain(base.tail()?.as_slice()).copied().collect();
         let remnants = Remnants::of(base)?;
         let (revision, as_of) = (plan.base.snapshot.revision, plan.base.captured_at());

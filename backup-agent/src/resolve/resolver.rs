@@ -99,8 +99,8 @@ pub fn resolve(
             let may_look_back = !names_a_timeline(scope) && *revision < catalogue.tip(timeline);
             let candidates = catalogue.unbroken_timelines(timeline).into_iter();
             candidates
-                .filter(|it| may_look_back || *it == timeline)
-                .find_map(|it| at_revision(catalogue, it, *revision))
+                .filter(|name| may_look_back || *name == timeline)
+                .find_map(|name| at_revision(catalogue, name, *revision))
                 .ok_or_else(|| no_revision(catalogue, timeline, *revision))
         }
         Target::Time(time) => at_time(catalogue, scope, *time),
@@ -118,7 +118,7 @@ pub(super) fn extend_back(catalogue: &Catalogue, mut plan: Plan, since: Timestam
     // Imported files have no common history.
     let backups = catalogue.valid_backups(Some(&timeline)).filter(|_| !is_imported(&timeline));
     let mut older: Vec<_> =
-        backups.filter(|it| it.snapshot.revision < plan.base.snapshot.revision).collect();
+        backups.filter(|backup| backup.snapshot.revision < plan.base.snapshot.revision).collect();
     older.sort_by_key(|backup| backup.snapshot.revision);
     while let Some(base) = older.pop().filter(|_| plan.base.captured_at() > since) {
         let longer = Plan {
@@ -187,7 +187,8 @@ fn by_id<'a>(
     id: &BackupId,
 ) -> Result<&'a Manifest, Refusal> {
     let mut backups = catalogue.backups.iter();
-    let found = backups.find(|it| it.id == *id && scope.is_none_or(|s| is_of(&it.cluster_id, s)));
+    let found = backups
+        .find(|backup| backup.id == *id && scope.is_none_or(|s| is_of(&backup.cluster_id, s)));
     found.ok_or_else(|| {
         let mut damaged = catalogue.damaged.iter();
         let reason = damaged.find(|(object, _)| object.contains(id.as_str()));
@@ -202,13 +203,16 @@ fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manif
     }
     catalogue.newest_of(timeline).ok_or_else(|| Refusal::NoUsableBackup {
         timeline: timeline.to_owned(),
-        elsewhere: other_timeline(catalogue, timeline, |it| catalogue.newest_of(it).is_some()),
+        elsewhere: other_timeline(catalogue, timeline, |other| {
+            catalogue.newest_of(other).is_some()
+        }),
     })
 }
 
 fn at_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
-    let bases =
-        catalogue.valid_backups(Some(timeline)).filter(|it| it.snapshot.revision <= revision);
+    let bases = catalogue
+        .valid_backups(Some(timeline))
+        .filter(|backup| backup.snapshot.revision <= revision);
     to_revision(catalogue, catalogue.newest_among(bases)?, revision)
 }
 
@@ -285,7 +289,8 @@ fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp)
     while at < revision {
         open.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= at)));
         open.retain(|delta| delta.last > at);
-        let by_then = open.iter().filter(|delta| delta.until <= time).max_by_key(|it| it.last);
+        let by_then =
+            open.iter().filter(|delta| delta.until <= time).max_by_key(|delta| delta.last);
         let Some(next) = by_then.or_else(|| open.iter().min_by_key(|delta| delta.until)) else {
             break;
         };

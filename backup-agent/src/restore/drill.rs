@@ -39,7 +39,8 @@ pub struct DrillReport {
 /// The server for drills without `--server-binary`.
 pub fn default_server() -> PathBuf {
     let path = std::env::var_os("PATH").unwrap_or_default();
-    let is_on_path = |name: &&str| std::env::split_paths(&path).any(|it| it.join(name).is_file());
+    let is_on_path =
+        |name: &&str| std::env::split_paths(&path).any(|directory| directory.join(name).is_file());
     SERVERS.into_iter().find(is_on_path).unwrap_or(SERVERS[0]).into()
 }
 

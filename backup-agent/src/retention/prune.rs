@@ -57,22 +57,26 @@ pub fn plan_prune(
 ) -> Result<PrunePlan> {
     let timelines: Vec<_> =
         catalogue.timelines().filter(|timeline| is_selected(timeline)).collect();
-    let history: Vec<_> = timelines.iter().flat_map(|it| history(catalogue, it)).collect();
+    let history: Vec<_> =
+        timelines.iter().flat_map(|timeline| history(catalogue, timeline)).collect();
     let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
     let mut needed = Vec::new();
     for backup in &catalogue.backups {
         let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
         needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
     }
-    for (timeline, age) in timelines.into_iter().filter_map(|it| Some((it, policy.keep_deltas?))) {
+    for (timeline, age) in
+        timelines.into_iter().filter_map(|timeline| Some((timeline, policy.keep_deltas?)))
+    {
         let reference = reference_time(catalogue, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
         let mut kept = kept_ranges(catalogue, timeline, cutoff);
         // A gap between backups stops deltas from expiring until enough backups follow it, so those have to survive.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
         {
-            let later =
-                catalogue.valid_backups(Some(timeline)).filter(|it| it.started_at > reference);
+            let later = catalogue
+                .valid_backups(Some(timeline))
+                .filter(|backup| backup.started_at > reference);
             kept.bases.extend(later.map(|backup| backup.id.to_string()));
         }
         needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
@@ -152,15 +156,17 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
     // Deltas expire only when a newer backup reaches the cutoff and takes over as their base.
     let next_base =
         ranges.iter().find(|(from, _)| Some(*from) == at_cutoff).and_then(|(from, to)| {
-            let revisions = catalogue.valid_backups(Some(timeline)).map(|it| it.snapshot.revision);
+            let revisions =
+                catalogue.valid_backups(Some(timeline)).map(|backup| backup.snapshot.revision);
             revisions.filter(|at| at > from && at <= to).min()
         });
     let bases = ranges.iter().map(|(from, _)| *from).chain(next_base);
     let bases = bases.filter_map(|revision| plan(Target::Revision(revision)));
     let bases = bases.map(|plan| plan.base.id.to_string()).collect();
-    ranges.extend(plan(Target::LatestRecorded).map(|it| (it.base.snapshot.revision, i64::MAX)));
+    ranges.extend(plan(Target::LatestRecorded).map(|plan| (plan.base.snapshot.revision, i64::MAX)));
     let backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
-    for pinned in backups.iter().filter(|it| catalogue.pins(&it.id).any(|pin| pin == Pin::KeyLoss))
+    for pinned in
+        backups.iter().filter(|backup| catalogue.pins(&backup.id).any(|pin| pin == Pin::KeyLoss))
     {
         let from = pinned.snapshot.revision;
         let later = backups.iter().map(|backup| backup.snapshot.revision).filter(|at| *at > from);
@@ -188,7 +194,8 @@ pub async fn prune(
         done = execute(plan, catalogue, store).await;
     }
     let error = done.as_ref().err().map(AgentError::to_string);
-    let clusters: BTreeSet<_> = plan.decisions.iter().map(|it| it.cluster_id.as_str()).collect();
+    let clusters: BTreeSet<_> =
+        plan.decisions.iter().map(|decision| decision.cluster_id.as_str()).collect();
     for cluster_id in clusters {
         catalogue.refresh_index(store, cluster_id).await;
         let mut notes = catalogue.fresh_notes(store, cluster_id).await;

@@ -16,7 +16,7 @@ use quorate_client::PacedFile;
 use sha2::{Digest, Sha256};
 
 use super::directory_write::write_object;
-use super::location::STORE_TIMEOUT;
+use super::options::STORE_TIMEOUT;
 use super::snapshot_store::{ObjectFacts, SnapshotStore, StoredObject, check_name};
 use crate::error::{AgentError, Result};
 use crate::system::durable::{PART_SUFFIX, create_private_file};

@@ -1,13 +1,12 @@
-//! Where the store is: `file:///path` or `s3://bucket/prefix`, and the options only S3 has.
+//! Where the store is: `file:///path` or `s3://bucket/prefix`.
 
 use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
-use std::time::Duration;
 
 use super::directory::DirectoryStore;
+use super::options::S3Options;
 use super::s3::S3Store;
-use super::s3_lock::ObjectLock;
 use super::snapshot_store::SnapshotStore;
 use crate::error::{AgentError, Result};
 
@@ -59,65 +58,6 @@ impl std::fmt::Display for StoreLocation {
             Self::S3 { bucket, prefix } => write!(f, "s3://{bucket}/{prefix}"),
         }
     }
-}
-
-/// Default timeout for a store that does not respond.
-pub const STORE_TIMEOUT: Duration = Duration::from_secs(60);
-
-/// Options of an S3 store. Unset options come from the AWS environment, profile files and instance roles.
-#[derive(Clone, Debug)]
-pub struct S3Options {
-    /// Endpoint URL of an S3-compatible store. Defaults to AWS.
-    pub endpoint: Option<String>,
-    /// Falls back to the environment, then to `us-east-1`.
-    pub region: Option<String>,
-    /// Put the bucket in the path instead of the host name. This is the default with a custom endpoint.
-    pub path_style: Option<bool>,
-    /// Server-side encryption: `AES256`, `aws:kms`.
-    pub sse: Option<String>,
-    /// KMS key, with `aws:kms`.
-    pub sse_kms_key_id: Option<String>,
-    /// Checksum the store verifies on upload.
-    pub checksum: S3Checksum,
-    /// PEM file of CAs to trust instead of the system's.
-    pub ca_file: Option<PathBuf>,
-    /// Files that hold the access key id and the secret access key, each alone on its first line.
-    pub key_files: Option<(PathBuf, PathBuf)>,
-    /// The Object Lock to set on every backup.
-    pub lock: Option<ObjectLock>,
-    /// Timeout for a store that does not respond. Uploads get extra time for their body.
-    pub timeout: Duration,
-}
-
-impl Default for S3Options {
-    fn default() -> Self {
-        Self {
-            endpoint: None,
-            region: None,
-            path_style: None,
-            sse: None,
-            sse_kms_key_id: None,
-            checksum: S3Checksum::default(),
-            ca_file: None,
-            key_files: None,
-            lock: None,
-            timeout: STORE_TIMEOUT,
-        }
-    }
-}
-
-/// Checksum sent with uploads, for the store to verify.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum S3Checksum {
-    /// CRC-32C, falling back to none if the store rejects the header
-    #[default]
-    Auto,
-    /// CRC-32C, which nearly every store supports
-    Crc32c,
-    /// SHA-256
-    Sha256,
-    /// No checksum header. Reading the object back still verifies it
-    None,
 }
 
 /// Opens the store. No request is sent yet.

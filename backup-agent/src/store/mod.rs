@@ -5,6 +5,7 @@ mod directory;
 mod directory_write;
 mod location;
 mod multi_store;
+mod options;
 mod s3;
 mod s3_client;
 mod s3_conditional;
@@ -18,10 +19,10 @@ mod spec;
 
 pub use availability::{RESPONSE_TIMEOUT, mark_unresponsive, while_responsive};
 pub use directory::{DirectoryStore, unreadable_directory};
-pub use location::{S3Checksum, S3Options, STORE_TIMEOUT, StoreLocation, open_store};
+pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;
+pub use options::{LockMode, ObjectLock, S3Checksum, S3Options, STORE_TIMEOUT};
 pub use s3::S3Store;
-pub use s3_lock::{LockMode, ObjectLock};
 pub use shared_pins::PinsAcrossStores;
 pub use snapshot_store::{
     ObjectFacts, Observed, Replica, RequiredSetting, SnapshotStore, StoredObject, check_name,

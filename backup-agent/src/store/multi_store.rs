@@ -27,7 +27,7 @@ impl MultiStore {
     /// A backup succeeds once `n_needed` of the stores have it.
     pub fn new(replicas: Vec<Replica>, n_needed: usize) -> Self {
         let availability =
-            replicas.iter().map(|it| Availability::new(Arc::clone(&it.store))).collect();
+            replicas.iter().map(|replica| Availability::new(Arc::clone(&replica.store))).collect();
         Self { replicas, n_needed, availability }
     }
 

@@ -16,7 +16,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-use super::location::S3Options;
+use super::options::S3Options;
 use super::s3_client::{connect, required_setting, store_error};
 use super::s3_conditional::Precondition;
 use super::s3_delete_markers::HiddenVersions;

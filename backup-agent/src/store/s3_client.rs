@@ -12,7 +12,7 @@ use aws_sdk_s3::config::{Credentials, RequestChecksumCalculation, ResponseChecks
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::http::http_client_fn;
 
-use super::location::S3Options;
+use super::options::S3Options;
 use super::snapshot_store::RequiredSetting;
 use crate::error::{AgentError, Result};
 use crate::system::http::{CONNECT_TIMEOUT, connector};
@@ -112,7 +112,7 @@ pub(super) fn required_setting<E: ProvideErrorMetadata>(
     // Some stores name the region only in the message: "the region is wrong; expecting 'eu-west-1'".
     let in_message = || error.message()?.split_once("expecting ")?.1.split(['\'', '"']).nth(1);
     let region = response.headers().get("x-amz-bucket-region").or_else(in_message)?;
-    let is_name = region.chars().all(|it| it.is_ascii_alphanumeric() || matches!(it, '-' | '_'));
+    let is_name = region.chars().all(|c| c.is_ascii_alphanumeric() || matches!(c, '-' | '_'));
     (is_name && !region.is_empty()).then(|| RequiredSetting {
         flag: "s3-region",
         value: region.to_owned(),

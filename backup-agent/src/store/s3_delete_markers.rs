@@ -104,9 +104,9 @@ impl S3Store {
         }
         let request = self.client.get_object_lock_configuration().bucket(&self.bucket);
         let may_have_locks = match request.send().await {
-            Ok(answer) => {
-                answer.object_lock_configuration.is_some_and(|it| it.object_lock_enabled.is_some())
-            }
+            Ok(answer) => answer
+                .object_lock_configuration
+                .is_some_and(|lock| lock.object_lock_enabled.is_some()),
             Err(error) if error.code() == Some("AccessDenied") => true,
             Err(error) if error.as_service_error().is_some() => false,
             Err(error) => return Err(store_error(&self.describe_store(), "list", &error)),

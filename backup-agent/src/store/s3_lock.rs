@@ -5,24 +5,9 @@ use aws_sdk_s3::primitives::DateTime;
 use aws_sdk_s3::types::ObjectLockMode;
 use jiff::{SignedDuration, Timestamp};
 
+use super::options::{LockMode, ObjectLock};
 use super::s3::S3Store;
 use crate::error::Result;
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, clap::ValueEnum)]
-pub enum LockMode {
-    /// Credentials with `s3:BypassGovernanceRetention` can remove the lock
-    #[default]
-    Governance,
-    /// Nobody can remove the lock, not even the account owner
-    Compliance,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ObjectLock {
-    /// Counted from the upload.
-    pub days: u32,
-    pub mode: LockMode,
-}
 
 impl ObjectLock {
     /// The header values for an object that is uploaded now.

@@ -21,11 +21,10 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 
-use super::location::S3Checksum;
+use super::options::{ObjectLock, S3Checksum};
 use super::s3::S3Store;
 use super::s3_client::{WriteError, store_error, timeouts};
 use super::s3_conditional::Precondition;
-use super::s3_lock::ObjectLock;
 use super::snapshot_store::{ObjectFacts, SnapshotStore};
 use crate::error::{AgentError, Result};
 use crate::system::progress::Progress;
@@ -300,7 +299,7 @@ impl<'a> Upload<'a> {
         let request = self.store.client.head_object().bucket(&self.store.bucket).key(&self.key);
         request.send().await.is_ok_and(|head| {
             head.content_length.and_then(|size| u64::try_from(size).ok()) == Some(self.facts.size)
-                && head.metadata().and_then(|it| it.get(SHA256_METADATA))
+                && head.metadata().and_then(|metadata| metadata.get(SHA256_METADATA))
                     == Some(&self.facts.sha256)
         })
     }

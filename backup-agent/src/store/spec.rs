@@ -6,8 +6,8 @@ use std::str::FromStr;
 
 use clap::ValueEnum;
 
-use super::location::{S3Checksum, S3Options, StoreLocation};
-use super::s3_lock::{LockMode, ObjectLock};
+use super::location::StoreLocation;
+use super::options::{LockMode, ObjectLock, S3Checksum, S3Options};
 use crate::error::{AgentError, Result};
 use crate::policy::{RetentionPolicy, parse_duration};
 

@@ -36,7 +36,8 @@ pub fn is_vacant_volume(path: &Path) -> bool {
             || name.to_string_lossy().starts_with(UNDONE_PREFIX)
     };
     let Ok(mut entries) = fs::read_dir(path) else { return false };
-    is_volume_root(path) && entries.all(|entry| entry.is_ok_and(|it| is_harmless(&it.file_name())))
+    is_volume_root(path)
+        && entries.all(|entry| entry.is_ok_and(|entry| is_harmless(&entry.file_name())))
 }
 
 /// The staging directory, removed on drop.

@@ -66,9 +66,10 @@ impl Evidence {
         let mut evidence = Self { tip: catalogue.tip(timeline), ..Self::default() };
         // A backup with a damaged snapshot still counts as evidence of the history. A disputed backup does not.
         let mut backups: Vec<_> =
-            catalogue.manifests(timeline).filter(|it| it.is_valid_backup()).collect();
+            catalogue.manifests(timeline).filter(|backup| backup.is_valid_backup()).collect();
         backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
-        let lineages = backups.iter().rev().take(BACKUPS_COMPARED).flat_map(|it| &it.lineage);
+        let lineages =
+            backups.iter().rev().take(BACKUPS_COMPARED).flat_map(|backup| &backup.lineage);
         for lineage in lineages {
             evidence.add(lineage.tail.as_slice());
             evidence.samples.extend(&lineage.samples);
@@ -82,7 +83,8 @@ impl Evidence {
             }
             evidence.n_keys =
                 newest.lineage.as_ref().map(|_| (revision, newest.snapshot.total_keys));
-            evidence.state = newest.lineage.as_ref().and_then(|it| Some((revision, it.state?)));
+            evidence.state =
+                newest.lineage.as_ref().and_then(|lineage| Some((revision, lineage.state?)));
             let raft_index = newest.lineage.as_ref().and_then(|lineage| lineage.raft_index);
             evidence.raft_position = raft_index.map(|index| (revision, index));
         }
@@ -90,7 +92,8 @@ impl Evidence {
             evidence.add(checkpoint.tail.as_slice());
             evidence.is_recorded = checkpoint.interval.is_some();
         }
-        evidence.is_recorded |= catalogue.deltas_of(timeline).any(|it| it.last == evidence.tip);
+        evidence.is_recorded |=
+            catalogue.deltas_of(timeline).any(|delta| delta.last == evidence.tip);
         evidence
     }
 
@@ -134,8 +137,9 @@ impl Evidence {
     /// The fingerprints of the timeline's last revisions, without holes. Empty if the last revision has none.
     pub fn tail(&self) -> Tail {
         let newest_first = self.complete.iter().rev().zip(0..);
-        let run = newest_first.take_while(|(it, age)| it.revision == self.tip - age);
-        run.map(|(it, _)| *it).collect::<Vec<_>>().into_iter().rev().collect()
+        let run =
+            newest_first.take_while(|(fingerprint, age)| fingerprint.revision == self.tip - age);
+        run.map(|(fingerprint, _)| *fingerprint).collect::<Vec<_>>().into_iter().rev().collect()
     }
 
     /// Whether the Raft log has restarted since the newest backup. Every revision takes at least one Raft entry, so the
@@ -181,7 +185,8 @@ impl Evidence {
         }
         // HashKV reads the whole snapshot, so it is used only if the fingerprints are not enough.
         let mut hashes = self.kv_hashes.iter();
-        if let Some(known) = hashes.rfind(|it| it.compact_revision == history.compact_revision())
+        if let Some(known) =
+            hashes.rfind(|hash| hash.compact_revision == history.compact_revision())
             && (overlap.shared < Some(known.revision)
                 || lacks_tail(history.compact_revision(), self.tip))
             && known.revision <= history.revision()

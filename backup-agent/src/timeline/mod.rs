@@ -16,10 +16,8 @@ mod recording;
 mod superseded;
 mod witness;
 
-pub use evidence::{Continuity, Evidence, KvHash, Overlap};
-pub use placement::{
-    Capture, Placement, SurvivorTimeline, has_lost_most_keys, place, timeline_of_survivor,
-};
-pub use recording::{ClusterPosition, NeedsBackup, Recording, WatchStart};
+pub use evidence::{Evidence, KvHash};
+pub use placement::{Capture, Placement, place, timeline_of_survivor};
+pub use recording::{ClusterPosition, NeedsBackup, Recording};
 pub use superseded::{is_superseded, mark_superseded};
 pub use witness::{Watched, Witness};

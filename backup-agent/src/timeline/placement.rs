@@ -142,14 +142,16 @@ pub fn place(
     protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
     let Placement { timeline, lineage, protect } = &mut placement;
     // An unknown boundary exists only to keep deltas apart. With a key loss, though, the cluster may have been wiped.
-    let is_unknown = lineage.origin.as_ref().is_some_and(|it| it.cause == Cause::Unproved);
+    let is_unknown = lineage.origin.as_ref().is_some_and(|origin| origin.cause == Cause::Unproved);
     if is_unknown && protect.is_empty() && !evidence.can_join(history.compact_revision()) {
         (*timeline, lineage.origin) = (previous.to_owned(), catalogue.origin(previous).cloned());
     }
     // The watch supplies the fingerprints that compaction removed, so that a restore can still reject a foreign delta.
     if let Some(watched) = evidence.watched.as_ref().filter(|_| timeline.as_str() == previous) {
-        let erased =
-            watched.as_slice().iter().filter(|it| it.revision <= history.compact_revision());
+        let erased = watched
+            .as_slice()
+            .iter()
+            .filter(|fingerprint| fingerprint.revision <= history.compact_revision());
         lineage.tail = erased.chain(lineage.tail.as_slice()).copied().collect();
     }
     Ok(placement)
@@ -166,14 +168,15 @@ fn protect_from_key_loss(
     let Some(newest) = backups.first() else { return };
     let before = newest.snapshot.total_keys;
     let origin = placement.lineage.origin.as_ref().filter(|_| placement.timeline != previous);
-    let is_unrelated = origin.is_some_and(|it| it.is_break() && it.fork_revision.is_none());
+    let is_unrelated =
+        origin.is_some_and(|origin| origin.is_break() && origin.fork_revision.is_none());
     // A cluster that restarted with empty data has lost its keys, however many new keys it has by now. Detecting this
     // requires the previous backup's fingerprints, which older releases did not store.
     let is_restored = catalogue.notes(previous).successors.contains(&placement.timeline);
     let is_replaced = newest.lineage.is_some() && !is_restored && before > 0;
     // Leased keys are meant to disappear.
     let permanent =
-        newest.permanent_keys().zip(placement.lineage.state.map(|it| it.permanent_keys));
+        newest.permanent_keys().zip(placement.lineage.state.map(|state| state.permanent_keys));
     let (counted_before, counted_now) = permanent.unwrap_or((before, n_keys));
     if has_lost_most_keys(counted_before, counted_now)
         || (is_unrelated && (is_replaced || n_keys * 2 < before))

@@ -113,7 +113,11 @@ impl Recording {
             confirmed: None,
             inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
             received: None,
-            auth_revision_at_backup: plan.base.lineage.as_ref().and_then(|it| it.auth_revision),
+            auth_revision_at_backup: plan
+                .base
+                .lineage
+                .as_ref()
+                .and_then(|lineage| lineage.auth_revision),
             keys_at_backup: plan.base.permanent_keys().unwrap_or(plan.base.snapshot.total_keys),
             keys_now: plan.base.snapshot.total_keys,
         })
@@ -181,14 +185,14 @@ impl Recording {
         let can_replay = !self.known.as_slice().is_empty() && self.cursor < recorded;
         // A recent compaction may leave too few revisions to compare: two different histories can end in the same few revisions.
         let hashes = &self.evidence.kv_hashes;
-        let compacted = hashes.iter().map(|it| it.compact_revision).max().unwrap_or_default();
+        let compacted = hashes.iter().map(|hash| hash.compact_revision).max().unwrap_or_default();
         let is_short = lacks_tail(compacted.max(cluster.compact_revision), recorded);
         if self.is_proved || (can_replay && !is_short) {
             return Ok(WatchStart { revision: self.cursor, hash: None });
         }
-        let hash = hashes.last().copied().filter(|it| match can_replay {
-            true => it.revision >= cluster.compact_revision,
-            false => it.revision == recorded && stored == recorded,
+        let hash = hashes.last().copied().filter(|hash| match can_replay {
+            true => hash.revision >= cluster.compact_revision,
+            false => hash.revision == recorded && stored == recorded,
         });
         let hash = hash.ok_or(NeedsBackup::Unproved(recorded))?;
         Ok(WatchStart { revision: self.cursor, hash: Some(hash) })
@@ -231,12 +235,15 @@ impl Recording {
             }
             self.cursor = self.cursor.max(revision);
         }
-        let has_replayed =
-            self.known.as_slice().last().is_some_and(|it| it.revision <= self.cursor);
+        let has_replayed = self
+            .known
+            .as_slice()
+            .last()
+            .is_some_and(|fingerprint| fingerprint.revision <= self.cursor);
         self.is_proved |= has_replayed;
         events.drain(..n_old);
         let Some(first) = fingerprints.first() else { return Ok(()) };
-        let was_stalled = self.current_at.is_some_and(|it| at.duration_since(it) > STALL);
+        let was_stalled = self.current_at.is_some_and(|earlier| at.duration_since(earlier) > STALL);
         let is_late = first.revision <= self.late_until || was_stalled;
         fingerprints.into_iter().for_each(|fingerprint| self.tail.push(fingerprint));
         events.iter().for_each(|event| self.count_keys(event));

@@ -18,7 +18,8 @@ fn marker_object(timeline: &str) -> String {
 /// takes the next backup.
 pub async fn mark_superseded(store: &dyn SnapshotStore, backup: &Manifest) {
     let parent = backup.new_timeline().and_then(|origin| origin.parent.as_deref());
-    let Some(parent) = parent.filter(|it| cluster_of(it) == cluster_of(&backup.cluster_id)) else {
+    let Some(parent) = parent.filter(|parent| cluster_of(parent) == cluster_of(&backup.cluster_id))
+    else {
         return;
     };
     let content = format!("{{\"by\":\"{}\"}}\n", selector(&backup.cluster_id));

@@ -46,7 +46,8 @@ impl Witness {
     pub async fn watched_since(&self, timeline: &str, since: Instant) -> Option<Tail> {
         let (now, mut reports) = (Instant::now(), self.watched.subscribe());
         self.asked.notify_one();
-        let fresh = reports.wait_for(|report| report.as_ref().is_none_or(|it| it.until >= now));
+        let fresh =
+            reports.wait_for(|report| report.as_ref().is_none_or(|watched| watched.until >= now));
         let watched = tokio::time::timeout(ANSWER_TIMEOUT, fresh).await.ok()?.ok()?.clone()?;
         (watched.timeline == timeline && watched.since <= since).then_some(watched.tail)
     }

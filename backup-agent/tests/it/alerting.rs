@@ -27,7 +27,7 @@ async fn a_hung_drill_makes_the_next_backup_overdue() {
         &["--schedule", "@every 2s", "--overdue-after", "2s"],
     );
     let status =
-        running.until(|it| it["problem"].to_string().contains("waiting for a drill")).await;
+        running.until(|status| status["problem"].to_string().contains("waiting for a drill")).await;
     assert_eq!(status["healthy"], false);
     assert!(running.get("/health").await.contains(" 503 "));
     running.assert_metrics(&["overdue 1", "healthy 0"]).await;
@@ -49,8 +49,10 @@ async fn a_backup_without_quorum_is_a_failure() {
     );
     running.until_healthy("active").await;
     cluster.kill(1);
-    let failing = running.until(|it| it["problem"].to_string().contains("has no quorum")).await;
-    let later = running.until(|it| it["n_failed"].as_u64() > failing["n_failed"].as_u64()).await;
+    let failing =
+        running.until(|status| status["problem"].to_string().contains("has no quorum")).await;
+    let later =
+        running.until(|status| status["n_failed"].as_u64() > failing["n_failed"].as_u64()).await;
     assert_eq!(later["last_success_at"], failing["last_success_at"]);
     running.assert_metrics(&["failing 1", "healthy 0"]).await;
     inbox.wait_for("recording_failed").await;
@@ -71,7 +73,7 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
         &[YEARLY[0], YEARLY[1], "--delta-every", "1s"],
     );
     let good = running.until_healthy("active").await;
-    running.until(|it| it["n_stored"] == 1).await;
+    running.until(|status| status["n_stored"] == 1).await;
     let store_only = Agent::with_directory(store.path());
     let last = put_many(&client(&cluster.endpoints()).await, "late", 3, 10).await;
     store_only.wait_recorded(last).await;
@@ -81,11 +83,11 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     let timeline = inbox.wait_for("new_timeline").await["timeline"].clone();
     let loss = inbox.wait_for("key_loss").await;
     assert_eq!((&loss["keys_before_loss"], &loss["keys"]), (&20.into(), &0.into()));
-    let alert = running.until(|it| it["key_loss"].is_string()).await;
+    let alert = running.until(|status| status["key_loss"].is_string()).await;
     drop(running);
 
     let command = |hint: &Value| {
-        hint.as_str().and_then(|it| it.split('`').nth(1)).expect("a command").to_owned()
+        hint.as_str().and_then(|text| text.split('`').nth(1)).expect("a command").to_owned()
     };
     let diff = command(&inbox.wait_for("new_timeline").await["hint"]);
     assert!(Agent::shell(&diff).await.ok().stdout.contains("late"));
@@ -97,7 +99,7 @@ async fn a_key_loss_is_reported_until_it_is_unpinned() {
     assert!(partial.stderr.contains(&revision), "{}", partial.stderr);
 
     let restarted = Observed::start(&agent, &YEARLY);
-    let status = restarted.until(|it| it["key_loss"].is_string()).await;
+    let status = restarted.until(|status| status["key_loss"].is_string()).await;
     assert_eq!((&status["timeline"], &status["healthy"]), (&timeline, &false.into()));
     restarted
         .assert_metrics(&["key_loss 1", "timeline 2", "timeline_changed_timestamp_seconds 1"])

@@ -85,7 +85,7 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
         listed["backups"].as_array().expect("backups").clone()
     };
     let all = backups().await;
-    let unproved = all.iter().filter(|it| it["lineage"]["origin"]["cause"] == "unproved");
+    let unproved = all.iter().filter(|backup| backup["lineage"]["origin"]["cause"] == "unproved");
     assert_eq!((all.len(), unproved.count()), (13, 12));
 
     store.run(&["prune", "--keep-last", "2", "--keep-deltas", FOREVER]).await.ok();
@@ -105,6 +105,6 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
     store.run(&["prune", "--keep-last", "2", "--keep-deltas", "1s"]).await.ok();
     let kept = backups().await;
     assert_eq!(kept.len(), 2);
-    assert!(kept.iter().all(|it| it["snapshot"]["revision"].as_i64() >= Some(24)));
+    assert!(kept.iter().all(|backup| backup["snapshot"]["revision"].as_i64() >= Some(24)));
     store.run(&["verify", "latest"]).await.ok();
 }

@@ -36,7 +36,7 @@ async fn a_standby_takes_over_from_a_frozen_agent() {
     // A standby is unhealthy only until it sees a renewal, so hold the renewals back.
     first.signal(Signal::STOP);
     let second = recorder(&agent, "8s");
-    assert_eq!(second.until(|it| it["role"] == "standby").await["healthy"], false);
+    assert_eq!(second.until(|status| status["role"] == "standby").await["healthy"], false);
     first.signal(Signal::CONT);
     let standby = second.until_healthy("standby").await;
     assert_eq!(standby["last_success_at"], first.status()["last_success_at"]);
@@ -47,7 +47,7 @@ async fn a_standby_takes_over_from_a_frozen_agent() {
 
     first.signal(Signal::STOP);
     let last = put_many(&client(&cluster.endpoints()).await, "k", 5, 10).await;
-    second.until(|it| it["role"] == "active" && it["recorded_revision"] == last).await;
+    second.until(|status| status["role"] == "active" && status["recorded_revision"] == last).await;
     first.signal(Signal::CONT);
     first.until_healthy("standby").await;
     assert_eq!(n_backups(&store).await, 3);
@@ -67,10 +67,10 @@ async fn a_restart_and_a_clean_stop_do_not_wait_for_expiry() {
     let restarted = recorder(&agent, "1h");
     restarted.until_healthy("active").await;
     let standby = recorder(&agent, "3s");
-    standby.until(|it| it["role"] == "standby").await;
+    standby.until(|status| status["role"] == "standby").await;
     restarted.signal(Signal::TERM);
     standby.until_healthy("active").await;
-    assert_eq!(restarted.until(|it| it["state"] == "stopped").await["healthy"], false);
+    assert_eq!(restarted.until(|status| status["state"] == "stopped").await["healthy"], false);
 }
 
 /// Forwards a new port to `url`. Aborting the task cuts every connection.
@@ -102,7 +102,7 @@ async fn an_agent_that_cannot_reach_the_cluster_is_replaced() {
     link.abort();
     second.until_healthy("active").await;
     let cut_off =
-        first.until(|it| it["problem"].to_string().contains("standby cannot reach")).await;
+        first.until(|status| status["problem"].to_string().contains("standby cannot reach")).await;
     assert_eq!(cut_off["role"], "standby");
 }
 
@@ -113,11 +113,11 @@ async fn one_agent_works_after_the_cluster_id_has_changed() {
     let agent = Agent::with_directory(store.path()).with("--endpoints", &cluster.endpoints());
     let agent = agent.with("--overdue-after", "5s");
     let first = recorder(&agent, "6s");
-    let old = first.until(|it| it["timeline"].is_string()).await["timeline"].clone();
+    let old = first.until(|status| status["timeline"].is_string()).await["timeline"].clone();
     let second = recorder(&agent, "6s");
     second.until_healthy("standby").await;
     cluster.kill(0);
-    second.until(|it| it["problem"].to_string().contains("the active agent")).await;
+    second.until(|status| status["problem"].to_string().contains("the active agent")).await;
     std::fs::remove_dir_all(&cluster.members[0].data_dir).expect("removed");
     cluster.restart(0).await;
     first
@@ -126,7 +126,9 @@ async fn one_agent_works_after_the_cluster_id_has_changed() {
             let mut roles = [one["role"].as_str(), other["role"].as_str()];
             roles.sort();
             roles == [Some("active"), Some("standby")]
-                && [one, &other].iter().all(|it| it["healthy"] == true && it["timeline"] != old)
+                && [one, &other]
+                    .iter()
+                    .all(|status| status["healthy"] == true && status["timeline"] != old)
         })
         .await;
 }
@@ -174,11 +176,13 @@ async fn a_standby_tolerates_a_starting_agent_for_one_lease_duration() {
     };
     renew(1, None);
     let standby = recorder(&agent, "3s");
-    standby.until(|it| it["role"] == "standby").await;
+    standby.until(|status| status["role"] == "standby").await;
     renew(2, None);
-    standby.until(|it| it["healthy"] == true).await;
+    standby.until(|status| status["healthy"] == true).await;
     let started = std::time::Instant::now();
     renew(3, Some("the agent is starting"));
-    standby.until(|it| it["problem"].to_string().contains("reports: the agent is starting")).await;
+    standby
+        .until(|status| status["problem"].to_string().contains("reports: the agent is starting"))
+        .await;
     assert!(started.elapsed().as_secs() >= 3);
 }

@@ -22,7 +22,7 @@ async fn short_help_fits_its_limits() {
 #[tokio::test(flavor = "multi_thread")]
 async fn every_command_is_in_one_group() {
     let text = help(&["-h"], 100).await;
-    for below in CommandLine::command().get_subcommands().filter(|it| !it.is_hide_set()) {
+    for below in CommandLine::command().get_subcommands().filter(|command| !command.is_hide_set()) {
         let name = below.get_name();
         assert_eq!(text.matches(&format!("\n  {name} ")).count(), 1, "{name}");
     }

@@ -61,8 +61,10 @@ impl Model {
                     requests.push(Request::RequestPut(put(key, value)));
                 }
             }
-            let success =
-                requests.into_iter().map(|it| pb::RequestOp { request: Some(it) }).collect();
+            let success = requests
+                .into_iter()
+                .map(|request| pb::RequestOp { request: Some(request) })
+                .collect();
             self.client
                 .kv()
                 .txn(pb::TxnRequest { success, ..Default::default() })
@@ -124,8 +126,12 @@ async fn check_reads(model: &mut Model, agent: &Agent, source: &[&str], first: u
     let prefix = *PREFIXES.choose(&mut model.random).expect("a prefix");
 
     let listed = json(agent, &["keys", "--hex", &hex(prefix), &revision], source).await;
-    let row = |it: &Value| {
-        (decoded(&it["key_base64"]), number(&it["size_bytes"]), number(&it["mod_revision"]))
+    let row = |entry: &Value| {
+        (
+            decoded(&entry["key_base64"]),
+            number(&entry["size_bytes"]),
+            number(&entry["mod_revision"]),
+        )
     };
     let expected = model.states[from].iter().filter(|(key, _)| key.starts_with(prefix));
     let expected = expected.map(|(key, (value, at))| (key.clone(), value.len(), *at as usize));
@@ -164,21 +170,25 @@ async fn check_history(model: &mut Model, agent: &Agent, source: &[&str], compac
     let history = json(agent, &["history", "", "--limit=9999"], source).await;
     assert_eq!(number(&history["complete_after_revision"]), compacted, "{source:?}");
     let (deletions, writes): (Vec<_>, Vec<_>) =
-        list(&history["events"]).partition(|it| it["change"] == "deleted");
+        list(&history["events"]).partition(|event| event["change"] == "deleted");
     let written = |revision: usize| {
         let keys = model.states[revision].iter().filter(move |(_, (_, at))| *at == revision as i64);
         let before = &model.states[revision - 1];
         keys.map(move |(key, _)| (revision, key.clone(), !before.contains_key(key)))
     };
-    let write = |it: &&Value| {
-        (number(&it["first_revision"]), decoded(&it["key_base64"]), it["change"] == "created")
+    let write = |event: &&Value| {
+        (
+            number(&event["first_revision"]),
+            decoded(&event["key_base64"]),
+            event["change"] == "created",
+        )
     };
     let visible = compacted + 1..=model.last();
     assert_eq!(
         Vec::from_iter(writes.iter().map(write)),
         Vec::from_iter(visible.clone().flat_map(written))
     );
-    let count: usize = deletions.iter().map(|it| number(&it["keys"])).sum();
+    let count: usize = deletions.iter().map(|deletion| number(&deletion["keys"])).sum();
     assert_eq!(count, model.deleted(visible).len(), "{source:?}");
 
     let sample =

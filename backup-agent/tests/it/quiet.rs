@@ -28,7 +28,8 @@ async fn backed_up(store: &Agent, revision: i64) -> String {
         async || {
             let listed = store.run(&["list", "--output", "json"]).await.ok().json();
             let mut backups = listed["backups"].as_array().expect("backups").iter();
-            let found = backups.find(|it| it["snapshot"]["revision"].as_i64() >= Some(revision));
+            let found =
+                backups.find(|backup| backup["snapshot"]["revision"].as_i64() >= Some(revision));
             found.map(|found| found["cluster_id"].to_string()).ok_or_else(|| listed.to_string())
         },
     )
@@ -173,7 +174,7 @@ impl Fleet {
         until("uncoordinated agents", Polling::secs(60).every_ms(100), async || {
             let statuses = self.statuses();
             require(
-                statuses.iter().all(|it| it["role"] == "uncoordinated"),
+                statuses.iter().all(|status| status["role"] == "uncoordinated"),
                 format!("{statuses:#?}"),
             )
         })

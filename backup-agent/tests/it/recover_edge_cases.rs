@@ -41,9 +41,8 @@ async fn recovers_from_a_purged_wal() {
     // The survivor may lag. Once an entry commits without m2, the survivor's log has everything.
     cluster.kill(1);
     let survivor = client(&cluster.members[0].client_url).await;
-    while survivor.lease().grant(600, 0).await.is_err() {
-        assert!(Instant::now() < deadline, "no quorum");
-    }
+    let has_quorum = async || survivor.lease().grant(600, 0).await.is_ok();
+    until("a quorum", Polling::secs(60).every_ms(100), has_quorum).await;
     (0..3).for_each(|index| cluster.kill(index));
     let work = tempfile::tempdir().expect("a temporary directory");
     let hook = Hook::new(QUORATE);

@@ -6,7 +6,8 @@ use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, t
 
 /// The flags that all these tests share: the source and target directories.
 fn recovery(cluster: &Cluster, dir: &Path, name: &str) -> Agent {
-    let client_urls = cluster.members.iter().map(|it| format!("{}={}", it.name, it.client_url));
+    let client_urls =
+        cluster.members.iter().map(|member| format!("{}={}", member.name, member.client_url));
     Agent::default()
         // Operators often pass the `member` subdirectory.
         .with("--from-data-dir", text(&cluster.members[0].data_dir.join("member")))

@@ -28,7 +28,7 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
         &agent,
         &[YEARLY[0], YEARLY[1], "--delta-every", "200ms", "--store-timeout", "10"],
     );
-    running.until(|it| it["recorded_at"].is_string()).await;
+    running.until(|status| status["recorded_at"].is_string()).await;
 
     // The S3 server's secret key and certificate do not change. So if a wrong secret or CA in the
     // agent's file causes an error, the agent has reloaded that file.
@@ -41,9 +41,9 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
         std::fs::write(file, wrong).expect("written");
         running.signal(Signal::HUP);
         running
-            .until(|it| {
-                it["lease_error"].to_string().contains(error)
-                    || it["recording_error"].to_string().contains(error)
+            .until(|status| {
+                status["lease_error"].to_string().contains(error)
+                    || status["recording_error"].to_string().contains(error)
             })
             .await;
         std::fs::write(file, right).expect("written");
@@ -60,7 +60,7 @@ async fn rotated_secrets_reach_backups_and_the_recorder() {
     let n_stored = running.status()["n_stored"].as_u64();
     root("old").await.auth().user_change_password("root", "new").await.expect("changed");
     std::fs::write(&password, "new").expect("written");
-    running.until(|it| it["n_stored"].as_u64() > n_stored).await;
+    running.until(|status| status["n_stored"].as_u64() > n_stored).await;
     let last = put_many(&root("new").await, "k", 3, 10).await;
-    running.until(|it| it["recorded_revision"] == last && it["healthy"] == true).await;
+    running.until(|status| status["recorded_revision"] == last && status["healthy"] == true).await;
 }

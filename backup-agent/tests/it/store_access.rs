@@ -40,7 +40,9 @@ async fn files_keep_their_owner_and_unreadable_ones_are_skipped() {
         String::from_utf8(output.stdout).expect("text")
     };
     let manifest = root.join(object(&back_up(&store, &cluster).await, "manifest.json"));
-    let owner = |path: &std::path::Path| fs::metadata(path).map(|it| (it.uid(), it.gid())).ok();
+    let owner = |path: &std::path::Path| {
+        fs::metadata(path).map(|metadata| (metadata.uid(), metadata.gid())).ok()
+    };
     assert_eq!([owner(&manifest), manifest.parent().and_then(owner)], [owner(root); 2]);
     as_owner(&["verify", "latest"]);
 
@@ -106,7 +108,7 @@ async fn locked_backups_are_found_under_delete_markers() {
             .as_array()
             .expect("backups")
             .iter()
-            .map(|it| it["id"].clone())
+            .map(|backup| backup["id"].clone())
             .collect::<Vec<_>>()
     };
     assert_eq!(ids().await, [locked["id"].clone()]);

@@ -2,19 +2,17 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
-use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use super::tar;
+use tar::{Builder, Header};
 
 /// The size limit is far more than any configuration needs. It catches a data directory that was included by mistake.
 const ARCHIVE_BYTES_MAX: usize = 16 << 20;
 const PROBLEMS_MAX: usize = 10;
 
-#[derive(Default)]
 pub(super) struct Archive {
-    pub bytes: Vec<u8>,
+    pub tar: Builder<Vec<u8>>,
     pub n_files: u64,
     /// The first paths that could not be read, each with the reason.
     pub problems: Vec<String>,
@@ -24,7 +22,8 @@ pub(super) struct Archive {
 
 impl Archive {
     pub fn of(paths: &[PathBuf]) -> Self {
-        let mut archive = Self::default();
+        let tar = Builder::new(Vec::new());
+        let mut archive = Self { tar, n_files: 0, problems: Vec::new(), ancestors: Vec::new() };
         for path in paths {
             // tar does not extract a name that contains `..`.
             let absolute = match path.components().any(|part| part == Component::ParentDir) {
@@ -34,7 +33,7 @@ impl Archive {
             let added = absolute.and_then(|path| archive.add(&path));
             archive.note(path, added);
         }
-        tar::finish(&mut archive.bytes).expect("writing to memory cannot fail");
+        archive.tar.finish().expect("writing to memory cannot fail");
         archive
     }
 
@@ -85,7 +84,7 @@ impl Archive {
     }
 
     fn remaining_bytes(&self) -> usize {
-        ARCHIVE_BYTES_MAX.saturating_sub(self.bytes.len())
+        ARCHIVE_BYTES_MAX.saturating_sub(self.tar.get_ref().len())
     }
 
     fn append(&mut self, path: &Path, metadata: &Metadata, content: &[u8]) -> io::Result<()> {
@@ -93,7 +92,12 @@ impl Archive {
             let limit = ARCHIVE_BYTES_MAX >> 20;
             return Err(io::Error::other(format!("the included files exceed {limit} MiB")));
         }
-        let relative = Path::new(".").join(path.strip_prefix("/").unwrap_or(path));
-        tar::append(&mut self.bytes, relative.as_os_str().as_bytes(), metadata, content)
+        let mut header = Header::new_gnu();
+        header.set_metadata(metadata);
+        // An extracted file must not become setuid.
+        header.set_mode(metadata.mode() & 0o777);
+        // The file may have changed since its metadata was read.
+        header.set_size(content.len() as u64);
+        self.tar.append_data(&mut header, path.strip_prefix("/").unwrap_or(path), content)
     }
 }

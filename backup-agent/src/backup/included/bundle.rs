@@ -1,14 +1,13 @@
 //! Encrypts, stores, copies and fetches the archive of a backup's included files.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use super::archive::Archive;
-use crate::backup::BackupOptions;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
 use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
-use crate::format::manifest::{Manifest, StoredFacts};
-use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing};
+use crate::format::manifest::Manifest;
+use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing, StoredFacts};
 use crate::snapshot::{blocking, check_file};
 use crate::store::{ObjectFacts, SnapshotStore};
 use crate::system::durable::write_atomic;
@@ -21,8 +20,8 @@ pub fn object(backup: &Manifest) -> String {
     format!("{cluster_id}/{id}{OBJECT_SUFFIX}{}{ENCRYPTED_SUFFIX}", Compression::Zstd.suffix())
 }
 
-pub fn check_options(options: &BackupOptions) -> Result<()> {
-    if options.include.is_empty() || options.packing.keys.encrypts() {
+pub fn check_options(paths: &[PathBuf], keys: &Keys) -> Result<()> {
+    if paths.is_empty() || keys.encrypts() {
         return Ok(());
     }
     Err(AgentError::configuration(
@@ -32,17 +31,16 @@ pub fn check_options(options: &BackupOptions) -> Result<()> {
 }
 
 /// Writes the encrypted archive into `spool`. `None` if nothing is included.
-pub async fn pack(options: &BackupOptions, spool: &Path) -> Result<Option<IncludedFacts>> {
-    check_options(options)?;
-    if options.include.is_empty() {
+pub async fn pack(paths: &[PathBuf], keys: &Keys, spool: &Path) -> Result<Option<IncludedFacts>> {
+    check_options(paths, keys)?;
+    if paths.is_empty() {
         return Ok(None);
     }
-    let packing = Packing { compression: Compression::Zstd, keys: options.packing.keys.clone() };
-    let (paths, plain, packed) =
-        (options.include.clone(), spool.join("included.tar"), spool.join(PACKED));
+    let packing = Packing { compression: Compression::Zstd, keys: keys.clone() };
+    let (paths, plain, packed) = (paths.to_vec(), spool.join("included.tar"), spool.join(PACKED));
     blocking(move || {
         let archive = Archive::of(&paths);
-        write_atomic(&plain, &archive.bytes)?;
+        write_atomic(&plain, archive.tar.get_ref())?;
         let stored = packing::pack(&plain, &packed, &packing)?;
         std::fs::remove_file(&plain).map_err(AgentError::io("remove", &plain))?;
         Ok(Some(IncludedFacts { n_files: archive.n_files, missing: archive.problems, stored }))
@@ -52,7 +50,7 @@ pub async fn pack(options: &BackupOptions, spool: &Path) -> Result<Option<Includ
 
 /// An unreadable file must not prevent the backup, but must be noticed. So the backup is stored first, and then the run fails.
 pub fn require_complete(backup: &Manifest) -> Result<()> {
-    let Some(included) = backup.included.as_ref().filter(|it| !it.missing.is_empty()) else {
+    let Some(included) = backup.included.as_ref().filter(|files| !files.missing.is_empty()) else {
         return Ok(());
     };
     Err(AgentError::configuration(

@@ -3,6 +3,5 @@
 
 mod archive;
 mod bundle;
-mod tar;
 
 pub use bundle::{check_options, copy, fetch, object, pack, require_complete, upload};

@@ -8,7 +8,7 @@ use quorate_cluster::connection::{EtcdctlVariables, Target};
 use quorate_cluster::model::Collector;
 use quorate_cluster::plan::is_quorate;
 
-use super::command::Dialogue;
+use super::dialogue::Dialogue;
 use crate::backup::Survey;
 use crate::cli::flags::ClusterFlags;
 use crate::cli::prompt::ask_secret;
@@ -118,7 +118,9 @@ async fn omits_v2_keys(config: &Config, endpoint: &str) -> bool {
 /// when the container is replaced.
 fn reject_temporary_files(config: &Config, directories: &[PathBuf]) -> Result<()> {
     let mut files = config.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]).flatten();
-    let Some(file) = files.find(|file| directories.iter().any(|it| file.starts_with(it))) else {
+    let Some(file) =
+        files.find(|file| directories.iter().any(|directory| file.starts_with(directory)))
+    else {
         return Ok(());
     };
     Err(AgentError::configuration(

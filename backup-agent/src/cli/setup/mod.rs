@@ -3,6 +3,7 @@
 mod changes;
 mod cluster;
 mod command;
+mod dialogue;
 mod files;
 mod report;
 mod settings;

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use bytes::Bytes;
 use futures::future::join_all;
 
-use super::command::Dialogue;
+use super::dialogue::Dialogue;
 use super::report::Report;
 use super::systemd;
 use crate::cli::flags::StoreFlags;
@@ -123,8 +123,9 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
         // The flags apply to all buckets, so one provider's needs must not change them for another.
         if n_buckets == 1 && !tried.as_ref().is_err_and(AgentError::is_retryable) {
             let all = replicas(&store);
-            let required = join_all(all.iter().map(|it| it.store.required_setting())).await;
-            let is_new = |new: &RequiredSetting| adopted.iter().all(|it| it.flag != new.flag);
+            let required =
+                join_all(all.iter().map(|replica| replica.store.required_setting())).await;
+            let is_new = |new: &RequiredSetting| adopted.iter().all(|known| known.flag != new.flag);
             if let Some(required) = required.into_iter().flatten().find(is_new) {
                 settings.set(required.flag, &required.value);
                 adopted.push(required);
@@ -162,7 +163,7 @@ fn check_directory(directory: &Path, report: &mut Report) -> Result<()> {
             "Choose a directory on another volume, such as /mnt/backups/etcd.",
         ));
     }
-    let existing = directory.ancestors().find(|it| it.exists()).unwrap_or(directory);
+    let existing = directory.ancestors().find(|path| path.exists()).unwrap_or(directory);
     if !existing.is_dir() {
         let what = format!("{} is not a directory", existing.display());
         return Err(AgentError::configuration(what, "Choose another path."));

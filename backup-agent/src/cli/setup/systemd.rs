@@ -58,7 +58,7 @@ pub(super) fn give_to_service(directory: &Path) -> Result<()> {
         let hint = format!("Create it with `useradd --system {ACCOUNT}`, then run setup again.");
         AgentError::refused(format!("the account {ACCOUNT} is not in /etc/passwd"), hint)
     })?;
-    let missing: Vec<_> = directory.ancestors().take_while(|it| !it.exists()).collect();
+    let missing: Vec<_> = directory.ancestors().take_while(|path| !path.exists()).collect();
     for dir in missing.into_iter().rev() {
         // The service must be able to pass through the parents, whatever the caller's umask is.
         let mode = fs::Permissions::from_mode(if dir == directory { 0o700 } else { 0o755 });

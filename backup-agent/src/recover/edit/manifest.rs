@@ -5,7 +5,7 @@ use std::path::Path;
 use serde_yaml_ng::Value;
 
 use super::change::Change;
-use super::reconfiguration::newline;
+use super::lines::newline;
 use super::{flags, yaml};
 use crate::error::{AgentError, Result};
 
@@ -57,7 +57,8 @@ pub fn edit_manifest(text: &str, changes: &[Change]) -> Result<String, String> {
     let main = pod.main();
     let container =
         pod.0.get_mut("spec").and_then(|spec| spec.get_mut("containers")?.get_mut(main));
-    let container = container.filter(|it| it.is_mapping()).ok_or("it has no container")?;
+    let container =
+        container.filter(|container| container.is_mapping()).ok_or("it has no container")?;
     let mut edited = text.to_owned();
     for change in changes {
         if edit_container(container, change)? {

@@ -3,6 +3,7 @@
 
 mod change;
 mod flags;
+mod lines;
 mod manifest;
 mod reconfiguration;
 mod script;

@@ -11,6 +11,7 @@ use super::change::Change;
 use super::{script, yaml};
 use crate::error::{AgentError, Result};
 use crate::recover::host::{ContainerSpec, MemberSetup};
+use crate::system::config_file;
 
 pub(super) type Texts = BTreeMap<PathBuf, String>;
 
@@ -119,8 +120,8 @@ impl Reconfiguration {
                 path.display(),
                 before.as_ref().map_or(" (new)", |_| "")
             ));
-            let before: Vec<_> = before.iter().flat_map(|text| text.lines()).collect();
-            lines.extend(changed_lines(&before, &after.lines().collect::<Vec<_>>()));
+            let split = |text: &str| Vec::from_iter(text.lines().map(str::to_owned));
+            lines.extend(changed_lines(&split(before.as_deref().unwrap_or("")), &split(after)));
         }
         if let (Some(old), Some(new)) = (&member.container, &self.container) {
             lines.push(format!("--- container, recreated with {}", new.options.join(" ")));
@@ -141,28 +142,6 @@ fn config_file(member: &MemberSetup) -> Option<&Path> {
     })
 }
 
-/// A minimal diff. Edits never move a line, so the changed lines are exactly those that appear on only one side.
-fn changed_lines<S: AsRef<str> + PartialEq>(before: &[S], after: &[S]) -> Vec<String> {
-    let only = |sign: char, own: &[S], other: &[S]| {
-        let lines = own.iter().filter(|line| !other.contains(line));
-        lines.map(|line| format!("{sign}{}", line.as_ref())).collect::<Vec<_>>()
-    };
-    let (removed, added) = (only('-', before, after), only('+', after, before));
-    match removed.len() == added.len() {
-        true => removed.into_iter().zip(added).flat_map(<[String; 2]>::from).collect(),
-        false => [removed, added].concat(),
-    }
-}
-
-/// The line ending that a text uses.
-pub(super) fn newline(text: &str) -> &'static str {
-    if text.contains("\r\n") { "\r\n" } else { "\n" }
-}
-
-pub(super) fn append_line(text: &mut String, line: &str) {
-    let newline = newline(text);
-    if !text.is_empty() && !text.ends_with('\n') {
-        text.push_str(newline);
-    }
-    text.extend([line, newline]);
+fn changed_lines(before: &[String], after: &[String]) -> Vec<String> {
+    config_file::changed_lines(before, after).map(|(sign, line)| format!("{sign}{line}")).collect()
 }

@@ -8,7 +8,8 @@ use quorate_installation::syntax::set_environment_variable;
 
 use super::change::Change;
 use super::flags;
-use super::reconfiguration::{Draft, Texts, append_line};
+use super::lines::append_line;
+use super::reconfiguration::{Draft, Texts};
 use crate::recover::host::MemberSetup;
 
 const DROP_IN_HEADER: &str = "# Written by quorate-backup-agent.\n[Service]\n";

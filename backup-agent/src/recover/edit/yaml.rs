@@ -3,7 +3,7 @@
 use serde_yaml_ng::Value;
 
 use super::change::Change;
-use super::reconfiguration::{append_line, newline};
+use super::lines::{append_line, newline};
 
 pub fn parse(text: &str) -> Result<Value, String> {
     serde_yaml_ng::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| error.to_string())

@@ -132,7 +132,8 @@ fn copied_options(found: &Value) -> Vec<String> {
         ("--sysctl", &host["Sysctls"]),
     ];
     for (option, map) in maps {
-        options.extend(entries(map).map(|(name, it)| format!("{option}={name}={}", text(it))));
+        options
+            .extend(entries(map).map(|(name, value)| format!("{option}={name}={}", text(value))));
     }
     options
 }
@@ -160,9 +161,12 @@ fn network(found: &Value) -> Result<Vec<String>, &'static str> {
     };
     let mut options = vec![format!("--network={name}")];
     options.push(format!("--hostname={}", text(&found["Config"]["Hostname"])));
-    let address = settings["IPAMConfig"]["IPv4Address"].as_str().filter(|it| !it.is_empty());
+    let address =
+        settings["IPAMConfig"]["IPv4Address"].as_str().filter(|address| !address.is_empty());
     options.extend(address.map(|address| format!("--ip={address}")));
-    options.extend(items(&settings["Aliases"]).map(|it| format!("--network-alias={}", text(it))));
+    options.extend(
+        items(&settings["Aliases"]).map(|alias| format!("--network-alias={}", text(alias))),
+    );
     for (port, bindings) in entries(&found["HostConfig"]["PortBindings"]) {
         for binding in items(bindings) {
             let address = match text(&binding["HostIp"]) {

@@ -117,7 +117,11 @@ fn move_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
 pub fn check_kept(id: &str, member: &MemberSetup, had_data: bool) -> Result<String> {
     let kept = kept_path(id, member);
     let moved = moves(member, &format!("{BEFORE}-{id}")).into_iter().map(|(_, to)| to);
-    match [kept.join(NOTE)].into_iter().chain(moved.filter(|_| had_data)).find(|it| !it.exists()) {
+    match [kept.join(NOTE)]
+        .into_iter()
+        .chain(moved.filter(|_| had_data))
+        .find(|path| !path.exists())
+    {
         None => Ok(format!("{} is there", kept.display())),
         Some(missing) => Err(AgentError::refused(
             format!(

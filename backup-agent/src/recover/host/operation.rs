@@ -12,7 +12,7 @@ use super::{MemberSetup, data, settings, state, supervisor, survey};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Reconfiguration};
 use crate::recover::preflight::check_scratch_space;
-use crate::recover::request::Tail;
+use crate::recover::survivor::Tail;
 use crate::recover::survivor::{export_survivor, read_log_end};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]

@@ -39,7 +39,7 @@ pub fn revert(id: &str, member: &MemberSetup, changes: &Reconfiguration) -> Resu
         }
         // Save the file before overwriting it, because the operator may have edited the file since.
         if let Some(current) =
-            config_file::read(&path)?.filter(|it| Some(it) != edit.before.as_ref())
+            config_file::read(&path)?.filter(|text| Some(text) != edit.before.as_ref())
         {
             write_atomic(&config_file::with_suffix(&backup, ".undone"), current.as_bytes())?;
         }

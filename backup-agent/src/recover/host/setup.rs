@@ -135,7 +135,8 @@ impl MemberSetup {
     pub fn setting_path(&self, name: &str) -> Option<PathBuf> {
         let path = Path::new(self.setting(name)?);
         let mounts = self.installation.mounts.iter();
-        let inside = mounts.filter_map(|it| Some((it, path.strip_prefix(&it.container).ok()?)));
+        let inside =
+            mounts.filter_map(|mount| Some((mount, path.strip_prefix(&mount.container).ok()?)));
         Some(match inside.max_by_key(|(mount, _)| mount.container.as_os_str().len()) {
             Some((mount, below)) => mount.host.join(below).components().collect(),
             None => path.to_owned(),

@@ -65,9 +65,10 @@ pub fn detect_members() -> Detection {
     let mut detection = quorate_installation::detect();
     let found = &mut detection.installations;
     found.retain(
-        |it| !matches!(&it.control, Control::Container { name, .. } if name.contains(OLD_INFIX)),
+        |installation| !matches!(&installation.control, Control::Container { name, .. } if name.contains(OLD_INFIX)),
     );
-    let is_missing = |held: &Installation| found.iter().all(|it| it.control != held.control);
+    let is_missing =
+        |held: &Installation| found.iter().all(|installation| installation.control != held.control);
     found.extend(state::held_member().filter(is_missing));
     detection
 }
@@ -89,7 +90,9 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
             "Run the command on that host, and select one with --member NAME.",
         ));
     }
-    if let Some(conflict) = detection.problems.iter().find(|it| it.kind == ProblemKind::Conflict) {
+    if let Some(conflict) =
+        detection.problems.iter().find(|problem| problem.kind == ProblemKind::Conflict)
+    {
         return Err(AgentError::refused(
             format!("cannot stop and restart this host's member safely: {conflict}"),
             "Correct that, then run this command again.",
@@ -100,7 +103,8 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
     if let (None, [only]) = (name, &detection.installations[..])
         && detection.clone().single().is_err()
     {
-        let problems: String = detection.problems.iter().map(|it| format!("\n  - {it}")).collect();
+        let problems: String =
+            detection.problems.iter().map(|problem| format!("\n  - {problem}")).collect();
         return Err(AgentError::refused(
             format!("cannot be sure that {only} is this host's member:{problems}"),
             "Fix these problems. If that member is the right one, you can also run the command on its host with --member NAME.",

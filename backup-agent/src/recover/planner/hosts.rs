@@ -80,7 +80,7 @@ fn check_host(
     let own = MemberTarget::of(&member_of(survey, &label, host.ssh.is_none())?.setup);
     for other in earlier.iter().filter_map(|host| host.survey.member.as_ref()) {
         let other = MemberTarget::of(&other.setup);
-        if let Some(local) = [&own, &other].into_iter().find(|it| it.is_local_only()) {
+        if let Some(local) = [&own, &other].into_iter().find(|member| member.is_local_only()) {
             return Err(local.unreachable());
         }
         if other.name == own.name || other.shares_peer_url(&own.peer_urls) {
@@ -107,7 +107,7 @@ fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a M
     let member = member.filter(|member| by_hand || member.setup.is_managed());
     let member = member.filter(|member| !member.setup.installation.peer_urls.is_empty());
     member.ok_or_else(|| {
-        let problems: String = survey.problems.iter().map(|it| format!("; {it}")).collect();
+        let problems: String = survey.problems.iter().map(|problem| format!("; {problem}")).collect();
         AgentError::refused(
             format!("{label} has no member that runs as a static pod, a systemd unit or a container{problems}"),
             match &survey.member {
@@ -122,9 +122,11 @@ fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a M
 /// The host's control plane, if it uses the host's member or one of `others`.
 pub fn control_plane_of(survey: &Survey, others: &[MemberFacts]) -> Option<ControlPlane> {
     let own = survey.member.as_ref().map(|member| &*member.setup.installation);
-    let own_urls =
-        own.into_iter().flat_map(|it| it.endpoints.iter().chain(&it.advertised_client_urls));
-    let urls: Vec<_> = own_urls.chain(others.iter().flat_map(|it| &it.client_urls)).collect();
+    let own_urls = own.into_iter().flat_map(|installation| {
+        installation.endpoints.iter().chain(&installation.advertised_client_urls)
+    });
+    let urls: Vec<_> =
+        own_urls.chain(others.iter().flat_map(|member| &member.client_urls)).collect();
     survey.control_plane.clone().filter(|control_plane| {
         own.is_some_and(|own| own.kind == Kind::Kubeadm)
             || control_plane.etcd_servers.iter().any(|url| urls.contains(&url))
@@ -133,7 +135,7 @@ pub fn control_plane_of(survey: &Survey, others: &[MemberFacts]) -> Option<Contr
 
 /// Warnings about the problems found while detecting the host's member.
 pub fn warnings(ssh: Option<&Destination>, survey: &Survey) -> Vec<String> {
-    let problems = survey.problems.iter().filter(|it| it.kind != ProblemKind::Ignored);
+    let problems = survey.problems.iter().filter(|problem| problem.kind != ProblemKind::Ignored);
     problems.map(|problem| format!("on {}: {problem}", label(ssh))).collect()
 }
 
@@ -174,16 +176,16 @@ pub fn with_data(hosts: &[SurveyedHost]) -> impl Iterator<Item = WithData<'_>> {
 /// operator has not named a backup.
 pub fn survivors(hosts: &[SurveyedHost], has_named_source: bool) -> Result<Vec<WithData<'_>>> {
     let (mut found, mut alone): (Vec<_>, Vec<_>) =
-        with_data(hosts).partition(|it| it.facts.members.len() > 1);
+        with_data(hosts).partition(|member| member.facts.members.len() > 1);
     // Revision 1 is an empty store.
-    alone.retain(|it| !has_named_source && it.facts.revision_max() > 1);
-    let highest = found.iter().map(|it| it.facts.revision_max()).max().unwrap_or_default();
+    alone.retain(|member| !has_named_source && member.facts.revision_max() > 1);
+    let highest = found.iter().map(|member| member.facts.revision_max()).max().unwrap_or_default();
     // Keep a single-member cluster with a higher revision, because it may be the result of an earlier recovery.
-    alone.retain(|it| it.facts.revision_max() > highest);
+    alone.retain(|member| member.facts.revision_max() > highest);
     found.append(&mut alone);
-    let is_unrelated = |it: &&WithData<'_>| {
-        let ids = [&it.facts.cluster_id, &found[0].facts.cluster_id];
-        (ids[0] != ids[1] && ids.iter().all(|id| !id.is_empty())) || it.facts.members.len() == 1
+    let is_unrelated = |member: &&WithData<'_>| {
+        let ids = [&member.facts.cluster_id, &found[0].facts.cluster_id];
+        (ids[0] != ids[1] && ids.iter().all(|id| !id.is_empty())) || member.facts.members.len() == 1
     };
     match found.iter().skip(1).find(is_unrelated) {
         None => Ok(found),

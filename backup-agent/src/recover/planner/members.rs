@@ -19,7 +19,7 @@ pub fn members(
     let peer_urls = match (&options.initial_cluster, earlier) {
         (Some(text), _) => parse_initial_cluster(text)?,
         (None, []) => voters(inventory),
-        (None, _) => earlier.iter().map(|it| (it.name.clone(), it.peer_urls.clone())).collect(),
+        (None, _) => earlier.iter().map(|old| (old.name.clone(), old.peer_urls.clone())).collect(),
     };
     let first = first_name(options, inventory, earlier, &peer_urls)?;
     let given = options.client_urls.as_deref().map(parse_initial_cluster).transpose()?;
@@ -57,7 +57,8 @@ fn first_name(
             "Add --initial-cluster NAME=PEER-URL with the member's original values.",
         ));
     };
-    let usual = [earlier.first().map(|it| &it.name), inventory.source_member().map(|it| &it.name)];
+    let usual =
+        [earlier.first().map(|old| &old.name), inventory.source_member().map(|old| &old.name)];
     let usual = usual.into_iter().flatten().find(|name| peer_urls.contains_key(*name));
     let first = options.name.as_ref().or(usual).unwrap_or(any);
     if !peer_urls.contains_key(first) {
@@ -81,8 +82,8 @@ fn voters(inventory: &Inventory) -> InitialUrls {
 
 /// The position of the member at the same address, else of the one with the same name.
 fn counterpart(member: &MemberTarget, known: &[MemberTarget]) -> Option<usize> {
-    let by_address = known.iter().position(|it| it.has_peer_urls(&member.peer_urls));
-    by_address.or_else(|| known.iter().position(|it| it.name == member.name))
+    let by_address = known.iter().position(|old| old.has_peer_urls(&member.peer_urls));
+    by_address.or_else(|| known.iter().position(|old| old.name == member.name))
 }
 
 /// The member's client URL. It is optional for a new recovery, which then stops after writing the first data directory.
@@ -93,7 +94,7 @@ fn client_url(
     is_needed: bool,
 ) -> Result<Option<String>> {
     let before = counterpart(member, known).map(|position| &known[position]);
-    let url = match before.and_then(|it| Some((it.client_url.as_ref()?, &it.peer_urls))) {
+    let url = match before.and_then(|old| Some((old.client_url.as_ref()?, &old.peer_urls))) {
         Some((url, peer_urls)) => moved_client_url(url, peer_urls, &member.peer_urls),
         None if is_needed => None,
         None => return Ok(None),

@@ -7,7 +7,8 @@ use super::resume;
 use crate::catalogue::BackupSelector;
 use crate::error::{AgentError, Result};
 use crate::pod::{Kubernetes, Pod};
-use crate::recover::pods::{Unfinished, other_members};
+use crate::recover::pods::Unfinished;
+use crate::recover::preflight::other_pods;
 use crate::recover::{Journal, Options};
 
 pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) -> Result<Task> {
@@ -34,7 +35,7 @@ pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) 
     {
         // The supervisor stops the release's members. Those in a snapshot may be another cluster's.
         in_place.old_members.clear();
-        in_place.pods = other_members(pod).await?;
+        in_place.pods = other_pods(pod).await?;
         in_place.pods.retain(|pod| given.leave_out.iter().all(|left| left.host() != pod.name));
     }
     Ok(task)

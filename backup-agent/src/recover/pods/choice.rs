@@ -6,10 +6,11 @@ use quorate_cluster::membership::is_majority;
 use serde::Deserialize;
 
 use super::survey::{PodSurvey, is_wanted};
-use super::unfinished::{Unfinished, not_lost};
+use super::unfinished::Unfinished;
 use crate::error::{AgentError, Result};
+use crate::recover::preflight::pods_not_lost;
 use crate::recover::sources::{Comparison, Source};
-use crate::recover::summary::list;
+use crate::recover::text::list;
 
 /// What the plugin has found, and the flags that affect the choice.
 #[derive(Debug, Default, Deserialize)]
@@ -32,7 +33,7 @@ impl Findings {
         };
         let is_resumed = first.recovery >= Some(Unfinished::Holding);
         if !is_resumed && self.surveys.iter().any(|survey| survey.has_quorum) {
-            return Err(not_lost());
+            return Err(pods_not_lost());
         }
         if first.recovery.is_some() {
             return Ok((first.pod.clone(), Vec::new()));

@@ -11,5 +11,5 @@ mod upload;
 
 pub use choice::Findings;
 pub use survey::{is_wanted, survey};
-pub use unfinished::{Unfinished, has_quorum, not_lost, other_members};
+pub use unfinished::Unfinished;
 pub use upload::{discard_upload, receive};

@@ -2,11 +2,12 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::unfinished::{Unfinished, has_quorum};
+use super::unfinished::Unfinished;
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::cluster_of;
 use crate::pod::{Kubernetes, Pod, Volume};
 use crate::recover::host::{Host, state_dir};
+use crate::recover::preflight::pods_have_quorum;
 use crate::recover::sources::{Source, Survivor};
 use crate::recover::survivor::read_live;
 use crate::recover::workspace::{JOURNAL, WORK_DIR};
@@ -31,7 +32,7 @@ pub async fn survey(pod: &Pod) -> Result<PodSurvey> {
     let record = Kubernetes::in_cluster(&pod.release)?.record().await?;
     let mut survey = PodSurvey {
         pod: pod.name(),
-        has_quorum: has_quorum(pod).await?,
+        has_quorum: pods_have_quorum(pod).await?,
         recorded: record.cluster_id.map(|id| format!("{:x}", id.0)),
         ..PodSurvey::default()
     };

@@ -1,17 +1,15 @@
-//! Decides whether a release needs a recovery, and whether a pod's journal still applies. Pods
-//! heal automatically, so the release may have moved on since the journal was written.
+//! Decides whether a pod's journal still applies. Pods heal automatically, so the release may have
+//! moved on since the journal was written.
 
-use futures::future::join_all;
-use quorate_cluster::connection::EtcdctlVariables;
 use quorate_cluster::model::ClusterId;
 use serde::{Deserialize, Serialize};
 
-use crate::error::{AgentError, Result};
-use crate::pod::{Kubernetes, Pod, Record};
+use crate::error::Result;
+use crate::pod::{Pod, Record};
 use crate::recover::host::{cluster_on_volume, kept_path};
-use crate::recover::preflight::probe;
+use crate::recover::preflight::pods_have_quorum;
 use crate::recover::survivor::read_live;
-use crate::recover::{Access, Journal, MemberTarget, Phase};
+use crate::recover::{Journal, Phase};
 
 /// The state of an unfinished recovery. Among several pods, the greatest is continued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -34,7 +32,8 @@ impl Unfinished {
         if record.cluster_id == Some(ClusterId(request.cluster_id()?)) {
             let is_starting = phase == Phase::Restoring
                 && read_live(&pod.data_dir()).is_ok_and(|(facts, _)| facts.members.len() == 1);
-            let is_alive = record.recovering.is_none() && (is_starting || has_quorum(pod).await?);
+            let is_alive =
+                record.recovering.is_none() && (is_starting || pods_have_quorum(pod).await?);
             return Ok(is_alive.then_some(Self::Released));
         }
         if record.recovering == Some(pod.name()) {
@@ -47,33 +46,4 @@ impl Unfinished {
             && kept_path(&in_place.id, in_place.first()).join("member").exists();
         Ok(hides_data.then_some(Self::Displaced))
     }
-}
-
-/// The members that the release's other pods run, or should run.
-pub async fn other_members(pod: &Pod) -> Result<Vec<MemberTarget>> {
-    let release = &pod.release;
-    let replicas = Kubernetes::in_cluster(release)?.scale().await?.replicas;
-    let members = (0..replicas).map(|ordinal| MemberTarget {
-        name: release.pod_name(ordinal),
-        peer_urls: vec![release.peer_url(ordinal)],
-        client_url: Some(release.client_url(ordinal)),
-    });
-    Ok(members.filter(|member| member.name != pod.name()).collect())
-}
-
-/// Asks every pod's member, because it may serve although its kubelet does not respond.
-pub async fn has_quorum(pod: &Pod) -> Result<bool> {
-    let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
-    let access = Access { tls, credentials };
-    let others = other_members(pod).await?.into_iter().filter_map(|member| member.client_url);
-    let urls: Vec<_> = others.chain([pod.client_url()]).collect();
-    let probes = join_all(urls.iter().map(|url| probe(&access, url))).await;
-    Ok(probes.iter().any(|probe| probe.has_quorum))
-}
-
-const NOT_LOST: &str = "A pod that has lost its volume rejoins automatically. To return to \
-    older data, install a new release with restore.store or restore.waitForFile.";
-
-pub fn not_lost() -> AgentError {
-    AgentError::refused("the cluster is not lost: it has a quorum", NOT_LOST)
 }

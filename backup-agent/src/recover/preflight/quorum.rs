@@ -5,13 +5,14 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use quorate_client::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, EtcdError};
+use quorate_cluster::connection::EtcdctlVariables;
 use quorate_host::is_loopback;
 use tokio::net::TcpStream;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
-use crate::pod::Pod;
-use crate::recover::{Access, InPlace, pods};
+use crate::pod::{Kubernetes, Pod};
+use crate::recover::{Access, InPlace, MemberTarget};
 use crate::restore::loopback_server::is_auth_error;
 
 /// Kept short, because every check waits this long for each lost host, which extends the outage.
@@ -45,8 +46,8 @@ pub async fn probe(access: &Access, url: &str) -> Probe {
     let request =
         RangeRequest { key: "health".into(), count_only: true, ..RangeRequest::default() };
     let has_quorum = may_have_leader
-        && client.kv().range(request).await.err().is_none_or(|it| is_rejection(&it));
-    let (cluster_id, revision) = header.map(|it| (it.cluster_id, it.revision)).unzip();
+        && client.kv().range(request).await.err().is_none_or(|error| is_rejection(&error));
+    let (cluster_id, revision) = header.map(|header| (header.cluster_id, header.revision)).unzip();
     Probe { cluster_id, has_quorum, revision: revision.unwrap_or_default() }
 }
 
@@ -91,8 +92,8 @@ pub async fn returned_members<'a>(
 /// Fails if the cluster has a quorum, or if an old member runs that the recovery cannot stop. `is_fenced` skips the second check.
 pub async fn check_lost(access: &Access, in_place: &InPlace, is_fenced: bool) -> Result<String> {
     if in_place.first().is_pod() {
-        let has_quorum = pods::has_quorum(&Pod::current()?).await?;
-        return if has_quorum { Err(pods::not_lost()) } else { Ok("no pod has a quorum".into()) };
+        let has_quorum = pods_have_quorum(&Pod::current()?).await?;
+        return if has_quorum { Err(pods_not_lost()) } else { Ok("no pod has a quorum".into()) };
     }
     let managed = in_place.members().filter(|(host, _)| !host.is_standalone);
     let managed = managed.filter_map(|(_, member)| Some((member.name(), member.client_url()?)));
@@ -158,4 +159,33 @@ fn separate_cluster(name: &str, revision: i64, source_revision: i64) -> AgentErr
             ),
         },
     )
+}
+
+/// The members that the release's other pods run, or should run.
+pub async fn other_pods(pod: &Pod) -> Result<Vec<MemberTarget>> {
+    let release = &pod.release;
+    let replicas = Kubernetes::in_cluster(release)?.scale().await?.replicas;
+    let members = (0..replicas).map(|ordinal| MemberTarget {
+        name: release.pod_name(ordinal),
+        peer_urls: vec![release.peer_url(ordinal)],
+        client_url: Some(release.client_url(ordinal)),
+    });
+    Ok(members.filter(|member| member.name != pod.name()).collect())
+}
+
+/// Asks every pod's member, because it may serve although its kubelet does not respond.
+pub async fn pods_have_quorum(pod: &Pod) -> Result<bool> {
+    let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
+    let access = Access { tls, credentials };
+    let others = other_pods(pod).await?.into_iter().filter_map(|member| member.client_url);
+    let urls: Vec<_> = others.chain([pod.client_url()]).collect();
+    let probes = join_all(urls.iter().map(|url| probe(&access, url))).await;
+    Ok(probes.iter().any(|probe| probe.has_quorum))
+}
+
+const NOT_LOST: &str = "A pod that has lost its volume rejoins automatically. To return to \
+    older data, install a new release with restore.store or restore.waitForFile.";
+
+pub fn pods_not_lost() -> AgentError {
+    AgentError::refused("the cluster is not lost: it has a quorum", NOT_LOST)
 }

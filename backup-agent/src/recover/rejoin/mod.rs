@@ -5,5 +5,5 @@ mod cluster;
 mod plan;
 mod steps;
 
-pub use plan::{Findings, Options, Prepared, prepare};
+pub use plan::{Findings, Options, prepare};
 pub use steps::Rejoin;

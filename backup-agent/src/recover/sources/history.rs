@@ -10,7 +10,7 @@ use crate::advice::on_host_or_in_pod;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
-use crate::recover::plan::time;
+use crate::recover::text::time;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, file_error};
 use crate::store::SnapshotStore;
 use crate::timeline::Evidence;

@@ -42,13 +42,14 @@ impl Comparison {
         let is_sound = |source: &&Source| source.trust.is_sound();
         // For equal logs, prefer an undamaged one, then the first on the command line.
         let survivors = sources.iter().filter(is_sound).filter(|source| source.log_end.is_some());
-        let survivor = survivors
-            .rev()
-            .max_by_key(|it| (it.log_end, it.trust != Trust::Salvaged, it.trust != Trust::Cut));
+        let survivor = survivors.rev().max_by_key(|source| {
+            (source.log_end, source.trust != Trust::Salvaged, source.trust != Trust::Cut)
+        });
         let stored = sources.iter().filter(is_sound).filter(|source| source.log_end.is_none());
         // For equal revisions, prefer a backup without deltas, then the newer one.
-        let stored = stored
-            .max_by_key(|it| (it.revision, matches!(it.origin, Origin::Backup { .. }), it.as_of));
+        let stored = stored.max_by_key(|source| {
+            (source.revision, matches!(source.origin, Origin::Backup { .. }), source.as_of)
+        });
         let n_survivors = sources.iter().filter(|source| source.log_end.is_some()).count();
         let (best, reason) = match (survivor, stored) {
             (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => {

@@ -160,7 +160,7 @@ pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
 
 /// The highest revision that can be restored from a timeline, or 0.
 pub fn stored_revision(catalogue: &Catalogue, timeline: &str) -> i64 {
-    let usable = in_store(catalogue, timeline).into_iter().filter(|it| it.trust.is_sound());
+    let usable = in_store(catalogue, timeline).into_iter().filter(|source| source.trust.is_sound());
     usable.map(|source| source.revision).max().unwrap_or_default()
 }
 

@@ -12,7 +12,7 @@ use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::access::cannot;
 use crate::recover::preflight::responds;
-use crate::recover::summary::list;
+use crate::recover::text::list;
 use crate::recover::{MemberTarget, Mode, Workspace};
 use crate::restore::loopback_server::is_auth_error;
 use crate::system::progress::print_line;

@@ -1,54 +1,10 @@
 //! One step: its description, its action and its rollback.
 
-use std::fmt;
-
 use futures::future::{FutureExt, LocalBoxFuture};
-use serde::{Deserialize, Serialize};
+use serde::Serialize;
 
 use crate::error::Result;
-
-/// The names are stored in journals, so they never change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "kebab-case")]
-pub enum StepId {
-    Fetch,
-    ReadFile,
-    Fence,
-    StopKubernetes,
-    Stop,
-    Rescue,
-    Compare,
-    PrepareSnapshot,
-    Edit,
-    SetAside,
-    Restore,
-    AddLearner,
-    StartFirst,
-    Confirm,
-    StartKubernetes,
-    OldMembers,
-    Keep,
-    Backup,
-    /// Not a step: marks the end of an in-place recovery.
-    Finish,
-    /// Not a step: marks the rollback of an in-place recovery.
-    Rollback,
-    /// `join-NAME` or `remove-ID`.
-    #[serde(untagged)]
-    OfMember(String),
-}
-
-impl StepId {
-    pub fn join(name: &str) -> Self {
-        Self::OfMember(format!("join-{name}"))
-    }
-}
-
-impl fmt::Display for StepId {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.serialize(f)
-    }
-}
+use crate::recover::step_id::StepId;
 
 /// A step as the plan shows it.
 #[derive(Clone, Debug, Serialize)]

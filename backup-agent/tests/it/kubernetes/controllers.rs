@@ -96,7 +96,7 @@ async fn check_second_deletion(plane: &ControlPlane) {
         .await
         .fails(10);
     let keys = ["example.com/widgets", "persistentvolumeclaims", "secrets", "statefulsets"]
-        .map(|it| format!("  /registry/{it}/shop-1/db\n"));
+        .map(|kind| format!("  /registry/{kind}/shop-1/db\n"));
     assert!(
         failed.stdout.contains(&format!("Deleted again after the restore:\n{}\n", keys.concat())),
         "{}",
@@ -158,7 +158,9 @@ fn create_chains(plane: &ControlPlane, names: &[String]) {
 
 fn uids(plane: &ControlPlane) -> BTreeSet<String> {
     let all = plane.list(&format!("{CHAIN} --all-namespaces"));
-    let staying =
-        all.iter().map(|it| &it["metadata"]).filter(|it| it["deletionTimestamp"].is_null());
-    staying.map(|it| it["uid"].to_string()).collect()
+    let staying = all
+        .iter()
+        .map(|object| &object["metadata"])
+        .filter(|metadata| metadata["deletionTimestamp"].is_null());
+    staying.map(|metadata| metadata["uid"].to_string()).collect()
 }

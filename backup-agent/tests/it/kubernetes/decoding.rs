@@ -60,7 +60,7 @@ async fn compare_json(plane: &ControlPlane) {
         missing.insert(kind.to_owned());
         if let Some(objects) = decoded.get(&(group.to_owned(), kind.to_owned())) {
             let stored_version =
-                objects[0]["apiVersion"].as_str().and_then(|it| it.rsplit('/').next());
+                objects[0]["apiVersion"].as_str().and_then(|version| version.rsplit('/').next());
             resources.push(format!("{plural}.{}.{group}", stored_version.expect("a version")));
         }
     }
@@ -68,11 +68,12 @@ async fn compare_json(plane: &ControlPlane) {
     for served in
         plane.list(&format!("{} --all-namespaces --show-managed-fields", resources.join(",")))
     {
-        let identity =
-            |it: &Value| ["uid", "resourceVersion"].map(|name| it["metadata"][name].clone());
+        let identity = |object: &Value| {
+            ["uid", "resourceVersion"].map(|name| object["metadata"][name].clone())
+        };
         // The API server keeps updating a few objects, such as its lease.
         if let Some(object) =
-            decoded.values().flatten().find(|it| identity(it) == identity(&served))
+            decoded.values().flatten().find(|object| identity(object) == identity(&served))
         {
             if *object != served {
                 different.push(format!("decoded {object}\nserved  {served}"));
@@ -124,7 +125,7 @@ async fn check_masking(plane: &ControlPlane) {
         for output in ["table", "json"] {
             let masked = plane.run(&format!("{line} --output {output}")).await.ok().stdout;
             assert!(
-                masked.contains("***") && !PASSWORD.iter().any(|it| masked.contains(it)),
+                masked.contains("***") && !PASSWORD.iter().any(|secret| masked.contains(secret)),
                 "{masked}"
             );
             assert!(

@@ -222,7 +222,9 @@ impl<'a> Operator<'a> {
     async fn restart(&mut self, data_dir: Option<PathBuf>) -> Verdict {
         if self.daemon.as_ref().is_some_and(|daemon| daemon.is_paused || self.is_store_frozen) {
             let (catalogue, (_, cluster_id)) = (self.catalogue().await, self.server.state().await);
-            catalogue.current_timeline(&cluster_id).inspect(|it| self.oracle.contest(it));
+            catalogue
+                .current_timeline(&cluster_id)
+                .inspect(|timeline| self.oracle.contest(timeline));
         }
         self.server.cluster.kill(0);
         let before = Timestamp::now();
@@ -246,10 +248,15 @@ impl<'a> Operator<'a> {
 
     async fn damage(&mut self, pick: usize, how: Corruption) -> Verdict {
         let catalogue = self.catalogue().await;
-        let seen = catalogue.backups.iter().filter(|it| self.seen_backups.contains(it.id.as_str()));
-        let backups =
-            seen.flat_map(|it| [it.snapshot.object.clone(), it.id.manifest_object(&it.cluster_id)]);
-        let names: Vec<_> = backups.chain(catalogue.deltas().map(|it| it.object.clone())).collect();
+        let seen = catalogue
+            .backups
+            .iter()
+            .filter(|backup| self.seen_backups.contains(backup.id.as_str()));
+        let backups = seen.flat_map(|backup| {
+            [backup.snapshot.object.clone(), backup.id.manifest_object(&backup.cluster_id)]
+        });
+        let names: Vec<_> =
+            backups.chain(catalogue.deltas().map(|delta| delta.object.clone())).collect();
         let Some(name) = pick.checked_rem(names.len()).map(|at| &names[at]) else { return Ok(()) };
         let file = self.objects.join(name);
         let mut bytes = std::fs::read(&file).map_err(|error| error.to_string())?;
@@ -277,7 +284,7 @@ impl<'a> Operator<'a> {
         (output.code == 0).then_some(()).ok_or(output.stderr)?;
         self.note_backups().await?;
         let kept: Vec<_> =
-            self.catalogue().await.backups.iter().map(|it| it.id.to_string()).collect();
+            self.catalogue().await.backups.iter().map(|backup| backup.id.to_string()).collect();
         self.oracle.pruned(&kept, keep_last, Timestamp::now() - age)
     }
 

@@ -1,0 +1,50 @@
+//! The prompts of `setup`.
+
+use super::report::Report;
+use super::settings::Settings;
+use crate::cli::prompt::ask;
+use crate::error::{AgentError, Result};
+use crate::system::durable::write_atomic;
+use crate::system::spool::Spool;
+
+/// The state shared by all prompts.
+pub(super) struct Dialogue {
+    pub settings: Settings,
+    /// The settings given as flags or variables. `setup` prompts for one of these only if its value turns out to be wrong.
+    pub given: Settings,
+    pub is_interactive: bool,
+    pub is_dry_run: bool,
+    pub report: Report,
+    /// Holds typed secrets until they are installed.
+    pub scratch: Spool,
+}
+
+impl Dialogue {
+    /// Asks for a setting, with its current value as the default. The answer `none` unsets it.
+    pub fn ask(&mut self, flag: &str, question: &str, unset: Option<&str>) -> Result<()> {
+        if self.is_interactive && self.given.get(flag).is_none() {
+            let answer = ask(question, self.settings.get(flag).or(unset))?;
+            let answer = quorate_input::tidy(&answer).value;
+            self.settings.set(flag, if answer.eq_ignore_ascii_case("none") { "" } else { answer });
+        }
+        Ok(())
+    }
+
+    pub fn set_secret(&mut self, flag: &str, secret: &str) -> Result<()> {
+        let file = self.scratch.path().join(flag);
+        write_atomic(&file, format!("{secret}\n").as_bytes())?;
+        self.settings.set_path(flag, Some(&file));
+        Ok(())
+    }
+
+    /// Prints the error, and marks `flags` to be asked for again. Returns the error if prompts are disabled.
+    pub fn retry(&mut self, error: AgentError, flags: &[&str]) -> Result<()> {
+        if !self.is_interactive || matches!(error, AgentError::Cancelled) {
+            return Err(error);
+        }
+        eprintln!("✗ {error}");
+        error.hint().into_iter().for_each(|hint| eprintln!("  {hint}"));
+        flags.iter().for_each(|flag| self.given.set(flag, ""));
+        Ok(())
+    }
+}

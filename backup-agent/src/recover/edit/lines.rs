@@ -1,0 +1,14 @@
+//! Keeps a file's line endings.
+
+/// The line ending that a text uses.
+pub(super) fn newline(text: &str) -> &'static str {
+    if text.contains("\r\n") { "\r\n" } else { "\n" }
+}
+
+pub(super) fn append_line(text: &mut String, line: &str) {
+    let newline = newline(text);
+    if !text.is_empty() && !text.ends_with('\n') {
+        text.push_str(newline);
+    }
+    text.extend([line, newline]);
+}

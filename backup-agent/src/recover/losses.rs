@@ -1,0 +1,77 @@
+//! What a recovery loses, and what clients will notice.
+
+use jiff::Timestamp;
+use quorate_cluster::text::ago;
+
+use super::text::time;
+use super::{Inventory, Workspace};
+
+/// The losses for which there is evidence.
+pub fn known_losses(workspace: &Workspace) -> Vec<String> {
+    let (request, revision) = (&workspace.request, workspace.revision());
+    let mut lines = Vec::new();
+    match &workspace.inventory {
+        Inventory::Backup(backup) => {
+            let (until, age) = (time(backup.as_of()), ago(backup.as_of(), Timestamp::now()));
+            let next = revision + 1;
+            lines.push(format!("from revision {next} on: all writes after {until} ({age})"));
+            lines.extend(backup.manifest.import_warning());
+        }
+        Inventory::Survivor(survivor) => {
+            let (lost, n_tail) = (survivor.lost.iter(), survivor.n_tail());
+            lines.extend(lost.map(|lost| format!("what this disk has lost: {lost}")));
+            if n_tail > 0 && !request.keeps_tail() {
+                lines.push(format!("{n_tail} log entries, left out by --tail committed-only"));
+            }
+        }
+    }
+    if request.known_revision > revision {
+        let known = request.known_revision;
+        lines.push(format!("writes up to revision {known} that another source may have"));
+    }
+    lines.extend(request.exported.iter().flat_map(|exported| exported.missing.clone()));
+    lines
+}
+
+/// The loss that nothing on this side can show.
+pub fn possible_loss(workspace: &Workspace) -> Option<String> {
+    let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
+    let has_others =
+        survivor.members.iter().any(|old| !old.is_learner && old.id != survivor.member_id);
+    let until = survivor.written_at.map_or_else(|| "an unknown time".to_owned(), time);
+    has_others.then(|| {
+        format!(
+            "from revision {} on: writes that reached only the other members, if there were any. The \
+             survivor's log ends at {until}",
+            workspace.revision() + 1
+        )
+    })
+}
+
+pub fn side_effects(workspace: &Workspace) -> Vec<String> {
+    let mut lines = Vec::from_iter(possible_loss(workspace));
+    if let Inventory::Survivor(survivor) = &workspace.inventory
+        && survivor.n_tail() > 0
+    {
+        let (n_tail, shown) = (survivor.n_tail(), survivor.tail.iter());
+        lines.push(format!("{n_tail} log entries may not have been acknowledged; see --tail"));
+        lines.extend(shown.map(|entry| format!("  entry {}: {}", entry.index, entry.what)));
+    }
+    lines.push(revision_change(workspace));
+    lines.push("cluster and member IDs change, so a member with old data cannot join".to_owned());
+    lines
+}
+
+/// What becomes of the clients' watches and caches.
+pub fn revision_change(workspace: &Workspace) -> String {
+    match (workspace.request.bump_revision, &workspace.inventory) {
+        (Some(amount), _) => format!(
+            "the revision is bumped by {amount}, so watches and caches resync automatically; restart \
+             clients that store revisions on disk"
+        ),
+        (None, Inventory::Backup(_)) => {
+            "the revision goes back: restart every client that watches or caches".into()
+        }
+        (None, Inventory::Survivor(_)) => "revisions continue, and so do watches".into(),
+    }
+}
