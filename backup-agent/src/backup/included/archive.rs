@@ -2,10 +2,11 @@
 
 use std::fs::{self, File, Metadata};
 use std::io::{self, Read};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 
-use tar::{Builder, Header};
+use tar::{Builder, EntryType, Header};
 
 /// The size limit is far more than any configuration needs. It catches a data directory that was included by mistake.
 const ARCHIVE_BYTES_MAX: usize = 16 << 20;
@@ -92,12 +93,45 @@ impl Archive {
             let limit = ARCHIVE_BYTES_MAX >> 20;
             return Err(io::Error::other(format!("the included files exceed {limit} MiB")));
         }
+        // Scripts extract files by their names, which start with `./`. `Header::set_path` would drop that.
+        let name = Path::new(".").join(path.strip_prefix("/").unwrap_or(path));
+        let name = name.as_os_str().as_bytes();
         let mut header = Header::new_gnu();
+        let field = &mut header.as_old_mut().name;
+        field.iter_mut().zip(name).for_each(|(slot, byte)| *slot = *byte);
+        if name.len() > field.len() {
+            let mut long = Header::new_gnu();
+            long.set_entry_type(EntryType::GNULongName);
+            long.set_size(name.len() as u64 + 1);
+            self.tar.append_data(&mut long, "@LongLink", name.chain(&[0][..]))?;
+        }
         header.set_metadata(metadata);
         // An extracted file must not become setuid.
         header.set_mode(metadata.mode() & 0o777);
         // The file may have changed since its metadata was read.
         header.set_size(content.len() as u64);
-        self.tar.append_data(&mut header, path.strip_prefix("/").unwrap_or(path), content)
+        header.set_cksum();
+        self.tar.append(&header, content)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::process::Command;
+
+    use super::*;
+
+    #[test]
+    fn tar_finds_short_and_long_names_below_the_current_directory() {
+        let directory = tempfile::tempdir().unwrap();
+        let paths = ["ca.key".to_owned(), "k".repeat(200)].map(|name| directory.path().join(name));
+        paths.iter().for_each(|path| fs::write(path, "key").unwrap());
+        let file = directory.path().join("files.tar");
+        fs::write(&file, Archive::of(&paths).tar.get_ref()).unwrap();
+        for path in paths {
+            let name = format!(".{}", path.display());
+            let output = Command::new("tar").arg("-xOf").arg(&file).arg(name).output().unwrap();
+            assert_eq!(output.stdout, b"key", "{output:?}");
+        }
     }
 }
