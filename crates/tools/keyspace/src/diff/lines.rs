@@ -56,11 +56,21 @@ mod tests {
     }
 
     #[test]
-    fn a_huge_value_takes_limited_time() {
+    fn an_interrupted_search_loses_no_line() {
         let lines =
             |step: u64| Vec::from_iter((0..200_000).map(|n| (n * n * step % 101).to_string()));
-        let (old, new, started) = (lines(3), lines(7), Instant::now());
-        assert!(difference(&old, &new).len() >= new.len());
-        assert!(started.elapsed() < 100 * SEARCH_MAX);
+        let (old, new) = (lines(3), lines(7));
+        let (mut before, mut after) = (Vec::new(), Vec::new());
+        for change in difference(&old, &new) {
+            match change {
+                Change::Same(line) => {
+                    before.push(line.clone());
+                    after.push(line);
+                }
+                Change::Removed(line) => before.push(line),
+                Change::Added(line) => after.push(line),
+            }
+        }
+        assert!(before == old && after == new);
     }
 }
