@@ -7,11 +7,12 @@ use super::source::{self, Source, Violation};
 
 const TABLE: &str = "docs/dependencies.md";
 
-/// Checks that each workspace dependency has a row in `docs/dependencies.md`, and the reverse.
+/// Checks that each third-party dependency has a row in `docs/dependencies.md`, and the reverse.
 pub fn dependencies(workspace: &str, table: &str) -> Vec<Violation> {
     let declared: BTreeSet<String> = manifests::entries(workspace, "[workspace.dependencies]")
         .into_iter()
         .map(|(_, name)| name)
+        .filter(|name| !workspace.contains(&format!("\n{name} = {{ path = ")))
         .collect();
     let rows = rows(table);
     let mut found = Vec::new();
