@@ -113,8 +113,9 @@ fn on_terminal(arguments: &[&str], awaited: &str) -> String {
             n => shown.extend_from_slice(&buffer[..n]),
         }
     }
-    // Closing the terminal stops the program.
-    script.kill().unwrap();
+    // `timeout` passes SIGTERM on. After SIGKILL, a program that prints nothing more would keep running.
+    let pid = rustix::process::Pid::from_child(&script);
+    rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     script.wait().unwrap();
     String::from_utf8_lossy(&shown).into_owned()
 }
