@@ -10,7 +10,8 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
 }
 
 fn path(source: &Source) -> Option<Violation> {
-    let stem = source.path.trim_end_matches(".rs");
+    // That directory holds the crates that both products use, and is no module.
+    let stem = source.path.trim_start_matches("crates/shared/").trim_end_matches(".rs");
     let part = stem.split('/').find(|part| VAGUE_NAMES.contains(part))?;
     let message = format!("`{part}` is too vague. Name the file after its contents.");
     Some(Violation::new(&source.path, 0, message))
@@ -36,6 +37,6 @@ mod tests {
         assert_eq!(check(&[Source::new("ctl/src/utils.rs", "")]).len(), 1);
         assert_eq!(check(&[Source::new("ctl/src/common/a.rs", "")]).len(), 1);
         assert_eq!(check(&[Source::new("ctl/src/a.rs", "mod helpers {}")]).len(), 1);
-        assert!(check(&[Source::new("ctl/src/commonality.rs", "mod utility;")]).is_empty());
+        assert!(check(&[Source::new("crates/shared/commonality.rs", "mod utility;")]).is_empty());
     }
 }
