@@ -233,5 +233,6 @@ async fn plan_bootstrap(
         return Ok((cluster, id, false));
     }
     let (cluster, id) = join::find_cluster(dialer, &initial_cluster, &own_urls).await?;
+    join::require_leader_if_data_is_lost(dialer, &cluster, id, config.election).await?;
     Ok((cluster, id, true))
 }

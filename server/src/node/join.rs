@@ -17,6 +17,8 @@ use std::time::Duration;
 
 /// Header with the cluster id in hex.
 pub(super) const CLUSTER_ID_HEADER: &str = "x-etcd-cluster-id";
+/// Header that says whether the member leads: `true` or `false`. Earlier releases do not send it.
+pub(super) const IS_LEADER_HEADER: &str = "x-quorate-is-leader";
 const RESPONSE_BYTES_MAX: usize = 1 << 20;
 /// Time limit for connecting to a member.
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -26,6 +28,13 @@ const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a new member waits for the other members to report whether it has already been bootstrapped. Usually they
 /// are not running yet.
 const BOOTSTRAP_CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// One member's response to `/members`.
+struct MemberList {
+    cluster_id: u64,
+    members: Vec<Member>,
+    is_from_leader: Option<bool>,
+}
 
 /// Sends a `GET`. The connection stays open until the response has been read.
 async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<Incoming>> {
@@ -44,7 +53,7 @@ async fn get(dialer: &TlsDialer, peer_url: &str, path: &str) -> Result<Response<
 }
 
 /// Fetches the cluster ID and the member list from one peer.
-async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<Member>)> {
+async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<MemberList> {
     let response = get(dialer, peer_url, "/members").await?;
     let id = response
         .headers()
@@ -53,12 +62,24 @@ async fn fetch_members(dialer: &TlsDialer, peer_url: &str) -> Result<(u64, Vec<M
         .context("invalid response")?;
     let cluster_id = u64::from_str_radix(id.to_str().unwrap_or_default(), 16)
         .context("cluster ID is not hexadecimal")?;
+    let is_from_leader = response.headers().get(IS_LEADER_HEADER).map(|value| value == "true");
     let body = Limited::new(response.into_body(), RESPONSE_BYTES_MAX).collect();
     let body = tokio::time::timeout(RESPONSE_TIMEOUT, body)
         .await
         .context("timed out reading the response")?;
     let body = body.context("failed to read the response")?.to_bytes();
-    Ok((cluster_id, serde_json::from_slice(&body).context("response is not a member list")?))
+    let members = serde_json::from_slice(&body).context("response is not a member list")?;
+    Ok(MemberList { cluster_id, members, is_from_leader })
+}
+
+/// The responses of the members of `cluster` other than `id`.
+async fn ask_others(dialer: &TlsDialer, cluster: &InitialCluster, id: u64) -> Vec<MemberList> {
+    let others = cluster.members.iter().filter(|member| member.id != id);
+    let asked = others.flat_map(|member| &member.peer_urls).map(|url| async move {
+        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, fetch_members(dialer, url)).await.ok()?.ok()
+    });
+    let responses = futures::future::join_all(asked).await.into_iter().flatten();
+    responses.filter(|list| list.cluster_id == cluster.cluster_id).collect()
 }
 
 /// Fetches the existing cluster and this member's ID in it. `own_urls` is this member's entry in `urls`.
@@ -73,7 +94,7 @@ pub(super) async fn find_cluster(
     let mut reason = "--initial-cluster names no other member".to_owned();
     for peer_url in urls.values().flatten().filter(|url| !own_urls.contains(url)) {
         match fetch_members(dialer, peer_url).await {
-            Ok((cluster_id, members)) => {
+            Ok(MemberList { cluster_id, members, .. }) => {
                 let (urls, own_urls) = (urls.clone(), own_urls.to_vec());
                 let check = move || check(cluster_id, members, &urls, &own_urls);
                 return tokio::task::spawn_blocking(check)
@@ -160,22 +181,53 @@ pub(super) async fn reject_if_bootstrapped(
     cluster: &InitialCluster,
     id: u64,
 ) -> Result<()> {
-    let others = cluster.members.iter().filter(|member| member.id != id);
-    let asked = others.flat_map(|member| &member.peer_urls).map(|url| async move {
-        tokio::time::timeout(BOOTSTRAP_CHECK_TIMEOUT, fetch_members(dialer, url)).await.ok()?.ok()
-    });
-    let answers = futures::future::join_all(asked).await;
-    for (cluster_id, members) in answers.into_iter().flatten() {
-        let is_started =
-            members.iter().any(|member| member.id == id && !member.client_urls.is_empty());
-        if cluster_id == cluster.cluster_id && is_started {
-            refuse!(
-                "member {id:x} has already been bootstrapped. Its data directory is empty: remove the member, add it again \
-                 and start it with --initial-cluster-state=existing."
-            );
-        }
+    if ask_others(dialer, cluster, id).await.iter().any(|list| has_started(&list.members, id)) {
+        refuse!(
+            "member {id:x} has already been bootstrapped. Its data directory is empty: remove the member, add it again \
+             and start it with --initial-cluster-state=existing."
+        );
     }
     Ok(())
+}
+
+/// Keeps a voter that has lost its data out of an election. It would vote for a member that lacks acknowledged writes,
+/// and the member that has them would then be overwritten. A leader that was elected without it has them all.
+///
+/// # Errors
+/// This voter has started before, and the others elect no leader within a few election timeouts.
+pub(super) async fn require_leader_if_data_is_lost(
+    dialer: &TlsDialer,
+    cluster: &InitialCluster,
+    id: u64,
+    election_timeout: Duration,
+) -> Result<()> {
+    let voters =
+        Vec::from_iter(cluster.members.iter().filter(|member| !member.is_learner).cloned());
+    // Of two voters, each has every acknowledged write.
+    if voters.len() < 3 || !has_started(&voters, id) {
+        return Ok(());
+    }
+    let deadline = tokio::time::Instant::now() + 5 * election_timeout;
+    while ask_others(dialer, cluster, id)
+        .await
+        .iter()
+        .all(|list| list.is_from_leader == Some(false))
+    {
+        if tokio::time::Instant::now() >= deadline {
+            refuse!(
+                "member {id:x} has lost its data, and the other members have no leader. Its vote could discard \
+                 acknowledged writes. Start the other members first. If a majority has lost its data, run \
+                 `quorate-backup-agent recover` on a survivor."
+            );
+        }
+        tokio::time::sleep(election_timeout / 4).await;
+    }
+    Ok(())
+}
+
+/// A member publishes its client URLs when it first starts.
+fn has_started(members: &[Member], id: u64) -> bool {
+    members.iter().any(|member| member.id == id && !member.client_urls.is_empty())
 }
 
 #[cfg(test)]

@@ -2,12 +2,14 @@
 //!
 //! As in etcd 3.6 and later, it does not serve the client API.
 
-use super::join::CLUSTER_ID_HEADER;
+use super::join::{CLUSTER_ID_HEADER, IS_LEADER_HEADER};
+use crate::apply::Outcome;
 use crate::cluster::{ClusterState, Member};
+use crate::raft::Raft;
 use crate::raft::grpc::PeerEndpoint;
 use crate::tls::Acceptor;
 use bytes::Bytes;
-use http::{Request, Response, StatusCode};
+use http::{HeaderValue, Request, Response, StatusCode};
 use http_body_util::{BodyExt, Full, combinators::UnsyncBoxBody};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -39,6 +41,7 @@ type Body = UnsyncBoxBody<Bytes, Status>;
 struct PeerRouter {
     service: PeerEndpoint,
     cluster: Arc<ClusterState>,
+    raft: Raft<Outcome>,
 }
 
 /// Starts accepting peer connections.
@@ -47,8 +50,9 @@ pub(super) fn open(
     listeners: Vec<(Listener, Acceptor)>,
     service: PeerEndpoint,
     cluster: &Arc<ClusterState>,
+    raft: Raft<Outcome>,
 ) {
-    let router = PeerRouter { service, cluster: cluster.clone() };
+    let router = PeerRouter { service, cluster: cluster.clone(), raft };
     for (listener, acceptor) in listeners {
         tasks.spawn(accept(listener, acceptor, router.clone()));
     }
@@ -126,6 +130,8 @@ impl PeerRouter {
         if let Ok(id) = format!("{:x}", self.cluster.cluster_id()).parse() {
             response.headers_mut().insert(CLUSTER_ID_HEADER, id);
         }
+        let is_leader = if self.raft.is_leader() { "true" } else { "false" };
+        response.headers_mut().insert(IS_LEADER_HEADER, HeaderValue::from_static(is_leader));
         response
     }
 

@@ -178,7 +178,13 @@ async fn start(
     let mut member = Member::start(config, retention, login, platform).await?;
     let Member { context, tasks, .. } = &mut member;
     let service = peer_service(identity, context.raft.peer_handler(), transport);
-    peer_listener::open(tasks, peer_listeners, service, &context.state.cluster);
+    peer_listener::open(
+        tasks,
+        peer_listeners,
+        service,
+        &context.state.cluster,
+        context.raft.clone(),
+    );
     Ok(Server { member, closing: watch::Sender::new(false), _data_dir: data_dir })
 }
 

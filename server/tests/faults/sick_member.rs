@@ -165,3 +165,35 @@ async fn members_of_different_foundings_reject_each_other() {
     fixture.start_again(&[2]);
     assert_eq!(local_keys(&fixture.urls[2]).await, ["old"]);
 }
+
+/// Only two members have a write. One of them is wiped, and returns before the other.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_wiped_member_does_not_elect_one_that_lacks_a_write() {
+    let mut fixture = Fixture::start(&[]);
+    let [wiped, intact, behind] = [0, 1, 2];
+    put(&fixture.urls[behind], "first", 1).await;
+    fixture.kill(&[behind]);
+    put(&fixture.urls[intact], "second", 1).await;
+    fixture.kill(&[wiped, intact]);
+    std::fs::remove_dir_all(fixture.process(wiped).log.with_extension("")).unwrap();
+    let members = &mut fixture.cluster.members;
+    members[wiped].process.add_argument("--initial-cluster-state=existing");
+    members[behind].process.start().unwrap();
+    let is_rejected = async || {
+        let process = &mut members[wiped].process;
+        let outcome = process.has_logged("the other members have no leader");
+        // It also exits while the other member does not listen yet.
+        if outcome.is_err() && !process.is_running() {
+            process.start().unwrap();
+        }
+        outcome
+    };
+    until("the rejection", TIMEOUT, is_rejected).await;
+
+    // With a leader, it catches up as in etcd.
+    fixture.start_again(&[intact]);
+    put(&fixture.urls[behind], "third", 1).await;
+    fixture.start_again(&[wiped]);
+    query::same_revision(&fixture.urls, READY_MAX).await;
+    assert_eq!(local_keys(&fixture.urls[wiped]).await, ["first", "second", "third"]);
+}
