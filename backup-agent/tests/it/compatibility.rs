@@ -89,7 +89,8 @@ async fn a_store_with_many_unproved_timelines_opens_whole() {
     assert_eq!((all.len(), unproved.count()), (13, 12));
 
     store.run(&["prune", "--keep-last", "2", "--keep-deltas", FOREVER]).await.ok();
-    let history = store.run(&["history", "/app/"]).await.ok().stdout;
+    let history =
+        store.run(&["history", "/app/", "--since", "2026-12-01T00:00:00Z"]).await.ok().stdout;
     for round in 1..=12 {
         assert!(history.contains(&format!("/app/{round:02}")), "{history}");
     }
