@@ -1,27 +1,62 @@
-//! What a member's URLs say about its host, and the URLs that follow from them.
+//! A member's client or peer URL, and the URLs that follow from it.
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 
-/// Scheme, host and port. `None` for a Unix socket.
-fn split(url: &str) -> Option<(&str, &str, &str)> {
-    let (scheme, address) = url.trim_end_matches('/').split_once("://")?;
-    let (host, port) = address.rsplit_once(':')?;
-    scheme.starts_with("http").then_some((scheme, host, port))
+/// The parts of a URL, or of an endpoint such as `10.0.0.1:2379`.
+///
+/// It borrows the text and validates nothing: etcd derives member IDs from URLs as they were written, and a damaged
+/// configuration must still be reported on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemberUrl<'a> {
+    pub scheme: Option<&'a str>,
+    /// `host:port` without credentials, or the path of a Unix socket.
+    pub address: &'a str,
+    /// An IPv6 address keeps its brackets.
+    pub host: &'a str,
+    pub port: Option<u16>,
+    /// Empty, or starts with `/`.
+    pub path: &'a str,
 }
 
-fn ip(host: &str) -> Option<IpAddr> {
-    host.trim_matches(['[', ']']).parse().ok()
+impl<'a> MemberUrl<'a> {
+    pub fn new(text: &'a str) -> Self {
+        let (scheme, rest) = match text.split_once("://") {
+            Some((scheme, rest)) => (Some(scheme), rest),
+            None => (None, text),
+        };
+        let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        let address = authority.rsplit('@').next().unwrap_or(authority);
+        let (host, port) = match address.rsplit_once(':') {
+            Some((host, port)) if !address.ends_with(']') => (host, port.parse().ok()),
+            _ => (address, None),
+        };
+        let url = Self { scheme, address, host, port, path };
+        if url.is_unix() { Self { address: rest, path: "", ..url } } else { url }
+    }
+
+    pub fn is_unix(&self) -> bool {
+        matches!(self.scheme, Some("unix" | "unixs"))
+    }
+
+    /// Scheme, host and port, if this is a complete `http` or `https` URL.
+    pub fn http_parts(&self) -> Option<(&'a str, &'a str, u16)> {
+        let scheme = self.scheme.filter(|scheme| matches!(*scheme, "http" | "https"))?;
+        Some((scheme, self.host, self.port?))
+    }
+
+    /// `None` for a host name.
+    pub fn ip(&self) -> Option<IpAddr> {
+        self.host.trim_matches(['[', ']']).parse().ok()
+    }
 }
 
-/// The scheme, the port and the path are optional. An IPv6 address keeps its brackets.
 pub fn host_of(url: &str) -> &str {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest);
-    let address = rest.split('/').next().unwrap_or(rest);
-    address.rsplit_once(':').filter(|_| !address.ends_with(']')).map_or(address, |(host, _)| host)
+    MemberUrl::new(url).host
 }
 
 pub fn is_loopback(url: &str) -> bool {
-    host_of(url) == "localhost" || ip(host_of(url)).is_some_and(|ip| ip.is_loopback())
+    let url = MemberUrl::new(url);
+    url.host == "localhost" || url.ip().is_some_and(|ip| ip.is_loopback())
 }
 
 /// Whether the URL names an address of this host. Only those can be bound.
@@ -32,12 +67,12 @@ pub fn is_local(url: &str) -> bool {
 
 /// etcd binds only to IP addresses and `localhost`. A host name may resolve differently on its own host, so it becomes `0.0.0.0`.
 pub fn listen_urls<S: AsRef<str>>(advertised: &[S]) -> String {
-    let parts = || advertised.iter().map(|url| (url.as_ref(), split(url.as_ref())));
-    let named = parts().filter_map(|(_, parts)| parts);
-    let named = named.filter(|(_, host, _)| *host != "localhost" && ip(host).is_none());
-    let wildcard_ports: Vec<_> = named.map(|(_, _, port)| port).collect();
+    let named = advertised.iter().map(|url| MemberUrl::new(url.as_ref()));
+    let named = named.filter(|url| url.host != "localhost" && url.ip().is_none());
+    let wildcard_ports: Vec<_> = named.filter_map(|url| Some(url.http_parts()?.2)).collect();
     let mut urls = Vec::new();
-    for (url, parts) in parts() {
+    for url in advertised.iter().map(S::as_ref) {
+        let parts = MemberUrl::new(url).http_parts();
         let url = match parts.filter(|(_, _, port)| wildcard_ports.contains(port)) {
             Some((scheme, _, port)) => format!("{scheme}://0.0.0.0:{port}"),
             None => url.to_owned(),
@@ -52,10 +87,11 @@ pub fn listen_urls<S: AsRef<str>>(advertised: &[S]) -> String {
 /// The client URL of a member whose peer URLs change from `old` to `new`. `None` if it has moved and the URL cannot be derived.
 pub fn moved_client_url(client_url: &str, old: &[String], new: &[String]) -> Option<String> {
     fn hosts(urls: &[String]) -> Vec<&str> {
-        urls.iter().filter_map(|url| Some(split(url)?.1)).collect()
+        urls.iter().filter_map(|url| Some(MemberUrl::new(url).http_parts()?.1)).collect()
     }
     let (old, new) = (hosts(old), hosts(new));
-    let (Some((scheme, host, port)), Some(new_host)) = (split(client_url), new.first()) else {
+    let parts = MemberUrl::new(client_url).http_parts();
+    let (Some((scheme, host, port)), Some(new_host)) = (parts, new.first()) else {
         return Some(client_url.to_owned());
     };
     if old.contains(&host) && !new.contains(&host) {
@@ -68,6 +104,18 @@ pub fn moved_client_url(client_url: &str, old: &[String], new: &[String]) -> Opt
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn urls_and_endpoints_are_split() {
+        let parts = |text| {
+            let url = MemberUrl::new(text);
+            (url.scheme, url.address, url.host, url.port, url.path)
+        };
+        assert_eq!(parts("https://u:p@a:1/b"), (Some("https"), "a:1", "a", Some(1), "/b"));
+        assert_eq!(parts("[::1]:2379"), (None, "[::1]:2379", "[::1]", Some(2379), ""));
+        assert_eq!(parts("http://[::1]"), (Some("http"), "[::1]", "[::1]", None, ""));
+        assert_eq!(parts("unix:///run/etcd"), (Some("unix"), "/run/etcd", "", None, ""));
+    }
 
     #[test]
     fn only_loopback_is_loopback() {

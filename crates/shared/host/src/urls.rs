@@ -6,6 +6,8 @@ use std::io;
 use std::net::{IpAddr, ToSocketAddrs};
 use std::time::{Duration, Instant};
 
+use crate::MemberUrl;
+
 /// How long failed lookups are retried. In Kubernetes, a pod's DNS record often appears after the pod has started.
 const RESOLVE_TIMEOUT: Duration = Duration::from_secs(30);
 const RETRY_INTERVAL: Duration = Duration::from_secs(1);
@@ -70,9 +72,8 @@ struct TcpUrl<'a> {
 
 impl TcpUrl<'_> {
     fn parse(url: &str) -> Option<TcpUrl<'_>> {
-        let (scheme, address) = url.split_once("://").filter(|it| it.0.starts_with("http"))?;
-        let (host, port) = address.rsplit_once(':')?;
-        Some(TcpUrl { url, scheme, host: host.trim_matches(['[', ']']), port: port.parse().ok()? })
+        let (scheme, host, port) = MemberUrl::new(url).http_parts()?;
+        Some(TcpUrl { url, scheme, host: host.trim_matches(['[', ']']), port })
     }
 
     fn resolve(&self, deadline: Instant) -> io::Result<Vec<IpAddr>> {
