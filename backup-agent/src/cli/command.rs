@@ -267,13 +267,13 @@ enum Command {
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
 pub fn read_command_line() -> Result<CommandLine> {
     let arguments: Vec<_> = std::env::args_os().collect();
+    adopt_settings(&CommandLine::command(), &arguments)?;
     let mut command = CommandLine::command();
     let shown = with_layout(command.clone(), &arguments);
     let Some(settings) = Settings::resolve(&command, &arguments)? else {
         // The help lists the variables, so it needs the command that still has them.
         shown.try_get_matches().expect_err("the arguments ask for help").exit()
     };
-    adopt_settings(&command, &settings)?;
     let matches = settings.parse(shown).unwrap_or_else(|error| error.exit());
     if let Some(given) = matches.subcommand_matches("run")
         && settings.is_given("print-config")

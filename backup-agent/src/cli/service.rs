@@ -5,7 +5,7 @@
 //! command names another cluster.
 
 use std::collections::BTreeMap;
-use std::os::unix::process::CommandExt;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Command, FromArgMatches};
@@ -109,11 +109,12 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
     Ok(variables)
 }
 
-/// Restarts this process with the service's variables, if they apply. The caller's own variables and flags still win.
+/// Adds the service's variables to the environment, if they apply. The caller's own variables and flags still win.
 ///
-/// The service may set any variable, such as `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`. The libraries that use those
-/// read only the process's environment, and a process cannot safely change its own.
-pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
+/// The service may set any variable, such as `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`, and the libraries that use those
+/// read only the environment. Call this before any thread starts, because changing the environment is not thread-safe.
+pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
+    let Some(settings) = &Settings::resolve(command, arguments)? else { return Ok(()) };
     let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty());
     let own = ["store", "config"];
     if own.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
@@ -130,7 +131,6 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     };
     let mut variables = variables(&service)?;
     let is_other_cluster = remove_other_cluster(&mut variables, &named_endpoints(settings))?;
-    // After the restart, one of these variables is set, so there is no second restart.
     if !own.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(());
     }
@@ -144,10 +144,24 @@ pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<()> {
     if !settings.values("log-level").iter().any(|level| level == "warn" || level == "error") {
         eprintln!("using the settings of {UNIT}{}{exception}", source.unwrap_or_default());
     }
-    let program = own_program()?;
-    let arguments = std::env::args_os().skip(1);
-    let error = std::process::Command::new(&program).args(arguments).envs(variables).exec();
-    Err(AgentError::io("restart", &program)(error))
+    // The library's error quotes the line, which may contain a secret.
+    dotenvy::from_read_override(as_dotenv(&variables).as_bytes()).map_err(|_| {
+        let what = format!("cannot use the variables of {UNIT}");
+        AgentError::configuration(what, "Pass --store or --config.")
+    })
+}
+
+/// Skips the variables that systemd would not pass to the service either.
+fn as_dotenv(variables: &BTreeMap<String, String>) -> String {
+    let is_name = |name: &str| {
+        name.starts_with(|first: char| !first.is_ascii_digit())
+            && name.chars().all(|letter| letter.is_ascii_alphanumeric() || letter == '_')
+    };
+    let valid = variables.iter().filter(|(name, value)| is_name(name) && !value.contains('\0'));
+    String::from_iter(valid.map(|(name, value)| {
+        let value = value.replace('\\', r"\\").replace('"', r#"\""#).replace('$', r"\$");
+        format!("{name}=\"{}\"\n", value.replace('\n', r"\n"))
+    }))
 }
 
 /// The endpoints of `--endpoints`, its variable or `ETCDCTL_ENDPOINTS`.
@@ -205,5 +219,20 @@ fn uses_settings(command: &Command, settings: &Settings) -> bool {
             parsed.and_then(Result::ok).is_none_or(|recover| recover.may_use_service_store())
         }
         _ => settings.has_flag("store"),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_reach_the_environment_unchanged() {
+        let valid = ("A_1".to_owned(), " $HOME ${A} # 'é' \"\\n\" \r\n\t\\".to_owned());
+        let invalid = [("1A", "x"), ("A-B", "x"), ("B", "\0")];
+        let invalid = invalid.map(|(name, value)| (name.to_owned(), value.to_owned()));
+        let text = as_dotenv(&invalid.into_iter().chain([valid.clone()]).collect());
+        let parsed = dotenvy::from_read_iter(text.as_bytes()).map(|pair| pair.expect("a variable"));
+        assert_eq!(Vec::from_iter(parsed), [valid]);
     }
 }
