@@ -6,6 +6,9 @@ use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::sync::LazyLock;
 
+use quorate_client::{ClientError, EtcdError, Obstacle};
+use quorate_cluster::connection::TargetError;
+use quorate_cluster::model::Refusal;
 use quorate_cluster::plugin::Plugin;
 
 use crate::advice::{self, on_host_or_in_pod};
@@ -23,6 +26,9 @@ pub enum AgentError {
         /// Includes the server's error message.
         what: String,
     },
+    /// A member responded, but rejected the agent's TLS settings or credentials.
+    #[error("{what}")]
+    Denied { what: String, refusal: Refusal },
     #[error("the members respond, but have had no quorum since they started")]
     NoQuorum,
     /// The store is unreachable or returned an error.
@@ -34,6 +40,7 @@ pub enum AgentError {
         what: String,
         /// Whether the same request may succeed when sent again.
         retryable: bool,
+        cause: Option<StoreCause>,
     },
     /// A hash, size, structure or revision does not match.
     #[error("{what}")]
@@ -87,12 +94,21 @@ pub enum AgentError {
     Cancelled,
 }
 
-impl From<quorate_cluster::connection::TargetError> for AgentError {
-    fn from(error: quorate_cluster::connection::TargetError) -> Self {
+/// A store error that has its own remedy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreCause {
+    /// The store rejects checksum headers. A checksum mismatch is a different error.
+    NoChecksums,
+    /// The store rejects Object Lock headers on an upload, as opposed to a denied deletion.
+    NoObjectLock,
+    Full,
+}
+
+impl From<TargetError> for AgentError {
+    fn from(error: TargetError) -> Self {
         let (what, hint) = error.message_and_hint();
         match error {
-            quorate_cluster::connection::TargetError::Untrusted { .. }
-            | quorate_cluster::connection::TargetError::PortTaken { .. } => {
+            TargetError::Untrusted { .. } | TargetError::PortTaken { .. } => {
                 Self::Refused { what, hint }
             }
             _ => Self::Configuration { what, hint },
@@ -104,6 +120,30 @@ impl AgentError {
     pub fn io(action: &'static str, path: &Path) -> impl FnOnce(std::io::Error) -> Self {
         let path = path.to_owned();
         move |source| Self::Io { action, path, source }
+    }
+
+    /// A failed request to the cluster. `what` includes the message of `error`.
+    pub fn request(what: String, error: &ClientError) -> Self {
+        let refusal = match (error.etcd(), error) {
+            (Some(EtcdError::PermissionDenied), _) => Refusal::NotAllowed,
+            (Some(EtcdError::AuthFailed), _) => Refusal::WrongPassword,
+            (Some(EtcdError::UserNameIsEmpty), _) => Refusal::LoginNeeded,
+            (_, ClientError::Connect { obstacle: Obstacle::SpeaksPlain, .. }) => {
+                Refusal::SpeaksPlain
+            }
+            _ => return Self::Cluster { what },
+        };
+        Self::Denied { what, refusal }
+    }
+
+    /// A store error that a retry may fix.
+    pub fn store_outage(store: String, what: impl Into<String>) -> Self {
+        Self::Store { store, what: what.into(), retryable: true, cause: None }
+    }
+
+    /// A store error that a retry will not fix.
+    pub fn store_failure(store: String, what: impl Into<String>) -> Self {
+        Self::Store { store, what: what.into(), retryable: false, cause: None }
     }
 
     /// Builds an [`AgentError::Integrity`] with the hint that fits a damaged backup.
@@ -142,7 +182,7 @@ impl AgentError {
             Self::Configuration { .. } => 2,
             Self::Integrity { .. } => 3,
             Self::EmptyStore | Self::NotFound { .. } => 4,
-            Self::Cluster { .. } | Self::NoQuorum => 5,
+            Self::Cluster { .. } | Self::Denied { .. } | Self::NoQuorum => 5,
             Self::Store { .. } => 6,
             Self::Refused { .. } => 7,
             Self::Server { .. } | Self::Host { .. } => 8,
@@ -177,9 +217,8 @@ impl AgentError {
                 });
                 Some(&HINT)
             }
-            Self::Cluster { what } => {
-                Some(on_host_or_in_pod(cluster_hint(what), advice::CHART_WAITING))
-            }
+            Self::Cluster { what } => Some(cluster_hint(refusal_in(what))),
+            Self::Denied { refusal, .. } => Some(cluster_hint(*refusal)),
             Self::NoQuorum => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
                     let in_pods = Plugin::current().and_then(Plugin::recovery);
@@ -191,10 +230,10 @@ impl AgentError {
                 });
                 Some(on_host_or_in_pod(&HINT, advice::CHART_WAITING))
             }
-            Self::Store { .. } if self.is_checksum_refusal() => Some(
+            Self::Store { cause: Some(StoreCause::NoChecksums), .. } => Some(
                 "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified.",
             ),
-            Self::Store { what, .. } if is_lock_refusal(what) => Some(
+            Self::Store { cause: Some(StoreCause::NoObjectLock), .. } => Some(
                 "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days.",
             ),
             Self::Store { retryable: true, .. } => Some(
@@ -224,14 +263,6 @@ impl AgentError {
         }
     }
 
-    /// True if the store does not support checksum headers. A checksum mismatch is a different error.
-    pub fn is_checksum_refusal(&self) -> bool {
-        let Self::Store { what, .. } = self else { return false };
-        let what = what.to_ascii_lowercase();
-        let differs = ["mismatch", "not match", "baddigest", "invaliddigest"];
-        what.contains("checksum") && !differs.iter().any(|word| what.contains(word))
-    }
-
     /// True if an object is damaged, missing or not readable for a reason that a retry will not fix.
     pub fn is_unreadable_object(&self) -> bool {
         matches!(
@@ -250,12 +281,7 @@ impl AgentError {
             Self::Io { source, .. } => {
                 matches!(source.kind(), ErrorKind::StorageFull | ErrorKind::QuotaExceeded)
             }
-            Self::Store { what, .. } => {
-                let what = what.to_ascii_lowercase().replace(' ', "");
-                let keywords =
-                    ["storagefull", "quotaexceeded", "insufficientstorage", "nospaceleft"];
-                keywords.iter().any(|word| what.contains(word))
-            }
+            Self::Store { cause, .. } => *cause == Some(StoreCause::Full),
             _ => false,
         }
     }
@@ -263,7 +289,9 @@ impl AgentError {
     /// True if a retry may succeed without operator action.
     pub fn is_retryable(&self) -> bool {
         match self {
-            Self::Cluster { .. } | Self::NoQuorum | Self::Server { .. } => true,
+            Self::Cluster { .. } | Self::Denied { .. } | Self::NoQuorum | Self::Server { .. } => {
+                true
+            }
             Self::Store { retryable, .. } => *retryable,
             Self::Configuration { .. }
             | Self::Integrity { .. }
@@ -295,7 +323,7 @@ impl From<quorate_keyspace::Error> for AgentError {
                 Self::Io { action: "write a temporary file in", path: "--spool-dir".into(), source }
             }
             (Error::Compacted(_) | Error::FutureRevision { .. }, _) => Self::NotFound { what },
-            (Error::Cluster(_), None) => Self::Cluster { what },
+            (Error::Cluster(error), None) => Self::request(what, &error),
             (Error::File(_) | Error::Member(_) | Error::Inconsistent(_), hint) => {
                 Self::Integrity { what, hint: hint.unwrap_or("Use another source.").into() }
             }
@@ -304,23 +332,34 @@ impl From<quorate_keyspace::Error> for AgentError {
     }
 }
 
-/// The remedy for a cluster error, chosen by the server's or the connection's message.
-fn cluster_hint(what: &str) -> &'static str {
-    if what.contains("permission denied") {
-        "Taking a snapshot requires the role root. Use the user root, or a client certificate whose CommonName is root."
-    } else if what.contains("authentication failed") {
-        "Check --user, and the password in --password-file or QUORATE_BACKUP_PASSWORD."
-    } else if what.contains("user name is empty") {
-        "Authentication is enabled. Pass --user root with --password-file, or a client certificate whose CommonName is root."
-    } else if what.contains("InvalidContentType") {
-        "This port does not use TLS. Use http:// in --endpoints, or check the port."
-    } else {
-        "Check that the members are running. Test --endpoints, the TLS files and the credentials with `quoratectl endpoint status`."
-    }
+fn cluster_hint(refusal: Refusal) -> &'static str {
+    let on_host = match refusal {
+        Refusal::NotAllowed => {
+            "Taking a snapshot requires the role root. Use the user root, or a client certificate whose CommonName is root."
+        }
+        Refusal::WrongPassword => {
+            "Check --user, and the password in --password-file or QUORATE_BACKUP_PASSWORD."
+        }
+        Refusal::LoginNeeded => {
+            "Authentication is enabled. Pass --user root with --password-file, or a client certificate whose CommonName is root."
+        }
+        Refusal::SpeaksPlain => {
+            "This port does not use TLS. Use http:// in --endpoints, or check the port."
+        }
+        _ => {
+            "Check that the members are running. Test --endpoints, the TLS files and the credentials with `quoratectl endpoint status`."
+        }
+    };
+    on_host_or_in_pod(on_host, advice::CHART_WAITING)
 }
 
-/// Recognizes the errors with which stores reject Object Lock headers on an upload, as opposed to a denied deletion.
-fn is_lock_refusal(what: &str) -> bool {
-    let what = what.to_ascii_lowercase().replace(' ', "");
-    what.contains("objectlock") && !what.contains("accessdenied") && !what.contains("protected")
+/// For errors that were not built with [`AgentError::request`].
+fn refusal_in(what: &str) -> Refusal {
+    let known = [
+        ("permission denied", Refusal::NotAllowed),
+        ("authentication failed", Refusal::WrongPassword),
+        ("user name is empty", Refusal::LoginNeeded),
+        ("InvalidContentType", Refusal::SpeaksPlain),
+    ];
+    known.iter().find(|(text, _)| what.contains(text)).map_or(Refusal::Other, |known| known.1)
 }

@@ -140,20 +140,7 @@ mod tests {
     }
 
     fn outcome(hash: u32, compact_revision: i64) -> HashOutcome {
-        let state = MemberState {
-            endpoint: "e".into(),
-            cluster_id: 1,
-            member_id: 2,
-            is_leader: false,
-            has_leader: true,
-            is_learner: false,
-            is_corrupt: false,
-            revision: 7,
-            applied_index: 9,
-            size_bytes: 0,
-            version: String::new(),
-            storage_version: String::new(),
-        };
+        let state = MemberState::follower("e", 9, 7);
         // The sample has revision 7, compact revision -1 and hash 2.
         let snapshot = sample("20261121T085857Z-7-0123abcd").snapshot;
         let after = |compact: i64| Ok(100 + u32::try_from(compact).expect("positive"));

@@ -5,6 +5,7 @@ mod cross_check;
 pub mod import;
 pub mod included;
 mod pipeline;
+mod poll;
 mod position;
 mod proxy;
 mod seal;

@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
-use quorate_client::{Client, KvClient, MaintenanceClient};
+use quorate_client::{Client, KvClient, MaintenanceClient, MemberError};
 
 use super::connect::connect_source;
 use super::cross_check::cross_check_hash;
@@ -125,7 +125,11 @@ impl Context<'_> {
         let Self { client, survey, store, catalogue, options, witness } = *self;
         let since = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
-            AgentError::Cluster { what: format!("snapshot of {}: {error}", state.endpoint) }
+            let what = format!("snapshot of {}: {error}", state.endpoint);
+            match error {
+                MemberError::Unconfirmed(error) => AgentError::request(what, &error),
+                _ => AgentError::Cluster { what },
+            }
         })?;
         let confirmed = confirmed_revision(&kv, survey, state).await;
         let at_least = confirmed.unwrap_or_default().max(state.revision);

@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Client, MaintenanceClient};
+use quorate_cluster::model::ClusterId;
 
 use super::survey::{MemberState, STATUS_TIMEOUT};
 
@@ -33,7 +34,7 @@ pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<Membe
     }
     Some(MemberState {
         endpoint: endpoint.to_owned(),
-        cluster_id: header.cluster_id,
+        cluster_id: ClusterId(header.cluster_id),
         member_id: 0,
         is_leader: false,
         has_leader: statuses.iter().any(|status| status.leader != 0),

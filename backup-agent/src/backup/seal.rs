@@ -32,7 +32,7 @@ impl Provenance {
         if !state.is_proxy() {
             return Ok(Self::of_member(survey, state, content));
         }
-        let (cluster_id, endpoint) = (format!("{:x}", state.cluster_id), state.endpoint.clone());
+        let (cluster_id, endpoint) = (state.cluster_id.to_string(), state.endpoint.clone());
         let mut provenance =
             Self::of_file(cluster_id, endpoint, file, content).map_err(file_error)?;
         provenance.source.server_version.clone_from(&state.version);
@@ -78,7 +78,7 @@ impl Provenance {
         let member_name = survey.member(state.member_id).map(|member| member.name.clone());
         let leader = survey.states.iter().find(|state| state.is_leader);
         Self {
-            cluster_id: format!("{:x}", state.cluster_id),
+            cluster_id: state.cluster_id.to_string(),
             source: Source {
                 endpoint: state.endpoint.clone(),
                 member_id: format!("{:x}", state.member_id),

@@ -50,23 +50,6 @@ fn exclusion(state: &MemberState) -> Option<&'static str> {
 mod tests {
     use super::*;
 
-    fn member(endpoint: &str, applied_index: u64, revision: i64) -> MemberState {
-        MemberState {
-            endpoint: endpoint.into(),
-            cluster_id: 1,
-            member_id: applied_index,
-            is_leader: false,
-            has_leader: true,
-            is_learner: false,
-            is_corrupt: false,
-            revision,
-            applied_index,
-            size_bytes: 0,
-            version: "3.7.4".into(),
-            storage_version: "3.7.0".into(),
-        }
-    }
-
     fn order(states: &[MemberState]) -> Vec<String> {
         rank(states).ranked.into_iter().map(|state| state.endpoint).collect()
     }
@@ -74,24 +57,34 @@ mod tests {
     /// A follower that keeps up comes before the leader, and the leader before a follower that lags.
     #[test]
     fn ranks_caught_up_follower_then_leader_then_lagging_follower() {
-        let leader = MemberState { is_leader: true, ..member("leader", 50_000, 900) };
-        let states = [leader, member("lags", 40_000, 700), member("close", 49_990, 899)];
+        let leader =
+            MemberState { is_leader: true, ..MemberState::follower("leader", 50_000, 900) };
+        let states = [
+            leader,
+            MemberState::follower("lags", 40_000, 700),
+            MemberState::follower("close", 49_990, 899),
+        ];
         assert_eq!(order(&states), ["close", "leader", "lags"]);
     }
 
     /// Of two followers the more advanced one is taken, and a cut-off member comes last.
     #[test]
     fn the_newest_revision_wins() {
-        let alone = MemberState { has_leader: false, ..member("alone", 50_000, 905) };
-        let states = [alone, member("older", 49_990, 898), member("newer", 49_991, 899)];
+        let alone =
+            MemberState { has_leader: false, ..MemberState::follower("alone", 50_000, 905) };
+        let states = [
+            alone,
+            MemberState::follower("older", 49_990, 898),
+            MemberState::follower("newer", 49_991, 899),
+        ];
         assert_eq!(order(&states), ["newer", "older", "alone"]);
     }
 
     /// Learners and corrupt members are never used, even if no other member is available.
     #[test]
     fn learners_and_corrupt_members_are_excluded() {
-        let learner = MemberState { is_learner: true, ..member("learner", 5, 5) };
-        let corrupt = MemberState { is_corrupt: true, ..member("corrupt", 5, 5) };
+        let learner = MemberState { is_learner: true, ..MemberState::follower("learner", 5, 5) };
+        let corrupt = MemberState { is_corrupt: true, ..MemberState::follower("corrupt", 5, 5) };
         let selection = rank(&[learner, corrupt]);
         assert!(selection.ranked.is_empty());
         assert_eq!(selection.excluded.len(), 2);
@@ -100,7 +93,7 @@ mod tests {
     /// A survivor without a quorum can still be backed up.
     #[test]
     fn a_survivor_without_quorum_is_selected() {
-        let survivor = MemberState { has_leader: false, ..member("survivor", 5, 5) };
+        let survivor = MemberState { has_leader: false, ..MemberState::follower("survivor", 5, 5) };
         assert_eq!(order(&[survivor]), ["survivor"]);
     }
 }

@@ -52,7 +52,8 @@ pub async fn stream(
     check_free_space(target, expected_bytes)?;
     let cluster =
         |what: String| AgentError::Cluster { what: format!("snapshot of {endpoint}: {what}") };
-    let mut snapshot = member.snapshot().await.map_err(|error| cluster(error.to_string()))?;
+    let failed = |error| AgentError::request(format!("snapshot of {endpoint}: {error}"), &error);
+    let mut snapshot = member.snapshot().await.map_err(failed)?;
     let file = create_private_file(target)?;
     let (batches, queue) = mpsc::channel(QUEUE_BATCHES);
     let writing = tokio::task::spawn_blocking(move || write_chunks(&file, queue));
@@ -64,7 +65,7 @@ pub async fn stream(
         let chunk = match next.await {
             Ok(Ok(Some(chunk))) => chunk,
             Ok(Ok(None)) => break,
-            Ok(Err(error)) => return Err(cluster(error.to_string())),
+            Ok(Err(error)) => return Err(failed(error)),
             Err(_) => return Err(cluster(format!("no data received for {IDLE_TIMEOUT:?}"))),
         };
         captured_at.get_or_insert_with(Timestamp::now);

@@ -1,19 +1,9 @@
-//! Collects member statuses, the member list and alarms before a backup. It works without quorum.
-//!
-//! It uses the same model as the dashboard (`quorate_cluster::model`), which also lists members that do not respond.
+//! The member statuses, the member list and the alarms before a backup. `poll` collects them.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
-use futures::future::join_all;
-use quorate_client::Client;
-use quorate_cluster::model::{
-    Address, AlarmKind, ClusterSnapshot, Collector, Contact, MemberSnapshot, Role, UnmatchedState,
-};
+use quorate_cluster::model::{ClusterId, MemberId};
 
-use super::connect::connect;
-use super::proxy::proxy_state;
-use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 
 /// Timeout of one status request.
@@ -23,7 +13,7 @@ pub const STATUS_TIMEOUT: Duration = Duration::from_secs(4);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberState {
     pub endpoint: String,
-    pub cluster_id: u64,
+    pub cluster_id: ClusterId,
     /// Zero for a gRPC proxy.
     pub member_id: u64,
     pub is_leader: bool,
@@ -45,6 +35,24 @@ impl MemberState {
     pub fn is_proxy(&self) -> bool {
         self.member_id == 0
     }
+
+    #[cfg(test)]
+    pub(super) fn follower(endpoint: &str, applied_index: u64, revision: i64) -> Self {
+        Self {
+            endpoint: endpoint.into(),
+            cluster_id: ClusterId(1),
+            member_id: applied_index,
+            is_leader: false,
+            has_leader: true,
+            is_learner: false,
+            is_corrupt: false,
+            revision,
+            applied_index,
+            size_bytes: 0,
+            version: String::new(),
+            storage_version: String::new(),
+        }
+    }
 }
 
 /// The cluster's state before a backup.
@@ -61,130 +69,9 @@ pub struct Survey {
 }
 
 impl Survey {
-    /// Queries all members, at the given endpoints and at their advertised client URLs.
-    ///
-    /// # Errors
-    /// No endpoint is usable, or they belong to different clusters.
-    pub async fn make(client: &Client) -> Result<Self> {
-        let cluster = Collector::poll_once(client.config().clone(), STATUS_TIMEOUT).await;
-        let survey = Self::of(&cluster, &client.endpoints());
-        if let Some(foreign) =
-            cluster.unmatched_endpoints.iter().find_map(|unmatched| match unmatched.state {
-                UnmatchedState::OtherCluster { cluster_id } => {
-                    Some((&unmatched.endpoint, cluster_id))
-                }
-                _ => None,
-            })
-        {
-            let (endpoint, other) = foreign;
-            let own = cluster.cluster_id.last().copied().unwrap_or(other);
-            let first = survey.states.first().map_or("the others", |state| &state.endpoint);
-            return Err(AgentError::refused(
-                format!(
-                    "endpoints belong to different clusters: {first} to {own}, {endpoint} to {other}"
-                ),
-                "List the endpoints of one cluster only. After a recovery, this can mean that the old cluster is back and accepts writes: \
-                 `sudo quorate-backup-agent recover --dry-run` on the recovered host checks that.",
-            ));
-        }
-        if cluster.cluster_id.last().is_some()
-            && let Some(states) = Box::pin(survey.proxies(client)).await
-        {
-            return Ok(Self { states, ..Self::default() });
-        }
-        if survey.states.is_empty() {
-            let reasons = survey.silent.iter().map(|(endpoint, why)| format!("{endpoint}: {why}"));
-            let reasons: Vec<String> = reasons.collect();
-            let what = match reasons.is_empty() {
-                false => format!("no usable endpoint ({})", reasons.join("; ")),
-                true if cluster.cluster_id.last().is_none() => "no endpoint has responded".into(),
-                // Before its first election, a member reports neither revision nor role.
-                true => return Err(AgentError::NoQuorum),
-            };
-            return Err(AgentError::Cluster { what });
-        }
-        Ok(survey)
-    }
-
-    /// The endpoints that are gRPC proxies, if no member can be reached in another way.
-    async fn proxies(&self, client: &Client) -> Option<Vec<MemberState>> {
-        let used: BTreeSet<_> = self.states.iter().map(|state| &state.endpoint).collect();
-        if !used.is_empty() && used.len() == self.members.len() {
-            return None;
-        }
-        let mut endpoints = client.endpoints();
-        endpoints.retain(|endpoint| used.is_empty() || used.contains(endpoint));
-        let proxies =
-            join_all(endpoints.iter().map(|endpoint| proxy_state(client, endpoint))).await;
-        let proxies: Vec<_> = proxies.into_iter().flatten().collect();
-        if proxies.is_empty() {
-            return None;
-        }
-        let direct = join_all(self.states.iter().map(|state| connect(client, self, state))).await;
-        direct.iter().all(Result::is_err).then_some(proxies)
-    }
-
-    /// Extracts each member's state. The order of `endpoints` breaks ties.
-    fn of(cluster: &ClusterSnapshot, endpoints: &[String]) -> Self {
-        let mut survey = Self::default();
-        for member in &cluster.members {
-            match state(cluster, member) {
-                Some(state) => survey.states.push(state),
-                None => survey.silent.extend(member.addresses.iter().map(failure)),
-            }
-            survey.members.push(MemberFacts {
-                id: member.id.to_string(),
-                name: member.name.clone(),
-                peer_urls: member.peer_urls.clone(),
-                client_urls: member.client_urls.clone(),
-                is_learner: member.is_learner,
-            });
-        }
-        for unmatched in &cluster.unmatched_endpoints {
-            if let UnmatchedState::Silent { reason } | UnmatchedState::Refused { reason, .. } =
-                &unmatched.state
-            {
-                survey.silent.push((unmatched.endpoint.clone(), reason.clone()));
-            }
-        }
-        survey.states.sort_by_key(|state| {
-            endpoints.iter().position(|own| *own == state.endpoint).unwrap_or(usize::MAX)
-        });
-        let alarms = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
-        survey.alarms =
-            alarms.iter().map(|a| format!("{} member {}", a.kind.word(), a.member)).collect();
-        survey
-    }
-
     /// The member with this id, as the member list names it.
     pub fn member(&self, id: u64) -> Option<&MemberFacts> {
-        let id = format!("{id:x}");
+        let id = MemberId(id).to_string();
         self.members.iter().find(|member| member.id == id)
     }
-}
-
-fn state(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<MemberState> {
-    let alarms = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
-    Some(MemberState {
-        endpoint: member.endpoint.clone()?,
-        cluster_id: cluster.cluster_id.last()?.0,
-        member_id: member.id.0,
-        is_leader: member.role.known()? == &Role::Leader,
-        has_leader: member.leader.known()?.is_some(),
-        is_learner: member.is_learner,
-        is_corrupt: alarms.iter().any(|a| a.member == member.id && a.kind == AlarmKind::Corrupt),
-        revision: *member.revision.known()?,
-        applied_index: member.applied_index.known().copied().unwrap_or_default(),
-        size_bytes: *member.db_size.known()?,
-        version: member.version.known()?.clone(),
-        storage_version: member.storage_version.known().cloned().unwrap_or_default(),
-    })
-}
-
-fn failure(address: &Address) -> (String, String) {
-    let reason = match &address.contact {
-        Contact::Fails { reason, .. } => reason.clone(),
-        Contact::Answers | Contact::NotPolled => "no answer".to_owned(),
-    };
-    (address.url.clone(), reason)
 }

@@ -47,6 +47,10 @@ impl KeyLoss {
         self.pinned.last().map_or("", BackupId::as_str)
     }
 
+    pub fn with_hint(&self) -> String {
+        format!("{self}. {}", self.hint())
+    }
+
     pub fn hint(&self) -> String {
         let ids = self.pinned.iter().map(BackupId::as_str);
         let unpin = advice::command(["unpin"].into_iter().chain(ids));

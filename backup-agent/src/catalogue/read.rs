@@ -209,9 +209,8 @@ impl Timeline {
 
 /// Reads every store's copy, because a store that rejects writes keeps an old one.
 async fn newest_checkpoint(store: &dyn SnapshotStore, object: &str) -> Option<Checkpoint> {
-    let replicas = store.replicas().iter().enumerate();
-    let available = replicas.filter(|(number, _)| !store.is_unavailable(*number));
-    let mut stores: Vec<_> = available.map(|(_, replica)| replica.store.as_ref()).collect();
+    let available = store.replicas().iter().filter(|replica| !replica.is_unavailable());
+    let mut stores: Vec<_> = available.map(|replica| replica.store.as_ref()).collect();
     if stores.is_empty() {
         stores.push(store);
     }

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::{Args, ValueEnum};
 use jiff::SignedDuration;
+use quorate_host::MemberUrl;
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
 use crate::backup::{BackupOptions, ReadBack};
@@ -231,9 +232,9 @@ impl S3Flags {
                 ));
             }
             named.push(identity);
-            replicas.push(Replica { store, keep: spec.keep()? });
+            replicas.push(Replica::new(store, spec.keep()?));
         }
-        if let [Replica { store, keep: None }] = replicas.as_slice() {
+        if let [Replica { store, keep: None, .. }] = replicas.as_slice() {
             return Ok(Arc::clone(store));
         }
         let n_needed = self.stores_needed.unwrap_or(replicas.len()).clamp(1, replicas.len());
@@ -242,7 +243,7 @@ impl S3Flags {
 
     fn options(&self) -> Result<S3Options> {
         if let Some(endpoint) = &self.s3_endpoint
-            && !(endpoint.starts_with("http://") || endpoint.starts_with("https://"))
+            && !matches!(MemberUrl::new(endpoint).scheme, Some("http" | "https"))
         {
             return Err(AgentError::configuration(
                 format!("S3 endpoint \"{endpoint}\" is not a URL"),

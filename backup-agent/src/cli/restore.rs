@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
+use quorate_host::MemberUrl;
 use serde::Serialize;
 
 use super::flags::{OptionalStoreFlags, Output};
@@ -152,10 +153,7 @@ impl TargetFlags {
 /// appended. In all other cases the path is the same.
 fn member_path(own: &Path, target: &Target, name: &str) -> String {
     let own = std::path::absolute(own).unwrap_or_else(|_| own.to_owned());
-    let host = |name: &str| {
-        let url = target.initial_cluster.get(name)?.first()?;
-        Some(url.rsplit_once(':').map_or(url.as_str(), |(host, _)| host).to_owned())
-    };
+    let host = |name: &str| Some(MemberUrl::new(target.initial_cluster.get(name)?.first()?).host);
     let file = own.file_name().unwrap_or_default().to_string_lossy();
     let path = match () {
         () if name == target.name => own.clone(),
@@ -284,7 +282,7 @@ async fn record_restore(
 ) {
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
     if !is_imported(&manifest.cluster_id) {
-        notes.add_successor(member.cluster_id.clone());
+        notes.add_successor(member.cluster_id.to_string());
     }
     let before = notes.add_restored(notes::Restored {
         id: manifest.id.to_string(),

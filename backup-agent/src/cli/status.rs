@@ -121,7 +121,7 @@ fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
 
 fn defrag_text(defrag: &DefragStatus, now: Timestamp) -> String {
     let last = defrag.last_run.as_ref().map(|run| {
-        let summary = format!("{} {}", run.outcome.word(), ago(run.at, now));
+        let summary = format!("{} {}", run.outcome.label(), ago(run.at, now));
         match run.outcome {
             // The warning has the reason.
             DefragOutcome::Failed => summary,
@@ -159,6 +159,7 @@ impl Report {
         self.stores.iter().for_each(|summary| row("Store", &summary.to_string()));
         // The first problem is printed last, as the command's error.
         self.problems.iter().skip(1).for_each(|problem| row("Also failing", problem));
+        // The agent may have found the same problem, which is not printed twice.
         let is_new =
             |warning: &&String| !self.problems.iter().any(|problem| warning.contains(problem));
         if let Some(warning) = self.warning.as_ref().filter(is_new) {

@@ -6,7 +6,7 @@ use jiff::Timestamp;
 use serde::Serialize;
 
 use super::lease::{Lease, lease_object};
-use super::status_file::{DefragStatus, STARTING};
+use super::status_file::DefragStatus;
 use crate::error::Result;
 use crate::store::{SnapshotStore, replicas};
 
@@ -32,12 +32,10 @@ impl ActiveAgent {
     /// No lease was found, and a store that may have it cannot be read.
     pub async fn find(all: &Arc<dyn SnapshotStore>, cluster_id: &str) -> Result<Option<Self>> {
         let (mut found, mut failure) = (Vec::new(), None);
-        for (number, replica) in replicas(all).iter().enumerate() {
-            if !all.is_unavailable(number) {
-                match Self::read(replica.store.as_ref(), &lease_object(cluster_id)).await {
-                    Ok(agent) => found.extend(agent),
-                    Err(error) => failure = Some(error),
-                }
+        for replica in replicas(all).iter().filter(|replica| !replica.is_unavailable()) {
+            match Self::read(replica.store.as_ref(), &lease_object(cluster_id)).await {
+                Ok(agent) => found.extend(agent),
+                Err(error) => failure = Some(error),
             }
         }
         let newest = found.into_iter().max_by_key(|agent| agent.seen_at);
@@ -50,12 +48,13 @@ impl ActiveAgent {
         Ok(store.observe(object).await?.as_ref().and_then(Lease::decode).map(|lease| {
             let running =
                 !lease.is_released && age <= lease.duration_seconds.saturating_add(SLACK_SECONDS);
+            let is_starting = lease.report.is_starting();
             Self {
                 name: lease.holder,
                 running,
                 seen_at: stored.modified,
                 next_backup_at: lease.report.next_run_at.filter(|_| running),
-                problem: lease.report.problem.filter(|problem| running && problem != STARTING),
+                problem: lease.report.problem.filter(|_| running && !is_starting),
                 defrag: lease.report.defrag.filter(|_| running),
             }
         }))

@@ -75,9 +75,9 @@ pub(super) async fn keep_stores_complete(
 /// Returns a description of each store that still cannot restore `stored`.
 async fn backfill(all: &dyn SnapshotStore, stored: &Progress) -> Vec<String> {
     let (mut readable, mut behind) = (Vec::new(), Vec::new());
-    for (number, replica) in all.replicas().iter().enumerate() {
+    for replica in all.replicas() {
         let store = replica.store.as_ref();
-        if all.is_unavailable(number) {
+        if replica.is_unavailable() {
             behind.push(format!("{}: {UNAVAILABLE}", store.describe()));
             continue;
         }

@@ -1,10 +1,13 @@
 //! One run of the scheduled agent: the backup, the report of its outcome, and then pruning and the drill.
 
+use std::time::Duration;
+
 use jiff::Timestamp;
+use rustix::io::Errno;
 use tokio_util::sync::CancellationToken;
 
 use super::scheduled_drill::drill_if_due;
-use super::scheduler::{Daemon, Retry, with_grace};
+use super::state::{Daemon, Retry};
 use super::status_file::{DaemonState, LastBackup, Status};
 use crate::backup::included::require_complete;
 use crate::backup::{disputed, take_witnessed};
@@ -51,6 +54,23 @@ impl Daemon {
                 self.last_failure = Some(error);
             }
         }
+    }
+
+    /// Gives a backup that ran into a store outage a second attempt before anyone is alerted. Returns whether it did.
+    fn retry_quietly(&mut self, error: &AgentError) -> bool {
+        let is_tolerated = is_store_outage(error)
+            && self.retry == Retry::OnSchedule
+            && self.options.runs_max.is_none()
+            && self.status.status().healthy;
+        if is_tolerated {
+            tracing::warn!(%error, "cannot store the backup, retrying in a minute");
+            self.retry = Retry::AfterPause;
+            self.status.update(|status| {
+                (status.state, status.last_error) = (DaemonState::Waiting, Some(error.to_string()));
+                status.n_failed += 1;
+            });
+        }
+        is_tolerated
     }
 
     /// Takes a backup, or copies the previous attempt's backup to the stores that lack it.
@@ -212,5 +232,58 @@ fn last_backup(manifest: &Manifest) -> LastBackup {
         size_bytes: manifest.snapshot.size_bytes,
         stored_bytes: manifest.snapshot.object_bytes(),
         seconds: manifest.finished_at.duration_since(manifest.started_at).as_secs_f64(),
+    }
+}
+
+fn is_store_outage(error: &AgentError) -> bool {
+    match error {
+        AgentError::Store { retryable, .. } => *retryable,
+        // What NFS, SMB and FUSE mounts return while their server is away.
+        AgentError::Io { source, .. } => matches!(
+            Errno::from_io_error(source),
+            Some(Errno::IO | Errno::STALE | Errno::TIMEDOUT | Errno::HOSTDOWN | Errno::NOTCONN)
+        ),
+        _ => false,
+    }
+}
+
+/// After a stop signal, lets a backup continue for `grace` before cancelling it.
+async fn with_grace<T>(
+    run: impl Future<Output = Result<T>>,
+    stop: &CancellationToken,
+    grace: Duration,
+) -> Result<T> {
+    tokio::pin!(run);
+    tokio::select! {
+        result = &mut run => return result,
+        () = stop.cancelled() => {}
+    }
+    tracing::info!(?grace, "stopping: waiting for the running backup");
+    tokio::time::timeout(grace, run).await.unwrap_or(Err(AgentError::Cancelled))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_transient_errors_are_outages() {
+        let error = |errno: Errno| AgentError::io("write", std::path::Path::new("a"))(errno.into());
+        let errors = [Errno::STALE, Errno::NOSPC, Errno::ACCESS].map(error);
+        assert_eq!(errors.each_ref().map(is_store_outage), [true, false, false]);
+    }
+
+    /// A run that exceeds the grace period is cancelled.
+    #[tokio::test(start_paused = true)]
+    async fn a_run_may_finish_within_the_grace_period() {
+        let stop = CancellationToken::new();
+        stop.cancel();
+        let run = |seconds| async move {
+            tokio::time::sleep(Duration::from_secs(seconds)).await;
+            Ok(seconds)
+        };
+        let grace = Duration::from_secs(30);
+        assert_eq!(with_grace(run(29), &stop, grace).await.expect("finished"), 29);
+        assert!(matches!(with_grace(run(31), &stop, grace).await, Err(AgentError::Cancelled)));
     }
 }

@@ -25,8 +25,8 @@ pub(super) async fn put_to_each(
     let replicas = replicas(all);
     let write = async |at: usize| (at, replicas[at].store.put_bytes(name, bytes.clone()).await);
     // An unavailable store is only tried if there is no other.
-    let has_choice = (0..replicas.len()).any(|at| !all.is_unavailable(at));
-    let chosen = (0..replicas.len()).filter(|at| !has_choice || !all.is_unavailable(*at));
+    let has_choice = replicas.iter().any(|replica| !replica.is_unavailable());
+    let chosen = (0..replicas.len()).filter(|at| !has_choice || !replicas[*at].is_unavailable());
     let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
     let mut outcomes: Vec<Option<Result<()>>> = replicas.iter().map(|_| None).collect();
     let mut has_one = false;
@@ -39,19 +39,19 @@ pub(super) async fn put_to_each(
         outcomes[at] = Some(outcome);
     }
     let (mut failures, mut last) = (Vec::new(), None);
-    for (at, outcome) in outcomes.into_iter().enumerate() {
+    for (replica, outcome) in replicas.iter().zip(outcomes) {
         match outcome {
             Some(Ok(())) => {}
             Some(Err(error)) => {
                 if error.is_retryable() {
-                    all.mark_unavailable(at);
+                    replica.mark_unavailable();
                 }
                 failures.push(error.to_string());
                 last = Some(error);
             }
             None => {
-                all.mark_unavailable(at);
-                failures.push(format!("{}: {UNAVAILABLE}", replicas[at].store.describe()));
+                replica.mark_unavailable();
+                failures.push(format!("{}: {UNAVAILABLE}", replica.store.describe()));
             }
         }
     }
@@ -70,10 +70,7 @@ mod tests {
     async fn one_store_is_enough() {
         let dir = tempfile::tempdir().expect("a temporary directory");
         let at = |name: &str| dir.path().join(name);
-        let replica = |name: &str| {
-            let store: Arc<dyn SnapshotStore> = Arc::new(DirectoryStore::new(at(name)));
-            Replica { store, keep: None }
-        };
+        let replica = |name| Replica::new(Arc::new(DirectoryStore::new(at(name))), None);
         let both: Arc<dyn SnapshotStore> =
             Arc::new(MultiStore::new(vec![replica("bad"), replica("good")], 2));
         let put = async |name| put_to_each(&both, name, &Bytes::from_static(b"delta")).await;

@@ -26,12 +26,9 @@ struct KnownManifests {
     directory: Option<(u64, u64)>,
 }
 
-const DIRECTORY_SCHEME: &str = "file://";
-
 /// The device and inode of a store's directory. Unmounting its disk changes them.
 async fn directory_id(store: &dyn SnapshotStore) -> Option<(u64, u64)> {
-    let url = store.describe();
-    let metadata = tokio::fs::metadata(url.strip_prefix(DIRECTORY_SCHEME)?).await.ok()?;
+    let metadata = tokio::fs::metadata(store.directory()?).await.ok()?;
     Some((metadata.dev(), metadata.ino()))
 }
 
@@ -57,7 +54,7 @@ impl EmptyStoreGuard {
         let object = backup.id.manifest_object(&backup.cluster_id);
         for (number, replica) in replicas(store).iter().enumerate() {
             let directory = directory_id(replica.store.as_ref()).await;
-            if !replica.store.describe().starts_with(DIRECTORY_SCHEME)
+            if replica.store.directory().is_none()
                 || !matches!(replica.store.stat(&object).await, Ok(Some(_)))
             {
                 continue;
@@ -91,8 +88,7 @@ impl EmptyStoreGuard {
         let (store_names, n_left) = (emptied.join(", "), replicas.len() - emptied.len());
         let what = "the store had backups but is now empty: is its disk mounted? To start over with an empty store, restart the agent";
         if n_left < store.n_needed().max(1) {
-            let what = what.to_owned();
-            return Err(AgentError::Store { store: store_names, what, retryable: false });
+            return Err(AgentError::store_failure(store_names, what));
         }
         Ok(Some(format!("{store_names}: {what}")))
     }

@@ -1,8 +1,9 @@
 //! Reports the current timeline and any unacknowledged key loss. Both are read from the store, so they survive a
 //! restart and a takeover.
 
-use super::scheduler::Daemon;
+use super::state::Daemon;
 use crate::catalogue::Catalogue;
+use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::succession::live_clusters;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{cluster_of, selector};
@@ -23,7 +24,7 @@ impl Daemon {
         self.status.update_if_changed(|status| {
             status.timeline = Some(selector(timeline));
             status.timeline_changed_at = origin.map(|origin| origin.began_at);
-            status.key_loss = loss.as_ref().map(|loss| format!("{loss}. {}", loss.hint()));
+            status.key_loss = loss.as_ref().map(KeyLoss::with_hint);
         });
     }
 }

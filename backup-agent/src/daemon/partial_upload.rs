@@ -3,7 +3,7 @@
 
 use jiff::Timestamp;
 
-use super::scheduler::Daemon;
+use super::state::Daemon;
 use crate::backup::copy_backup;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};

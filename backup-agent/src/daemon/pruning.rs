@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use jiff::Timestamp;
 
-use super::scheduler::Daemon;
+use super::state::Daemon;
 use crate::catalogue::Catalogue;
 use crate::catalogue::succession::replaced_by;
 use crate::error::{AgentError, Result};
@@ -24,7 +24,7 @@ impl Daemon {
             let pruned = Box::pin(self.prune_replica(&replicas, index, &cluster_id));
             let timed_out = |_| {
                 let what = format!("pruning was not finished within {deadline:?}");
-                Err(AgentError::Store { store: replica.store.describe(), what, retryable: true })
+                Err(AgentError::store_outage(replica.store.describe(), what))
             };
             match tokio::time::timeout(deadline, pruned).await.unwrap_or_else(timed_out) {
                 Ok(done) => {

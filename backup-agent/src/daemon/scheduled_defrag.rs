@@ -6,29 +6,19 @@ use std::time::Duration;
 use jiff::Timestamp;
 use quorate_client::EtcdError;
 use quorate_cluster::model::Collector;
-use quorate_cluster::plan::{
-    MinGain, Obstacle, Plan, PlanError, StepOutput, defragment_unattended,
-};
+use quorate_cluster::plan::{Obstacle, Plan, PlanError, StepOutput, defragment_unattended};
 use quorate_cluster::text::bytes;
 use tokio_util::sync::CancellationToken;
 
-use super::scheduler::Daemon;
+use super::state::{Daemon, DefragOptions};
 use super::status_file::{DefragOutcome, DefragRun, DefragStatus, Role};
 use crate::notify::{Event, Kind};
-use crate::policy::Schedule;
 
 /// How long the members have to respond before the plan is made.
 const POLL_TIMEOUT: Duration = Duration::from_secs(5);
 
 const NEEDS_ROOT: &str = "Give the agent credentials with the root role.";
 const CHECK_MEMBER: &str = "Check the member's log and its free disk space.";
-
-#[derive(Clone, Debug)]
-pub struct DefragOptions {
-    pub schedule: Schedule,
-    pub min_gain: MinGain,
-    pub allows_downtime: bool,
-}
 
 impl Daemon {
     /// Counts from now. A run that was missed is not made up, because its time was chosen for low traffic.
@@ -142,7 +132,7 @@ impl Daemon {
                 self.notifications.send(Event { hint: run.hint.clone(), ..event });
             }
         } else {
-            tracing::info!("defragmentation {}: {}", run.outcome.word(), run.message);
+            tracing::info!("defragmentation {}: {}", run.outcome.label(), run.message);
         }
         self.status.update(|status| {
             status.defrag = Some(DefragStatus { last_run: Some(run), ..DefragStatus::default() });

@@ -1,14 +1,10 @@
 //! The scheduler loop. Runs never overlap, a missed run is caught up once, and a failed run is retried with exponential backoff. Retention
 //! is applied after every valid backup.
 
-use std::future::Future;
-use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use jiff::Timestamp;
-use quorate_host::ServiceManager;
-use rustix::io::Errno;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
@@ -17,132 +13,21 @@ use super::backoff::{outage_ends, retry_pause};
 use super::backup_requests::BackupRequests;
 use super::clock::{WakeReason, wait_until};
 use super::election::Decision;
-use super::empty_store_guard::EmptyStoreGuard;
-use super::notifications::Notifications;
 use super::probe::Reachability;
 use super::recorder::Recorder;
-use super::reload::{Connections, Reloader};
-use super::scheduled_defrag::DefragOptions;
-use super::scheduled_drill::DrillOptions;
-use super::status_file::{DaemonState, StatusFile};
-use super::store_health::StoreWatch;
-use super::watchdog::WatchdogDeadline;
+use super::state::{Daemon, Retry, StoreWatch};
 use crate::backup::Survey;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::format::manifest::Manifest;
-use crate::policy::{Due, Jitter, RetentionPolicy, Schedule, next_due};
-use crate::store::{PinsAcrossStores, SnapshotStore, mark_unresponsive};
+use crate::policy::{Due, next_due};
+use crate::store::mark_unresponsive;
 
 /// The pause between reads of a store that is down.
 const OUTAGE_PAUSE: Duration = Duration::from_secs(5);
 
 const STILL_READING: &str = "cannot schedule a backup: still reading the store";
 
-#[derive(Clone, Debug)]
-pub struct DaemonOptions {
-    pub schedule: Schedule,
-    /// The jitter: how long after the scheduled time this agent starts a backup.
-    pub jitter: Jitter,
-    /// What to keep; an empty policy prunes nothing.
-    pub retention: RetentionPolicy,
-    /// Timeout of one run.
-    pub deadline: Duration,
-    /// How long a running backup may continue after a stop signal.
-    pub grace: Duration,
-    /// The delta interval. `None` disables recording.
-    pub delta_every: Option<Duration>,
-    /// The drill schedule. `None` disables drills.
-    pub drill: Option<DrillOptions>,
-    /// `None` disables defragmentation.
-    pub defrag: Option<DefragOptions>,
-    /// Stop after this many runs, for tests and oneshot units.
-    pub runs_max: Option<u32>,
-    /// How late a backup may start before the agent reports a problem.
-    pub overdue_after: Duration,
-    pub lease_duration: Duration,
-    pub host: String,
-    /// The file by which a restarted agent recognizes its own lease.
-    pub identity_lock: PathBuf,
-}
-
-/// When the next backup is taken, given how the last one ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Retry {
-    OnSchedule,
-    AfterPause,
-    /// On schedule, or as soon as the cluster has a quorum again. Retrying without a quorum would only store the same
-    /// stale data again.
-    WithQuorum,
-}
-
-/// The scheduled agent.
-pub struct Daemon {
-    reloader: Reloader,
-    pub(super) connections: Arc<Connections>,
-    pub(super) store: Arc<dyn SnapshotStore>,
-    pub(super) options: DaemonOptions,
-    pub(super) status: StatusFile,
-    pub(super) manager: ServiceManager,
-    pub(super) notifications: Notifications,
-    pub(super) decisions: watch::Receiver<Decision>,
-    pub(super) expectation: watch::Sender<Option<WatchdogDeadline>>,
-    pub(super) cluster_id: Option<String>,
-    pub(super) last_run_at: Option<Timestamp>,
-    pub(super) retry: Retry,
-    pub(super) n_runs: u32,
-    /// Set once the store has been usable. From then on, a store error does not make the agent exit.
-    pub(super) has_started: bool,
-    /// Stores that have had a backup.
-    pub(super) empty_store_guard: EmptyStoreGuard,
-    /// A backup that reached too few stores.
-    pub(super) partial_upload: Option<Manifest>,
-    /// The last run's error, which becomes the exit status with `--runs`.
-    pub(super) last_failure: Option<AgentError>,
-    pub(super) requests: BackupRequests,
-    pub(super) pins: PinsAcrossStores,
-    /// The objects whose removal acknowledges the reported key loss.
-    pub(super) key_loss_pins: Vec<String>,
-    pub(super) store_watch: StoreWatch,
-    recorder: Option<(CancellationToken, JoinSet<()>)>,
-}
-
 impl Daemon {
-    pub(super) fn new(
-        reloader: Reloader,
-        options: DaemonOptions,
-        status: StatusFile,
-        manager: ServiceManager,
-        notifications: Notifications,
-        decisions: watch::Receiver<Decision>,
-    ) -> Self {
-        let connections = reloader.current();
-        Self {
-            reloader,
-            store: Arc::clone(&connections.store),
-            connections,
-            options,
-            status,
-            manager,
-            notifications,
-            decisions,
-            expectation: watch::Sender::new(None),
-            cluster_id: None,
-            last_run_at: None,
-            retry: Retry::OnSchedule,
-            n_runs: 0,
-            has_started: false,
-            empty_store_guard: EmptyStoreGuard::default(),
-            partial_upload: None,
-            last_failure: None,
-            requests: BackupRequests::default(),
-            pins: PinsAcrossStores::default(),
-            key_loss_pins: Vec::new(),
-            store_watch: StoreWatch::default(),
-            recorder: None,
-        }
-    }
-
     pub(super) fn has_done_all_runs(&self) -> bool {
         self.options.runs_max.is_some_and(|max| self.n_runs >= max.max(1))
     }
@@ -194,13 +79,6 @@ impl Daemon {
         self.expectation.send_replace(None);
         self.stop_recorder().await;
         result
-    }
-
-    /// Sets the watchdog's deadline to `at` plus `--overdue-after`. If no later call replaces it in time, the watchdog
-    /// reports `otherwise`.
-    pub(super) fn set_watchdog_deadline(&self, at: Timestamp, otherwise: String) {
-        let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
-        self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));
     }
 
     fn expect_backup_at(&self, due_at: Timestamp) {
@@ -342,23 +220,6 @@ impl Daemon {
         })
     }
 
-    /// Gives a backup that ran into a store outage a second attempt before anyone is alerted. Returns whether it did.
-    pub(super) fn retry_quietly(&mut self, error: &AgentError) -> bool {
-        let is_tolerated = is_store_outage(error)
-            && self.retry == Retry::OnSchedule
-            && self.options.runs_max.is_none()
-            && self.status.status().healthy;
-        if is_tolerated {
-            tracing::warn!(%error, "cannot store the backup, retrying in a minute");
-            self.retry = Retry::AfterPause;
-            self.status.update(|status| {
-                (status.state, status.last_error) = (DaemonState::Waiting, Some(error.to_string()));
-                status.n_failed += 1;
-            });
-        }
-        is_tolerated
-    }
-
     /// A store outage makes every standby start working. That is no failure unless the outage lasts.
     async fn read_through_outage(&self) -> Result<Catalogue> {
         let mut patience = Duration::ZERO;
@@ -383,11 +244,15 @@ impl Daemon {
         if self.cluster_id.is_none() {
             match Survey::make(&self.connections.client).await {
                 Ok(survey) => {
-                    let id = survey.states.first().map(|state| format!("{:x}", state.cluster_id));
+                    let id = survey.states.first().map(|state| state.cluster_id.to_string());
                     self.cluster_id =
                         id.map(|id| catalogue.current_timeline(&id).unwrap_or(&id).to_owned());
                 }
-                Err(error @ (AgentError::Cluster { .. } | AgentError::NoQuorum)) => {
+                Err(
+                    error @ (AgentError::Cluster { .. }
+                    | AgentError::Denied { .. }
+                    | AgentError::NoQuorum),
+                ) => {
                     tracing::warn!(%error, "cluster is down")
                 }
                 Err(error) => return Err(error),
@@ -407,58 +272,5 @@ impl Daemon {
             self.empty_store_guard.note(&self.store, newest).await;
         }
         Ok(())
-    }
-}
-
-fn is_store_outage(error: &AgentError) -> bool {
-    match error {
-        AgentError::Store { retryable, .. } => *retryable,
-        // What NFS, SMB and FUSE mounts return while their server is away.
-        AgentError::Io { source, .. } => matches!(
-            Errno::from_io_error(source),
-            Some(Errno::IO | Errno::STALE | Errno::TIMEDOUT | Errno::HOSTDOWN | Errno::NOTCONN)
-        ),
-        _ => false,
-    }
-}
-
-/// After a stop signal, lets a backup continue for `grace` before cancelling it.
-pub(super) async fn with_grace<T>(
-    run: impl Future<Output = Result<T>>,
-    stop: &CancellationToken,
-    grace: Duration,
-) -> Result<T> {
-    tokio::pin!(run);
-    tokio::select! {
-        result = &mut run => return result,
-        () = stop.cancelled() => {}
-    }
-    tracing::info!(?grace, "stopping: waiting for the running backup");
-    tokio::time::timeout(grace, run).await.unwrap_or(Err(AgentError::Cancelled))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_transient_errors_are_outages() {
-        let error = |errno: Errno| AgentError::io("write", std::path::Path::new("a"))(errno.into());
-        let errors = [Errno::STALE, Errno::NOSPC, Errno::ACCESS].map(error);
-        assert_eq!(errors.each_ref().map(is_store_outage), [true, false, false]);
-    }
-
-    /// A run that exceeds the grace period is cancelled.
-    #[tokio::test(start_paused = true)]
-    async fn a_run_may_finish_within_the_grace_period() {
-        let stop = CancellationToken::new();
-        stop.cancel();
-        let run = |seconds| async move {
-            tokio::time::sleep(Duration::from_secs(seconds)).await;
-            Ok(seconds)
-        };
-        let grace = Duration::from_secs(30);
-        assert_eq!(with_grace(run(29), &stop, grace).await.expect("finished"), 29);
-        assert!(matches!(with_grace(run(31), &stop, grace).await, Err(AgentError::Cancelled)));
     }
 }

@@ -11,7 +11,8 @@ use tokio::sync::watch;
 use crate::health::Cause;
 use crate::system::durable::write_atomic;
 
-pub(super) const STARTING: &str = "the agent is starting";
+/// Agents of other releases look for this text in the lease, so it must not change.
+const STARTING: &str = "the agent is starting";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -100,7 +101,7 @@ pub enum DefragOutcome {
 }
 
 impl DefragOutcome {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Done => "done",
             Self::NotNeeded => "not needed",
@@ -111,6 +112,10 @@ impl DefragOutcome {
 }
 
 impl Report {
+    pub(super) fn is_starting(&self) -> bool {
+        self.problem.as_deref() == Some(STARTING)
+    }
+
     /// An etcd member does not respond while it is defragmented. An agent that has no other endpoint then seems to have
     /// lost the cluster.
     pub(super) fn is_defragmenting(&self) -> bool {

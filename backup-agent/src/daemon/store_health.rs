@@ -5,17 +5,17 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use jiff::{SignedDuration, Timestamp};
+use jiff::SignedDuration;
 use tokio::time::Instant;
 
-use super::scheduler::Daemon;
+use super::state::Daemon;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::cluster_of;
 use crate::health::{Cause, Health, Limits};
 use crate::notify::{Event, Kind};
-use crate::store::{replicas, while_responsive};
+use crate::store::{Replica, replicas, while_responsive};
 
 const TICK: Duration = Duration::from_secs(1);
 /// How often the pins of a key loss are checked, so that the alert clears soon after `unpin`.
@@ -25,27 +25,7 @@ const READ_EVERY: Duration = Duration::from_secs(5 * 60);
 /// How long a slow store may delay a backup with the probe that precedes it.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// What the last read of the store found.
-#[derive(Default)]
-pub(super) struct StoreWatch {
-    read_at: Option<Instant>,
-    newest: Option<Manifest>,
-    taken_at: Option<Timestamp>,
-    /// How many of several stores had no backup.
-    n_empty: usize,
-    /// How many stores did not confirm that they have `newest`.
-    n_lacking: usize,
-    failing_since: Option<Instant>,
-    /// See [`Daemon::activity`].
-    activity: [bool; 4],
-}
-
 impl Daemon {
-    /// How long the store may be unreachable or behind before the agent is unhealthy.
-    pub(super) fn outage_max(&self) -> Duration {
-        2 * self.options.overdue_after
-    }
-
     /// Runs between backups.
     pub(super) async fn watch_store(&mut self) -> Infallible {
         let (mut probed_at, mut n_ticks) = (Instant::now(), 0_u64);
@@ -70,12 +50,12 @@ impl Daemon {
 
     /// The states of recording and pruning. When one changes, the verdict has probably changed too.
     fn activity(&self) -> [bool; 4] {
-        let it = self.status.status();
+        let status = self.status.status();
         [
-            it.recorded_at.is_some(),
-            it.recording_error.is_some(),
-            it.recording_lacks.is_some(),
-            it.last_prune_error.is_some(),
+            status.recorded_at.is_some(),
+            status.recording_error.is_some(),
+            status.recording_lacks.is_some(),
+            status.last_prune_error.is_some(),
         ]
     }
 
@@ -102,12 +82,10 @@ impl Daemon {
     pub(super) async fn report_lost_backups(&mut self) {
         let Some(newest) = &self.store_watch.newest else { return };
         let mut is_missing = false;
-        for (index, replica) in replicas(&self.store).iter().enumerate() {
-            if !self.store.is_unavailable(index) {
-                let stat = replica.store.stat(&newest.snapshot.object);
-                let found = tokio::time::timeout(PROBE_TIMEOUT, stat).await;
-                is_missing |= matches!(found, Ok(Ok(None)));
-            }
+        for replica in replicas(&self.store).iter().filter(|replica| !replica.is_unavailable()) {
+            let stat = replica.store.stat(&newest.snapshot.object);
+            let found = tokio::time::timeout(PROBE_TIMEOUT, stat).await;
+            is_missing |= matches!(found, Ok(Ok(None)));
         }
         if is_missing {
             self.refresh_health().await;
@@ -140,7 +118,7 @@ impl Daemon {
                 | AgentError::Integrity { .. }),
             ) => {
                 // A listing skips a store that fails, and that one may have the backups.
-                if !(0..self.store.replicas().len()).any(|index| self.store.is_unavailable(index)) {
+                if !self.store.replicas().iter().any(Replica::is_unavailable) {
                     self.replace_lost_backups(catalogue, None);
                 }
                 vec![(Cause::NoRecentBackup, error)]

@@ -14,8 +14,8 @@ use super::identity::Identity;
 use super::notifications::Notifications;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
-use super::scheduler::{Daemon, DaemonOptions};
-use super::status_file::{DaemonState, Role, STARTING, Status, StatusFile};
+use super::state::{Daemon, DaemonOptions};
+use super::status_file::{DaemonState, Role, Status, StatusFile};
 use super::watchdog;
 use crate::error::Result;
 
@@ -129,10 +129,8 @@ impl Daemon {
                     self.notifications.taken_over_by(&lease.holder);
                 }
                 // A restarted agent has no verdict yet. Keep the last one, but not through a crash loop.
-                let problem =
-                    decision.holder.as_ref().and_then(|holder| holder.report.problem.as_deref());
-                starting_since =
-                    (problem == Some(STARTING)).then_some(starting_since.unwrap_or(decision.at));
+                let starting = decision.holder.as_ref().filter(|lease| lease.report.is_starting());
+                starting_since = starting.map(|_| starting_since.unwrap_or(decision.at));
                 let is_restart =
                     starting_since.is_some_and(|at| at.elapsed() < self.options.lease_duration);
                 self.status.update_if_changed(|status| {

@@ -5,7 +5,6 @@ use std::sync::Arc;
 pub use quorate_cluster::agent_json::StoreSummary;
 
 use crate::catalogue::Catalogue;
-use crate::error::AgentError;
 use crate::format::timeline_name::is_of;
 use crate::resolve::{restorable_revision, select_timeline};
 use crate::store::{SnapshotStore, replicas};
@@ -19,12 +18,14 @@ pub async fn store_summaries(
 ) -> Vec<StoreSummary> {
     let (replicas, current) = (replicas(store), select_timeline(all, scope).ok());
     let mut summaries = Vec::new();
-    for (number, replica) in replicas.iter().enumerate().filter(|_| replicas.len() > 1) {
-        let read = match store.is_unavailable(number) {
-            false => Catalogue::read(replica.store.as_ref()).await,
-            true => Err(AgentError::Cluster { what: "the last request to it failed".into() }),
+    for replica in replicas.iter().filter(|_| replicas.len() > 1) {
+        let read = match replica.is_unavailable() {
+            false => {
+                Catalogue::read(replica.store.as_ref()).await.map_err(|error| error.to_string())
+            }
+            true => Err("the last request to it failed".to_owned()),
         };
-        let error = read.as_ref().err().map(AgentError::to_string);
+        let error = read.as_ref().err().cloned();
         let catalogue = read.unwrap_or_default();
         let timelines = || {
             catalogue

@@ -189,7 +189,7 @@ fn old_drill(notes: &Notes, max_age: SignedDuration) -> Option<AgentError> {
 fn failed_pruning(store: &dyn SnapshotStore, notes: &Notes) -> Option<AgentError> {
     let Failure { since, error } = notes.pruning_fails.as_ref()?;
     let what = format!("pruning has been failing since {since:.0}: {error}");
-    Some(AgentError::Store { store: store.describe(), what, retryable: false })
+    Some(AgentError::store_failure(store.describe(), what))
 }
 
 /// Requires a recent backup and the recorded changes in `--stores-needed` stores. The combined catalogue hides a gap

@@ -49,10 +49,7 @@ impl MemoryStore {
     fn request(&self, is_write: bool) -> Result<MutexGuard<'_, Contents>> {
         let mut contents = self.contents();
         match &mut contents.outage_after {
-            Some(0) => {
-                let (store, what) = (self.describe(), "outage".to_owned());
-                return Err(AgentError::Store { store, what, retryable: true });
-            }
+            Some(0) => return Err(AgentError::store_outage(self.describe(), "outage")),
             Some(n_left) => *n_left -= usize::from(is_write),
             None => {}
         }

@@ -10,6 +10,7 @@ use super::refusal::Refusal;
 use super::replay::{Replay, ReplayError};
 use super::resolver::{Plan, Stop, Target, resolve};
 use super::rows::{Rows, apply};
+use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::{quarantine_delta, quarantine_if_damaged};
 use crate::catalogue::{Catalogue, read_parts};
 use crate::error::{AgentError, Result};
@@ -17,7 +18,7 @@ use crate::format::delta::{Delta, DeltaName};
 use crate::format::encryption::Keys;
 use crate::format::manifest::Manifest;
 use crate::snapshot::{
-    History, SnapshotContent, SnapshotHistory, fetch, file_error, inspect, verify_against,
+    History, SnapshotContent, SnapshotHistory, blocking, fetch, file_error, inspect, verify_against,
 };
 use crate::store::SnapshotStore;
 use crate::system::durable::create_private_dir;
@@ -109,7 +110,7 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
     let mut attempts = Attempts::new(request, catalogue);
     loop {
         let plan = attempts.plan()?;
-        match execute(request, &attempts.catalogue, &plan, &attempts.scratch_dir).await {
+        match execute(&attempts, &plan).await {
             Ok(mut state) => {
                 state.warnings.extend(attempts.warnings());
                 return Ok(state);
@@ -119,12 +120,8 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
     }
 }
 
-async fn execute(
-    request: &Request<'_>,
-    catalogue: &Catalogue,
-    plan: &Plan,
-    scratch_dir: &Path,
-) -> Result<Materialized, Failure> {
+async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, Failure> {
+    let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, mut file) = (&plan.base, scratch_dir.join("base.db"));
     let read = async {
         fetch(request.store, &base.snapshot, &file, request.keys).await?;
@@ -161,7 +158,7 @@ async fn execute(
     if replay.revision() > content.revision {
         content = inspect(&file).await?;
     }
-    let mut warnings = warnings(request.target, catalogue, plan, &replay);
+    let mut warnings = warnings(request.target, catalogue, plan, &replay, KeyLoss::with_hint);
     warnings.extend(leases.warning());
     warnings.extend(auth_warning(catalogue, plan, auth_revision, replay.revision()));
     Ok(Materialized { base: base.clone(), file, content, as_of: replay.as_of(), warnings })
@@ -198,12 +195,12 @@ pub(super) fn rejected(name: &DeltaName, error: ReplayError) -> Failure {
 
 async fn write_rows(source: PathBuf, rows: Rows, revision: i64) -> Result<PathBuf> {
     let target = source.with_file_name(format!("revision-{revision}.db"));
-    let write = move || {
+    blocking(move || {
         apply(&source, rows, &target)?;
         std::fs::remove_file(&source).map_err(AgentError::io("remove", &source))?;
         Ok(target)
-    };
-    tokio::task::spawn_blocking(write).await.map_err(|_| AgentError::Cancelled)?
+    })
+    .await
 }
 
 pub(super) fn warnings(
@@ -211,13 +208,14 @@ pub(super) fn warnings(
     catalogue: &Catalogue,
     plan: &Plan,
     replay: &Replay,
+    describe_loss: fn(&KeyLoss) -> String,
 ) -> Vec<String> {
     let (timeline, revision) = (&plan.base.cluster_id, replay.revision());
     let mut warnings = Vec::new();
     if matches!(target, Target::Latest | Target::LatestRecorded) {
         let newer = catalogue.damaged_after(timeline, revision);
         let loss = catalogue.key_loss(timeline).filter(|loss| !loss.pinned.contains(&plan.base.id));
-        warnings.extend(loss.map(|loss| format!("{loss}. {}", loss.hint())));
+        warnings.extend(loss.as_ref().map(describe_loss));
         warnings.extend(newer.map(|(object, reason)| format!("skipped {object}: {reason}")));
     }
     if let Stop::Time(time) = plan.stop

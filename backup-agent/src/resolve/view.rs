@@ -13,6 +13,7 @@ use super::materialize::{
 use super::replay::Replay;
 use super::resolver::{Plan, extend_back};
 use crate::catalogue::Catalogue;
+use crate::catalogue::pins::KeyLoss;
 use crate::catalogue::quarantine::quarantine_if_damaged;
 use crate::error::{AgentError, Result};
 use crate::format::delta::{Delta, revision};
@@ -108,6 +109,14 @@ async fn read(
         as_of: replay.as_of(),
         times,
         late_revisions,
-        warnings: warnings(request.target, catalogue, plan, &replay),
+        warnings: warnings(request.target, catalogue, plan, &replay, describe_loss),
     })
+}
+
+/// After a deletion, the full advice would repeat the `history` command that is probably running.
+fn describe_loss(loss: &KeyLoss) -> String {
+    match loss.last_good_revision {
+        Some(_) => loss.with_hint(),
+        None => format!("{loss}. `history PREFIX --deletions` finds the state before the loss"),
+    }
 }

@@ -5,12 +5,13 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_etcd_files::Error as FileError;
 use quorate_etcd_files::datadir::{self, DataDir, InitialCluster, InitialUrls, RestoreOptions};
 use serde::Serialize;
 
 use crate::error::{AgentError, Result};
-use crate::snapshot::{SnapshotContent, file_error, inspect_database};
+use crate::snapshot::{SnapshotContent, blocking, file_error, inspect_database};
 use crate::system::durable::free_bytes;
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
@@ -48,10 +49,8 @@ pub struct Target {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub struct RestoredMember {
-    /// Cluster id, hexadecimal.
-    pub cluster_id: String,
-    /// Member id, hexadecimal.
-    pub member_id: String,
+    pub cluster_id: ClusterId,
+    pub member_id: MemberId,
     pub revision: i64,
     pub total_keys: u64,
     /// HashKV of the data directory; equal to the snapshot's unless the revision was raised.
@@ -109,17 +108,17 @@ pub async fn restore(
         bump_revision: target.bump_revision,
     };
     let file = snapshot.to_owned();
-    let made = tokio::task::spawn_blocking(move || {
+    let made = blocking(move || {
         let _progress = Progress::work("writing the data directory");
-        datadir::restore(&file, &options)
-    });
-    let made = made.await.map_err(|_| AgentError::Cancelled)?.map_err(restore_error)?;
+        datadir::restore(&file, &options).map_err(restore_error)
+    })
+    .await?;
     let restored = inspect_database(&data_dir.database()).await?;
     compare(content, &restored, made.revision, target.bump_revision)?;
     staging.map(Staging::publish).transpose()?;
     Ok(RestoredMember {
-        cluster_id: format!("{:x}", made.cluster_id),
-        member_id: format!("{:x}", made.member_id),
+        cluster_id: ClusterId(made.cluster_id),
+        member_id: MemberId(made.member_id),
         revision: made.revision,
         total_keys: content.total_keys,
         hash_kv: restored.hash_kv,

@@ -6,7 +6,7 @@ use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
 use crate::format::manifest::SnapshotFacts;
 use crate::format::packing::unpack;
-use crate::store::SnapshotStore;
+use crate::store::{SnapshotStore, healthy_first};
 use crate::system::file_hash::hash_file;
 
 /// Downloads the snapshot, unpacks it into `target`, and verifies both forms. With several stores, the first intact copy is used.
@@ -16,7 +16,7 @@ pub async fn fetch(
     target: &Path,
     keys: &Keys,
 ) -> Result<()> {
-    let replicas = store.healthy_first();
+    let replicas = healthy_first(store);
     let Some((last, others)) = replicas.split_last() else {
         return fetch_from(store, snapshot, target, keys).await;
     };

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 
-use super::snapshot_store::SnapshotStore;
+use super::snapshot_store::{Replica, SnapshotStore};
 use crate::error::{AgentError, Result};
 
 /// How long the agent waits for one store before it continues with the others.
@@ -18,35 +18,34 @@ const SLOW_REQUEST: Duration = Duration::from_secs(1);
 /// The object that a probe asks for. It need not exist.
 const PROBE_OBJECT: &str = "probe";
 
-#[derive(Debug)]
-pub(super) struct Availability {
-    store: Arc<dyn SnapshotStore>,
-    is_unavailable: AtomicBool,
-}
-
-impl Availability {
-    pub(super) fn new(store: Arc<dyn SnapshotStore>) -> Arc<Self> {
-        Arc::new(Self { store, is_unavailable: AtomicBool::new(false) })
+impl Replica {
+    /// Whether the store has failed and not responded since, so that a request would waste time.
+    pub fn is_unavailable(&self) -> bool {
+        self.unavailable.load(Ordering::Relaxed)
     }
 
-    pub(super) fn is_unavailable(&self) -> bool {
-        self.is_unavailable.load(Ordering::Relaxed)
-    }
-
-    pub(super) fn mark_unavailable(self: &Arc<Self>) {
-        if !self.is_unavailable.swap(true, Ordering::Relaxed) {
-            tokio::spawn(probe_until_available(Arc::downgrade(self)));
+    pub fn mark_unavailable(&self) {
+        if !self.unavailable.swap(true, Ordering::Relaxed) {
+            let flag = Arc::downgrade(&self.unavailable);
+            tokio::spawn(probe_until_available(Arc::clone(&self.store), flag));
         }
     }
 }
 
+/// The underlying stores, with unavailable ones last. Empty for a single store.
+pub fn healthy_first(store: &dyn SnapshotStore) -> Vec<&Replica> {
+    let mut replicas = Vec::from_iter(store.replicas());
+    replicas.sort_by_key(|replica| replica.is_unavailable());
+    replicas
+}
+
 /// Also ends once the store is no longer in use, as after a reload.
-async fn probe_until_available(availability: Weak<Availability>) {
+async fn probe_until_available(store: Arc<dyn SnapshotStore>, unavailable: Weak<AtomicBool>) {
     loop {
         tokio::time::sleep(PROBE_PAUSE).await;
-        let Some(availability) = availability.upgrade() else { return };
-        if responds(availability.store.as_ref()).await {
-            return availability.is_unavailable.store(false, Ordering::Relaxed);
+        let Some(unavailable) = unavailable.upgrade() else { return };
+        if responds(store.as_ref()).await {
+            return unavailable.store(false, Ordering::Relaxed);
         }
     }
 }
@@ -62,10 +61,10 @@ async fn responds_in_time(store: &dyn SnapshotStore) -> bool {
 
 /// Marks the underlying stores that do not respond within [`RESPONSE_TIMEOUT`].
 pub async fn mark_unresponsive(store: &dyn SnapshotStore) {
-    let probes = store.replicas().iter().enumerate().map(async |(number, replica)| {
+    let probes = store.replicas().iter().map(async |replica| {
         if !responds_in_time(replica.store.as_ref()).await {
             tracing::warn!(store = %replica.store.describe(), "the store does not respond");
-            store.mark_unavailable(number);
+            replica.mark_unavailable();
         }
     });
     join_all(probes).await;
@@ -81,7 +80,7 @@ pub async fn while_responsive<T>(
             tokio::time::sleep(SLOW_REQUEST).await;
             if !responds_in_time(store).await {
                 let what = format!("no response within {} s", RESPONSE_TIMEOUT.as_secs());
-                return AgentError::Store { store: store.describe(), what, retryable: true };
+                return AgentError::store_outage(store.describe(), what);
             }
         }
     };

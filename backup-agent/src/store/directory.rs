@@ -78,11 +78,7 @@ impl DirectoryStore {
                 }
                 Err(_) => {
                     let what = format!("the disk has not responded for {:?}", self.timeout);
-                    return Err(AgentError::Store {
-                        store: self.describe(),
-                        what,
-                        retryable: true,
-                    });
+                    return Err(AgentError::store_outage(self.describe(), what));
                 }
             }
         }
@@ -115,6 +111,10 @@ fn copy(
 impl SnapshotStore for DirectoryStore {
     fn describe(&self) -> String {
         format!("file://{}", self.root.display())
+    }
+
+    fn directory(&self) -> Option<&Path> {
+        Some(&self.root)
     }
 
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {

@@ -7,17 +7,11 @@ mod location;
 mod multi_store;
 mod options;
 mod s3;
-mod s3_client;
-mod s3_conditional;
-mod s3_delete_markers;
-mod s3_listing;
-mod s3_lock;
-mod s3_upload;
 mod shared_pins;
 mod snapshot_store;
 mod spec;
 
-pub use availability::{RESPONSE_TIMEOUT, mark_unresponsive, while_responsive};
+pub use availability::{RESPONSE_TIMEOUT, healthy_first, mark_unresponsive, while_responsive};
 pub use directory::{DirectoryStore, unreadable_directory};
 pub use location::{StoreLocation, open_store};
 pub use multi_store::MultiStore;

@@ -11,7 +11,7 @@ use futures::FutureExt;
 use futures::future::BoxFuture;
 use jiff::Timestamp;
 
-use super::availability::{Availability, while_responsive};
+use super::availability::{healthy_first, while_responsive};
 use super::snapshot_store::{ObjectFacts, Replica, SnapshotStore, StoredObject};
 use crate::error::{AgentError, Result};
 
@@ -19,30 +19,12 @@ use crate::error::{AgentError, Result};
 pub struct MultiStore {
     replicas: Vec<Replica>,
     n_needed: usize,
-    /// One for each store.
-    availability: Vec<Arc<Availability>>,
 }
 
 impl MultiStore {
     /// A backup succeeds once `n_needed` of the stores have it.
     pub fn new(replicas: Vec<Replica>, n_needed: usize) -> Self {
-        let availability =
-            replicas.iter().map(|replica| Availability::new(Arc::clone(&replica.store))).collect();
-        Self { replicas, n_needed, availability }
-    }
-
-    /// The stores with their indexes, healthy ones first.
-    fn by_health(&self) -> Vec<(usize, &Replica)> {
-        let mut replicas: Vec<_> = self.replicas.iter().enumerate().collect();
-        replicas.sort_by_key(|(number, _)| self.is_unavailable(*number));
-        replicas
-    }
-
-    fn note_failure(&self, number: usize, error: &AgentError) {
-        // A missing or damaged object does not make the store unhealthy.
-        if matches!(error, AgentError::Store { retryable: true, .. }) {
-            self.mark_unavailable(number);
-        }
+        Self { replicas, n_needed }
     }
 
     fn stores(&self) -> impl Iterator<Item = &Arc<dyn SnapshotStore>> {
@@ -55,15 +37,15 @@ impl MultiStore {
         request: impl Fn(&'a dyn SnapshotStore) -> BoxFuture<'a, Result<T>>,
     ) -> Result<Vec<T>> {
         let (mut responses, mut last) = (Vec::new(), None);
-        for (number, Replica { store, .. }) in self.by_health() {
-            if !responses.is_empty() && self.is_unavailable(number) {
+        for replica @ Replica { store, .. } in healthy_first(self) {
+            if !responses.is_empty() && replica.is_unavailable() {
                 continue;
             }
             match request(store.as_ref()).await {
                 Ok(response) => responses.push(response),
                 Err(error) => {
                     tracing::warn!(store = %store.describe(), %error, "cannot list the store");
-                    self.note_failure(number, &error);
+                    note_failure(replica, &error);
                     last = Some(error);
                 }
             }
@@ -75,16 +57,23 @@ impl MultiStore {
     }
 }
 
+fn note_failure(replica: &Replica, error: &AgentError) {
+    // A missing or damaged object does not make the store unhealthy.
+    if matches!(error, AgentError::Store { retryable: true, .. }) {
+        replica.mark_unavailable();
+    }
+}
+
 /// Tries each store until one succeeds.
 macro_rules! first {
     ($self:ident, $store:ident => $call:expr) => {{
         let mut last = None;
-        for (number, replica) in $self.by_health() {
+        for replica in healthy_first($self) {
             let $store = &replica.store;
             match $call.await {
                 Ok(answer) => return Ok(answer),
                 Err(error) => {
-                    $self.note_failure(number, &error);
+                    note_failure(replica, &error);
                     tracing::warn!(store = %$store.describe(), %error, "trying the next store");
                     last = Some(error);
                 }
@@ -117,18 +106,6 @@ impl SnapshotStore for MultiStore {
         &self.replicas
     }
 
-    fn healthy_first(&self) -> Vec<Replica> {
-        self.by_health().into_iter().map(|(_, replica)| replica.clone()).collect()
-    }
-
-    fn is_unavailable(&self, number: usize) -> bool {
-        self.availability[number].is_unavailable()
-    }
-
-    fn mark_unavailable(&self, number: usize) {
-        self.availability[number].mark_unavailable();
-    }
-
     fn n_needed(&self) -> usize {
         self.n_needed
     }
@@ -151,7 +128,7 @@ impl SnapshotStore for MultiStore {
 
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
         let mut last = None;
-        for (_, Replica { store, .. }) in self.by_health() {
+        for Replica { store, .. } in healthy_first(self) {
             match store.stat(name).await {
                 Ok(Some(object)) => return Ok(Some(object)),
                 Ok(None) => {}

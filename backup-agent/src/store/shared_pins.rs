@@ -35,13 +35,10 @@ impl PinsAcrossStores {
                     tracing::warn!(%error, "cannot list a store; using the pins that it had before");
                 }
                 Err(error) => {
-                    return Err(AgentError::Store {
-                        store: replicas[own].store.describe(),
-                        what: format!(
-                            "not pruned, because the pins in another store cannot be read: {error}"
-                        ),
-                        retryable: true,
-                    });
+                    let what = format!(
+                        "not pruned, because the pins in another store cannot be read: {error}"
+                    );
+                    return Err(AgentError::store_outage(replicas[own].store.describe(), what));
                 }
             }
             all.extend(self.0.get(&index).into_iter().flatten().cloned());

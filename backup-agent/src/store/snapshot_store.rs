@@ -2,6 +2,7 @@
 
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
 
 use async_trait::async_trait;
 use bytes::Bytes;
@@ -58,9 +59,15 @@ pub struct Replica {
     pub store: Arc<dyn SnapshotStore>,
     /// Keep rules that override the common ones.
     pub keep: Option<RetentionPolicy>,
+    /// Shared by all clones. `availability` sets and clears it.
+    pub(super) unavailable: Arc<AtomicBool>,
 }
 
 impl Replica {
+    pub fn new(store: Arc<dyn SnapshotStore>, keep: Option<RetentionPolicy>) -> Self {
+        Self { store, keep, unavailable: Arc::default() }
+    }
+
     /// The effective retention policy of this store.
     pub fn retention(&self, common: &RetentionPolicy) -> RetentionPolicy {
         let RetentionPolicy { keep_disputed_days, keep_deltas, .. } = *common;
@@ -71,10 +78,10 @@ impl Replica {
     }
 }
 
-/// The underlying stores, or the store itself if there is only one.
+/// The underlying stores, or the store itself if there is only one. A single store is always available.
 pub fn replicas(store: &Arc<dyn SnapshotStore>) -> Vec<Replica> {
     match store.replicas() {
-        [] => vec![Replica { store: Arc::clone(store), keep: None }],
+        [] => vec![Replica::new(Arc::clone(store), None)],
         several => several.to_vec(),
     }
 }
@@ -90,18 +97,10 @@ pub trait SnapshotStore: Send + Sync + std::fmt::Debug {
         &[]
     }
 
-    /// The underlying stores, with unavailable ones last.
-    fn healthy_first(&self) -> Vec<Replica> {
-        self.replicas().to_vec()
+    /// `None` unless this is a single directory store.
+    fn directory(&self) -> Option<&Path> {
+        None
     }
-
-    /// Whether this underlying store has failed and not responded since, so that a request would waste time.
-    fn is_unavailable(&self, _number: usize) -> bool {
-        false
-    }
-
-    /// Reports a failure of this underlying store that its caller has noticed.
-    fn mark_unavailable(&self, _number: usize) {}
 
     /// How many stores must have a backup for it to succeed.
     fn n_needed(&self) -> usize {

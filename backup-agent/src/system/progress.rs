@@ -4,9 +4,10 @@ use std::io::{self, Read, Write};
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use indicatif::{MultiProgress, ProgressBar, ProgressStyle};
+use indicatif::{MultiProgress, ProgressBar, ProgressState, ProgressStyle};
+use quorate_cluster::text::bytes;
 
-const BYTES: &str = "{msg} [{bar:30}] {percent:>3}% {binary_bytes} of {binary_total_bytes} ({binary_bytes_per_sec}, {eta} left)";
+const BYTES: &str = "{msg} [{bar:30}] {percent:>3}% {done} of {total} ({rate}/s, {eta} left)";
 const ITEMS: &str = "{msg} [{bar:30}] {percent:>3}% {pos} of {len} ({eta} left)";
 const WORK: &str = "{msg} {spinner} {elapsed}";
 const DRAW_EVERY: Duration = Duration::from_millis(200);
@@ -40,6 +41,15 @@ impl Progress {
 
     fn begin(what: &'static str, bar: ProgressBar, template: &str) -> Self {
         let style = ProgressStyle::with_template(template).expect("the templates are fixed");
+        let size = |value: fn(&ProgressState) -> u64| {
+            move |state: &ProgressState, out: &mut dyn std::fmt::Write| {
+                let _ = out.write_str(&bytes(value(state)));
+            }
+        };
+        let style = style
+            .with_key("done", size(ProgressState::pos))
+            .with_key("total", size(|state| state.len().unwrap_or_default()))
+            .with_key("rate", size(|state| state.per_sec() as u64));
         let bar = LINES.add(bar.with_style(style.progress_chars("##-").tick_chars("|/-\\ ")));
         bar.set_message(what);
         // Bars are drawn at most 20 times a second. Force a draw, so that short work is shown too.

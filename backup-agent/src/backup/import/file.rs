@@ -10,7 +10,7 @@ use crate::backup::{Provenance, seal};
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::{DateSource, IMPORTED, ImportFacts};
 use crate::format::manifest::Manifest;
-use crate::snapshot::{SnapshotContent, file_error, inspect};
+use crate::snapshot::{SnapshotContent, blocking, file_error, inspect};
 
 /// A verified private copy. The original is only read.
 pub struct ExternalSnapshot {
@@ -25,9 +25,8 @@ impl ExternalSnapshot {
         let (taken_at, dated_by) = date_of(path, taken_at)?;
         let file = directory.join("external.db");
         let (source, target) = (path.to_owned(), file.clone());
-        let unpacked = tokio::task::spawn_blocking(move || unpack(&source, &target));
         let Unpacked { size_bytes, sha256, is_bare_database } =
-            unpacked.await.map_err(|_| AgentError::Cancelled)??;
+            blocking(move || unpack(&source, &target)).await?;
         let name_original = |error| match error {
             AgentError::Integrity { what, .. } => {
                 damaged(path, &what.replace(&*file.to_string_lossy(), "its content"))

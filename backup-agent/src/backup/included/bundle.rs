@@ -9,7 +9,7 @@ use crate::format::included_facts::{IncludedFacts, OBJECT_SUFFIX};
 use crate::format::manifest::Manifest;
 use crate::format::packing::{self, Compression, ENCRYPTED_SUFFIX, Packing, StoredFacts};
 use crate::snapshot::{blocking, check_file};
-use crate::store::{ObjectFacts, SnapshotStore};
+use crate::store::{ObjectFacts, SnapshotStore, healthy_first};
 use crate::system::durable::write_atomic;
 
 /// The encrypted archive in a spool directory.
@@ -98,7 +98,7 @@ pub async fn fetch<'a>(
     };
     let packed = target.with_file_name(PACKED);
     let mut outcome = download(store, backup, &included.stored, &packed).await;
-    for replica in store.healthy_first() {
+    for replica in healthy_first(store) {
         if outcome.is_err() {
             outcome = download(replica.store.as_ref(), backup, &included.stored, &packed).await;
         }

@@ -208,16 +208,6 @@ impl SourceFlags {
         let mut viewed = open_view(&request, &catalogue, selection, reach.since).await?;
         viewed.warnings.extend(viewed.base.import_warning());
         let timeline = viewed.base.cluster_id.as_str();
-        // After a deletion, the full advice would repeat the `history` command that is probably running.
-        if let Some(loss) =
-            catalogue.key_loss(timeline).filter(|loss| loss.last_good_revision.is_none())
-        {
-            let loss = loss.to_string();
-            for warning in viewed.warnings.iter_mut().filter(|text| text.starts_with(&loss)) {
-                *warning =
-                    format!("{loss}. `history PREFIX --deletions` finds the state before the loss");
-            }
-        }
         let related = catalogue.related_timelines(timeline).into_iter();
         let unbroken = catalogue.unbroken_timelines(timeline);
         let previous_timeline =

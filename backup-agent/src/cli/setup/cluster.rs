@@ -77,12 +77,12 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
     let client = client.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
     let survey = Survey::make(&client).await?;
     let (responding, all) = (survey.states.len(), survey.members.len());
-    let id = survey.states.first().map_or(0, |state| state.cluster_id);
+    let id = survey.states.first().map(|state| state.cluster_id.to_string()).unwrap_or_default();
     dialogue.report.line(match survey.states.iter().any(|state| state.is_proxy()) {
-        true => format!("Found cluster {id:x} behind a gRPC proxy."),
-        false => format!("Found cluster {id:x}: {responding} of {all} members respond."),
+        true => format!("Found cluster {id} behind a gRPC proxy."),
+        false => format!("Found cluster {id}: {responding} of {all} members respond."),
     });
-    dialogue.report.cluster_id = format!("{id:x}");
+    dialogue.report.cluster_id = id;
     for (url, _) in survey.silent.iter().filter(|(url, _)| config.endpoints.contains(url)) {
         dialogue.report.line(format!(
             "! {url} does not respond. If its member is gone, pass the current --endpoints"

@@ -64,7 +64,7 @@ pub struct Timeline<Origin = IgnoredAny> {
 
 /// The cluster that a timeline belongs to. Imported files have none.
 pub fn cluster_of(timeline: &str) -> Option<ClusterId> {
-    u64::from_str_radix(timeline.split('.').next()?, 16).ok().map(ClusterId)
+    timeline.split('.').next()?.parse().ok()
 }
 
 /// Revisions that can all be restored: a backup, and the deltas that follow it without a gap.
@@ -99,7 +99,7 @@ pub struct StoreSummary {
     pub n_backups: usize,
     /// Start of its newest valid backup.
     pub newest_at: Option<Timestamp>,
-    /// The newest revision that it can restore by itself.
+    /// The newest revision that it can restore without the other stores.
     pub restorable_revision: Option<i64>,
     /// Why it could not be read.
     pub error: Option<String>,

@@ -62,9 +62,11 @@ pub struct Manifest {
 
 impl Export {
     pub fn new(objects: Vec<Object>) -> Self {
-        let has_selector =
-            |it: &&Object| is(it, "v1", "Service") && it.json["spec"]["selector"].is_object();
-        let selecting_services = objects.iter().filter(has_selector).map(|it| it.name().to_owned());
+        let has_selector = |object: &&Object| {
+            is(object, "v1", "Service") && object.json["spec"]["selector"].is_object()
+        };
+        let selecting_services =
+            objects.iter().filter(has_selector).map(|service| service.name().to_owned());
         let selecting_services: HashSet<String> = selecting_services.collect();
         let mut export = Self::default();
         for object in objects {
@@ -213,7 +215,7 @@ mod tests {
             object("v1", "Secret", owned),
             object("v1", "Endpoints", json!({})),
         ]);
-        let kinds = Vec::from_iter(export.manifests.iter().map(|it| it.object.kind()));
+        let kinds = Vec::from_iter(export.manifests.iter().map(|manifest| manifest.object.kind()));
         assert_eq!(kinds, ["Secret", "PersistentVolumeClaim", "Endpoints", "ResourceQuota"]);
         assert_eq!(export.manifests[0].object.json["metadata"], json!({"name": "a"}));
         assert_eq!(export.manifests[0].notes.len(), 1);

@@ -12,9 +12,9 @@ use aws_sdk_s3::config::{Credentials, RequestChecksumCalculation, ResponseChecks
 use aws_sdk_s3::error::{DisplayErrorContext, ProvideErrorMetadata, SdkError};
 use aws_smithy_runtime_api::client::http::http_client_fn;
 
-use super::options::S3Options;
-use super::snapshot_store::RequiredSetting;
-use crate::error::{AgentError, Result};
+use crate::error::{AgentError, Result, StoreCause};
+use crate::store::options::S3Options;
+use crate::store::snapshot_store::RequiredSetting;
 use crate::system::http::{CONNECT_TIMEOUT, connector};
 use crate::system::secret::{first_line, systemd_credential};
 
@@ -183,9 +183,20 @@ where
         SdkError::DispatchFailure(_) | SdkError::ResponseError(_) => (causes(error), true),
         _ => (causes(error), false),
     };
-    AgentError::Store {
-        store: store.to_owned(),
-        what: format!("{action}: {description}"),
-        retryable,
+    let (what, cause) = (format!("{action}: {description}"), store_cause(&description));
+    AgentError::Store { store: store.to_owned(), what, retryable, cause }
+}
+
+/// Providers have no common error codes for these failures, so their messages are searched too.
+fn store_cause(response: &str) -> Option<StoreCause> {
+    let response = response.to_ascii_lowercase().replace(' ', "");
+    let has = |words: &[&str]| words.iter().any(|word| response.contains(word));
+    if has(&["checksum"]) && !has(&["mismatch", "notmatch", "baddigest", "invaliddigest"]) {
+        return Some(StoreCause::NoChecksums);
     }
+    if has(&["objectlock"]) && !has(&["accessdenied", "protected"]) {
+        return Some(StoreCause::NoObjectLock);
+    }
+    let is_full = has(&["storagefull", "quotaexceeded", "insufficientstorage", "nospaceleft"]);
+    is_full.then_some(StoreCause::Full)
 }

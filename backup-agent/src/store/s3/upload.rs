@@ -21,12 +21,11 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use md5::{Digest, Md5};
 
-use super::options::{ObjectLock, S3Checksum};
-use super::s3::S3Store;
-use super::s3_client::{WriteError, store_error, timeouts};
-use super::s3_conditional::Precondition;
-use super::snapshot_store::{ObjectFacts, SnapshotStore};
-use crate::error::{AgentError, Result};
+use super::bucket::S3Store;
+use super::client::{WriteError, store_error, timeouts};
+use crate::error::{AgentError, Result, StoreCause};
+use crate::store::options::{ObjectLock, S3Checksum};
+use crate::store::snapshot_store::ObjectFacts;
 use crate::system::progress::Progress;
 
 /// The user metadata key for the object's SHA-256.
@@ -37,6 +36,14 @@ pub const PART_SIZE: u64 = 16 << 20;
 const PARTS_AT_ONCE: usize = 3;
 /// S3 allows 10,000 parts; some room is left.
 const PARTS_MAX: u64 = 9_500;
+
+/// What must be true of an object for a write to replace it.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Precondition<'a> {
+    None,
+    Absent,
+    HasEtag(&'a str),
+}
 
 pub struct Upload<'a> {
     store: &'a S3Store,
@@ -83,7 +90,7 @@ impl S3Store {
             .config_override(config)
             .send()
             .await
-            .map_err(|error| WriteError::new(&self.describe(), "write", &error))?;
+            .map_err(|error| WriteError::new(&self.url(), "write", &error))?;
         Ok(())
     }
 
@@ -100,15 +107,16 @@ impl S3Store {
             Err(failed) if has_checksum => failed,
             sent => return sent,
         };
-        let mut is_refused = failed.error.is_checksum_refusal();
         // Some stores reject the header with the S3 error code for a wrong secret key.
         if failed.has_code("SignatureDoesNotMatch")
-            && let AgentError::Store { what, .. } = &mut failed.error
+            && let AgentError::Store { what, cause, .. } = &mut failed.error
             && Box::pin(self.accepts_credentials()).await
         {
             what.push_str("; the credentials are valid, so try --s3-checksum none");
-            is_refused = true;
+            *cause = Some(StoreCause::NoChecksums);
         }
+        let is_refused =
+            matches!(failed.error, AgentError::Store { cause: Some(StoreCause::NoChecksums), .. });
         if !is_refused || self.options.checksum != S3Checksum::Auto {
             return Err(failed);
         }
@@ -209,11 +217,9 @@ impl<'a> Upload<'a> {
             .set_object_lock_retain_until_date(lock_until)
             .send()
             .await
-            .map_err(|error| WriteError::new(&store.describe(), "begin upload", &error))?;
-        let upload_id = answer.upload_id.ok_or_else(|| AgentError::Store {
-            store: store.describe(),
-            what: "begin upload: the store returned no upload ID".into(),
-            retryable: false,
+            .map_err(|error| WriteError::new(&store.url(), "begin upload", &error))?;
+        let upload_id = answer.upload_id.ok_or_else(|| {
+            AgentError::store_failure(store.url(), "begin upload: the store returned no upload ID")
         })?;
         let part_size = PART_SIZE.max(self.facts.size.div_ceil(PARTS_MAX));
         Ok(Multipart { upload_id, part_size })
@@ -266,7 +272,7 @@ impl<'a> Upload<'a> {
             .send()
             .await
             .map_err(|error| {
-                WriteError::new(&store.describe(), &format!("upload part {number}"), &error)
+                WriteError::new(&store.url(), &format!("upload part {number}"), &error)
             })?;
         tracing::debug!(key = %self.key, part = number, bytes = length, "part uploaded");
         Ok(completed_part(number, answer))
@@ -288,7 +294,7 @@ impl<'a> Upload<'a> {
             .send()
             .await;
         let Err(cause) = sent else { return Ok(()) };
-        let failed = WriteError::new(&store.describe(), "complete upload", &cause);
+        let failed = WriteError::new(&store.url(), "complete upload", &cause);
         // If only the response was lost, the SDK's retry no longer finds the upload.
         let may_be_complete = failed.error.is_retryable() || failed.has_code("NoSuchUpload");
         if may_be_complete && Box::pin(self.is_stored()).await { Ok(()) } else { Err(failed) }
@@ -309,7 +315,7 @@ impl<'a> Upload<'a> {
         let store = self.store;
         let request = store.client.abort_multipart_upload().bucket(&store.bucket).key(&self.key);
         if let Err(error) = request.upload_id(&multipart.upload_id).send().await {
-            let error = store_error(&store.describe(), "abort upload", &error);
+            let error = store_error(&store.url(), "abort upload", &error);
             tracing::warn!(key = %self.key, %error, "unfinished upload left for the next prune");
         }
     }

@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use aws_sdk_s3::error::{ProvideErrorMetadata, SdkError};
 use aws_sdk_s3::types::Object;
 
-use super::s3::S3Store;
-use super::s3_client::{FORBIDDEN, store_error};
+use super::bucket::S3Store;
+use super::client::{FORBIDDEN, store_error};
 use crate::error::{AgentError, Result};
 
 impl S3Store {
@@ -16,7 +16,7 @@ impl S3Store {
         loop {
             let request = self.client.list_objects_v2().bucket(&self.bucket).prefix(prefix);
             let page = request.set_continuation_token(token).send().await;
-            let page = page.map_err(|error| store_error(&self.describe_store(), "list", &error))?;
+            let page = page.map_err(|error| store_error(&self.url(), "list", &error))?;
             objects.extend(page.contents.unwrap_or_default());
             token = page.next_continuation_token.filter(|token| !token.is_empty());
             if !page.is_truncated.unwrap_or(token.is_some()) {
@@ -34,7 +34,7 @@ impl S3Store {
         loop {
             let request = self.client.list_objects().bucket(&self.bucket).prefix(prefix);
             let page = request.set_marker(marker).send().await;
-            let page = page.map_err(|error| store_error(&self.describe_store(), "list", &error))?;
+            let page = page.map_err(|error| store_error(&self.url(), "list", &error))?;
             objects.extend(page.contents.unwrap_or_default());
             let next = page.next_marker.filter(|marker| !marker.is_empty());
             if !page.is_truncated.unwrap_or(next.is_some()) {
@@ -71,7 +71,7 @@ impl S3Store {
                 return Ok(());
             }
         }
-        Err(store_error(&self.describe_store(), action, &error))
+        Err(store_error(&self.url(), action, &error))
     }
 
     /// Where a truncated listing continues: at the first candidate that it has not used yet.
@@ -82,11 +82,9 @@ impl S3Store {
         candidates: impl IntoIterator<Item = T>,
     ) -> Result<T> {
         let next = candidates.into_iter().find(|marker| seen.insert(marker.clone()));
-        next.ok_or_else(|| AgentError::Store {
-            store: self.describe_store(),
-            what: format!("{action}: the listing is truncated, and the marker of its next page is missing or repeats"),
-            // Callers skip what is permanently unreadable, and must not skip this.
-            retryable: true,
-        })
+        let what =
+            "the listing is truncated, and the marker of its next page is missing or repeats";
+        // Callers skip what is permanently unreadable, and must not skip this.
+        next.ok_or_else(|| AgentError::store_outage(self.url(), format!("{action}: {what}")))
     }
 }

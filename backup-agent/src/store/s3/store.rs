@@ -1,31 +1,26 @@
-//! S3 as a store: one bucket, one prefix, any provider. Uploads are in `s3_upload`, the client in `s3_client`.
+//! Implements the store interface for S3, with downloads that resume.
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use async_trait::async_trait;
-use aws_sdk_s3::Client;
 use aws_sdk_s3::error::ProvideErrorMetadata;
-use aws_sdk_s3::primitives::ByteStream;
 use bytes::Bytes;
-use jiff::{SignedDuration, Timestamp};
+use jiff::Timestamp;
 use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-use super::options::S3Options;
-use super::s3_client::{connect, required_setting, store_error};
-use super::s3_conditional::Precondition;
-use super::s3_delete_markers::HiddenVersions;
-use super::s3_upload::{SHA256_METADATA, Upload};
-use super::snapshot_store::{
-    ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject, check_name,
-};
+use super::bucket::{S3Store, timestamp};
+use super::client::{required_setting, store_error};
+use super::upload::{Precondition, SHA256_METADATA, Upload};
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::store::snapshot_store::{
+    ObjectFacts, Observed, RequiredSetting, SnapshotStore, StoredObject,
+};
 use crate::system::durable::create_private_file;
 use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
@@ -33,18 +28,6 @@ use crate::system::progress::Progress;
 /// Delay before resuming a broken download. It grows while no data arrives.
 const RESUME_PAUSE: Duration = Duration::from_millis(500);
 const RESUME_PAUSE_MAX: Duration = Duration::from_secs(5);
-
-#[derive(Clone, Debug)]
-pub struct S3Store {
-    pub(super) client: Client,
-    pub(super) bucket: String,
-    pub(super) prefix: String,
-    pub(super) options: S3Options,
-    /// Set once the store has rejected the automatic checksum header.
-    pub(super) refuses_checksums: Arc<AtomicBool>,
-    pub(super) rejects_preconditions: Arc<AtomicBool>,
-    pub(super) hidden: Arc<HiddenVersions>,
-}
 
 enum Sink<'a> {
     File(&'a mut tokio::fs::File),
@@ -62,63 +45,6 @@ impl Sink<'_> {
 }
 
 impl S3Store {
-    /// Opens the store; no request is sent yet.
-    pub async fn open(bucket: &str, prefix: &str, options: &S3Options) -> Result<Self> {
-        Ok(Self {
-            client: connect(options).await?,
-            bucket: bucket.to_owned(),
-            prefix: prefix.to_owned(),
-            options: options.clone(),
-            refuses_checksums: Arc::default(),
-            rejects_preconditions: Arc::default(),
-            hidden: Arc::default(),
-        })
-    }
-
-    pub(super) fn describe_store(&self) -> String {
-        format!("s3://{}/{}", self.bucket, self.prefix)
-    }
-
-    /// The next chunk of a response. Fails after half of the store's timeout.
-    async fn next_chunk(&self, name: &str, body: &mut ByteStream) -> Result<Option<Bytes>> {
-        let silence_max = self.options.timeout / 2;
-        let what = match tokio::time::timeout(silence_max, body.try_next()).await {
-            Ok(Ok(chunk)) => return Ok(chunk),
-            Ok(Err(error)) => format!("read {name}: {error}"),
-            Err(_) => {
-                format!("read {name}: the response stalled for {silence_max:?}")
-            }
-        };
-        Err(AgentError::Store { store: self.describe(), what, retryable: true })
-    }
-
-    pub(super) fn key(&self, name: &str) -> Result<String> {
-        check_name(name)?;
-        Ok(format!("{}{name}", self.key_prefix()))
-    }
-
-    pub(super) fn key_prefix(&self) -> String {
-        if self.prefix.is_empty() { String::new() } else { format!("{}/", self.prefix) }
-    }
-
-    pub(super) async fn read_body(
-        &self,
-        name: &str,
-        body: &mut ByteStream,
-        size_max: u64,
-    ) -> Result<Bytes> {
-        let mut bytes = Vec::new();
-        while let Some(chunk) = self.next_chunk(name, body).await? {
-            bytes.extend_from_slice(&chunk);
-            if bytes.len() as u64 > size_max {
-                return Err(AgentError::damaged(format!(
-                    "{name} has more than the {size_max} bytes allowed"
-                )));
-            }
-        }
-        Ok(bytes.into())
-    }
-
     /// Reads a whole object, and resumes where a connection broke.
     async fn download(&self, name: &str, output: &mut Sink<'_>) -> Result<()> {
         let key = self.key(name)?;
@@ -187,7 +113,7 @@ impl S3Store {
 #[async_trait]
 impl SnapshotStore for S3Store {
     fn describe(&self) -> String {
-        self.describe_store()
+        self.url()
     }
 
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
@@ -338,10 +264,4 @@ impl SnapshotStore for S3Store {
             )?);
         }
     }
-}
-
-/// Defaults to now, so that cleanup never deletes an object of unknown age.
-pub(super) fn timestamp(time: Option<&aws_sdk_s3::primitives::DateTime>) -> Timestamp {
-    let parsed = time.and_then(|time| Timestamp::from_second(time.secs()).ok());
-    parsed.unwrap_or_else(|| Timestamp::now() + SignedDuration::from_secs(1))
 }

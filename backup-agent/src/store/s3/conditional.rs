@@ -4,17 +4,10 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use super::s3::S3Store;
-use super::snapshot_store::{Observed, SMALL_OBJECT_MAX, SnapshotStore};
+use super::bucket::S3Store;
+use super::upload::Precondition;
 use crate::error::Result;
-
-/// What must be true of an object for a write to replace it.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Precondition<'a> {
-    None,
-    Absent,
-    HasEtag(&'a str),
-}
+use crate::store::snapshot_store::{Observed, SMALL_OBJECT_MAX, SnapshotStore};
 
 impl S3Store {
     pub(super) async fn observe_object(&self, name: &str) -> Result<Option<Observed>> {

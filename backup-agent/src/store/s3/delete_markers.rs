@@ -5,53 +5,23 @@
 //! ignored until the lock expires.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use aws_sdk_s3::error::ProvideErrorMetadata;
 use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use futures::future::try_join_all;
 use jiff::Timestamp;
 
-use super::s3::{S3Store, timestamp};
-use super::s3_client::store_error;
-use super::snapshot_store::StoredObject;
+use super::bucket::{S3Store, VersionCache, timestamp};
+use super::client::store_error;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
+use crate::store::snapshot_store::StoredObject;
 
 const CONCURRENT_LOOKUPS: usize = 16;
 
 /// The key marker and version marker of a page.
 type Position = (Option<String>, Option<String>);
-
-/// What the last listing found.
-#[derive(Debug, Default)]
-pub(super) struct HiddenVersions(Mutex<VersionCache>);
-
-#[derive(Debug, Default)]
-struct VersionCache {
-    may_have_locks: Option<bool>,
-    /// The version to read, by key.
-    versions: BTreeMap<String, String>,
-    /// When each lock expires, by key and version. This cache saves one request per deleted object in later listings.
-    lock_ends: BTreeMap<(String, String), Option<Timestamp>>,
-}
-
-impl HiddenVersions {
-    fn known(&self) -> MutexGuard<'_, VersionCache> {
-        self.0.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-
-    pub(super) fn version_of(&self, key: &str) -> Option<String> {
-        self.known().versions.get(key).cloned()
-    }
-
-    /// `None` unless the object is hidden.
-    pub(super) fn lock_end_of(&self, key: &str) -> Option<Timestamp> {
-        let version = self.version_of(key)?;
-        *self.known().lock_ends.get(&(key.to_owned(), version))?
-    }
-}
 
 /// The newest version of an object whose current version is a delete marker.
 struct Deleted {
@@ -86,7 +56,7 @@ impl S3Store {
         let mut known = self.hidden.known();
         if found.versions.len() > known.versions.len() {
             tracing::warn!(
-                store = %self.describe_store(),
+                store = %self.url(),
                 objects = objects.len(),
                 "locked backups were deleted by someone else; they can be read until their locks end, so remove the delete markers"
             );
@@ -109,7 +79,7 @@ impl S3Store {
                 .is_some_and(|lock| lock.object_lock_enabled.is_some()),
             Err(error) if error.code() == Some("AccessDenied") => true,
             Err(error) if error.as_service_error().is_some() => false,
-            Err(error) => return Err(store_error(&self.describe_store(), "list", &error)),
+            Err(error) => return Err(store_error(&self.url(), "list", &error)),
         };
         self.hidden.known().may_have_locks = Some(may_have_locks);
         Ok(may_have_locks)
@@ -124,8 +94,7 @@ impl S3Store {
             let request = self.client.list_object_versions().bucket(&self.bucket).prefix(&prefix);
             let request = request.set_key_marker(position.0.clone());
             let page = request.set_version_id_marker(position.1.clone()).send().await;
-            let page =
-                page.map_err(|error| store_error(&self.describe_store(), "list versions", &error));
+            let page = page.map_err(|error| store_error(&self.url(), "list versions", &error));
             let page = match page {
                 Err(error) if seen.is_empty() && !error.is_retryable() => {
                     if self.options.lock.is_some() {
@@ -182,7 +151,7 @@ impl S3Store {
                 Ok(error.raw_response().and_then(|raw| retain_until_date(raw.body().bytes()?)))
             }
             Err(error) if error.code() == Some("NoSuchObjectLockConfiguration") => Ok(None),
-            Err(error) => match store_error(&self.describe_store(), "read a lock", &error) {
+            Err(error) => match store_error(&self.url(), "read a lock", &error) {
                 error if error.is_retryable() => Err(error),
                 error => {
                     tracing::warn!(key, %error, "cannot tell whether a deleted object is locked; that needs s3:GetObjectRetention");

@@ -5,9 +5,9 @@ use aws_sdk_s3::primitives::DateTime;
 use aws_sdk_s3::types::ObjectLockMode;
 use jiff::{SignedDuration, Timestamp};
 
-use super::options::{LockMode, ObjectLock};
-use super::s3::S3Store;
+use super::bucket::S3Store;
 use crate::error::Result;
+use crate::store::options::{LockMode, ObjectLock};
 
 impl ObjectLock {
     /// The header values for an object that is uploaded now.

@@ -1,0 +1,165 @@
+//! The scheduled agent's options and state. `supervisor` and `scheduler` drive it.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use jiff::Timestamp;
+use quorate_cluster::plan::MinGain;
+use quorate_host::ServiceManager;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+use tokio_util::sync::CancellationToken;
+
+use super::backup_requests::BackupRequests;
+use super::election::Decision;
+use super::empty_store_guard::EmptyStoreGuard;
+use super::notifications::Notifications;
+use super::reload::{Connections, Reloader};
+use super::scheduled_drill::DrillOptions;
+use super::status_file::StatusFile;
+use super::watchdog::WatchdogDeadline;
+use crate::error::AgentError;
+use crate::format::manifest::Manifest;
+use crate::policy::{Jitter, RetentionPolicy, Schedule};
+use crate::store::{PinsAcrossStores, SnapshotStore};
+
+#[derive(Clone, Debug)]
+pub struct DaemonOptions {
+    pub schedule: Schedule,
+    /// The jitter: how long after the scheduled time this agent starts a backup.
+    pub jitter: Jitter,
+    /// What to keep; an empty policy prunes nothing.
+    pub retention: RetentionPolicy,
+    /// Timeout of one run.
+    pub deadline: Duration,
+    /// How long a running backup may continue after a stop signal.
+    pub grace: Duration,
+    /// The delta interval. `None` disables recording.
+    pub delta_every: Option<Duration>,
+    /// The drill schedule. `None` disables drills.
+    pub drill: Option<DrillOptions>,
+    /// `None` disables defragmentation.
+    pub defrag: Option<DefragOptions>,
+    /// Stop after this many runs, for tests and oneshot units.
+    pub runs_max: Option<u32>,
+    /// How late a backup may start before the agent reports a problem.
+    pub overdue_after: Duration,
+    pub lease_duration: Duration,
+    pub host: String,
+    /// The file by which a restarted agent recognizes its own lease.
+    pub identity_lock: PathBuf,
+}
+
+#[derive(Clone, Debug)]
+pub struct DefragOptions {
+    pub schedule: Schedule,
+    pub min_gain: MinGain,
+    pub allows_downtime: bool,
+}
+
+/// What the last read of the store found.
+#[derive(Default)]
+pub(super) struct StoreWatch {
+    pub(super) read_at: Option<Instant>,
+    pub(super) newest: Option<Manifest>,
+    pub(super) taken_at: Option<Timestamp>,
+    /// How many of several stores had no backup.
+    pub(super) n_empty: usize,
+    /// How many stores did not confirm that they have `newest`.
+    pub(super) n_lacking: usize,
+    pub(super) failing_since: Option<Instant>,
+    /// See [`Daemon::activity`].
+    pub(super) activity: [bool; 4],
+}
+
+/// When the next backup is taken, given how the last one ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Retry {
+    OnSchedule,
+    AfterPause,
+    /// On schedule, or as soon as the cluster has a quorum again. Retrying without a quorum would only store the same
+    /// stale data again.
+    WithQuorum,
+}
+
+/// The scheduled agent.
+pub struct Daemon {
+    pub(super) reloader: Reloader,
+    pub(super) connections: Arc<Connections>,
+    pub(super) store: Arc<dyn SnapshotStore>,
+    pub(super) options: DaemonOptions,
+    pub(super) status: StatusFile,
+    pub(super) manager: ServiceManager,
+    pub(super) notifications: Notifications,
+    pub(super) decisions: watch::Receiver<Decision>,
+    pub(super) expectation: watch::Sender<Option<WatchdogDeadline>>,
+    pub(super) cluster_id: Option<String>,
+    pub(super) last_run_at: Option<Timestamp>,
+    pub(super) retry: Retry,
+    pub(super) n_runs: u32,
+    /// Set once the store has been usable. From then on, a store error does not make the agent exit.
+    pub(super) has_started: bool,
+    /// Stores that have had a backup.
+    pub(super) empty_store_guard: EmptyStoreGuard,
+    /// A backup that reached too few stores.
+    pub(super) partial_upload: Option<Manifest>,
+    /// The last run's error, which becomes the exit status with `--runs`.
+    pub(super) last_failure: Option<AgentError>,
+    pub(super) requests: BackupRequests,
+    pub(super) pins: PinsAcrossStores,
+    /// The objects whose removal acknowledges the reported key loss.
+    pub(super) key_loss_pins: Vec<String>,
+    pub(super) store_watch: StoreWatch,
+    pub(super) recorder: Option<(CancellationToken, JoinSet<()>)>,
+}
+
+impl Daemon {
+    pub(super) fn new(
+        reloader: Reloader,
+        options: DaemonOptions,
+        status: StatusFile,
+        manager: ServiceManager,
+        notifications: Notifications,
+        decisions: watch::Receiver<Decision>,
+    ) -> Self {
+        let connections = reloader.current();
+        Self {
+            reloader,
+            store: Arc::clone(&connections.store),
+            connections,
+            options,
+            status,
+            manager,
+            notifications,
+            decisions,
+            expectation: watch::Sender::new(None),
+            cluster_id: None,
+            last_run_at: None,
+            retry: Retry::OnSchedule,
+            n_runs: 0,
+            has_started: false,
+            empty_store_guard: EmptyStoreGuard::default(),
+            partial_upload: None,
+            last_failure: None,
+            requests: BackupRequests::default(),
+            pins: PinsAcrossStores::default(),
+            key_loss_pins: Vec::new(),
+            store_watch: StoreWatch::default(),
+            recorder: None,
+        }
+    }
+
+    /// Sets the watchdog's deadline to `at` plus `--overdue-after`. If no later call replaces it in time, the watchdog
+    /// reports `otherwise`.
+    pub(super) fn set_watchdog_deadline(&self, at: Timestamp, otherwise: String) {
+        let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
+        self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));
+    }
+
+    /// How long the store may be unreachable or behind before the agent is unhealthy.
+    pub(super) fn outage_max(&self) -> Duration {
+        2 * self.options.overdue_after
+    }
+}
