@@ -33,11 +33,25 @@ pub struct Failure {
     pub cause: String,
     /// What to try next, printed on a separate line. Empty if there is no advice.
     pub hint: String,
+    /// Whether the error is a timeout, without a command's own description around it.
+    pub is_timeout: bool,
 }
 
 impl Failure {
     pub fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure { code, text: text.into(), cause: String::new(), hint: String::new() }
+        Failure {
+            code,
+            text: text.into(),
+            cause: String::new(),
+            hint: String::new(),
+            is_timeout: false,
+        }
+    }
+
+    pub fn of_request(code: u8, error: &ClientError) -> Failure {
+        let is_timeout = error.code() == Code::DeadlineExceeded
+            || error.etcd() == Some(EtcdError::DeadlineExceeded);
+        Failure { is_timeout, ..Failure::new(code, error_text(error)) }
     }
 
     pub fn bad_args(text: impl Into<String>) -> Failure {
@@ -55,13 +69,14 @@ impl Failure {
 
     /// Wraps the message in `before` and `after`.
     pub fn within(self, before: &str, after: &str) -> Failure {
-        Failure { text: format!("{before}{}{after}", self.text), ..self }
+        Failure { text: format!("{before}{}{after}", self.text), is_timeout: false, ..self }
     }
 }
 
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let code = match &error {
+            // The client has no variant for this case, and keeps the text of Go's client.
             ClientError::Config(text) if text.contains("no available endpoints") => {
                 exit::BAD_CONNECTION
             }
@@ -70,7 +85,7 @@ impl From<ClientError> for Failure {
             error if error.etcd() == Some(EtcdError::AuthFailed) => exit::BAD_CONNECTION,
             _ => exit::ERROR,
         };
-        let mut failure = Failure::new(code, error_text(&error));
+        let mut failure = Failure::of_request(code, &error);
         // etcdctl reports only the timeout, but operators need to know why no member responded.
         if let ClientError::Timeout { last: Some(last), .. } = &error {
             failure.cause = last.to_string();

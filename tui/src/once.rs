@@ -74,7 +74,7 @@ pub fn members(world: &World) -> Listing {
 pub fn check(world: &World) -> (String, u8) {
     let titles = world.report.findings.iter().filter(|finding| finding.severity != Severity::Info);
     let titles: Vec<&str> = titles.map(|finding| finding.title.as_str()).collect();
-    let mut line = format!("{}: {}", world.name(), verdict(world).check_word);
+    let mut line = format!("{}: {}", world.name(), verdict(world).check_label);
     for part in votes(&world.cluster).into_iter().chain(titles.into_iter().map(str::to_owned)) {
         line = line + "; " + &part;
     }

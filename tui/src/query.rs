@@ -176,9 +176,9 @@ pub struct Deleted {
 }
 
 /// Rewrites a permission error into a hint to use a narrower prefix.
-pub fn reason(error: &str, word: &str) -> String {
+pub fn reason(error: &str, command: &str) -> String {
     match error.contains(EtcdError::PermissionDenied.text()) {
-        true => format!("permission denied; try a prefix you can read: :{word} PREFIX"),
+        true => format!("permission denied; try a prefix you can read: :{command} PREFIX"),
         false => error.to_owned(),
     }
 }

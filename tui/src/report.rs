@@ -27,7 +27,7 @@ pub fn text(world: &World) -> String {
         text,
         "The accompanying recording contains key names. Both files are readable only by you.\n"
     );
-    let _ = writeln!(text, "STATE\n{} {}{votes}", verdict.sign, verdict.word);
+    let _ = writeln!(text, "STATE\n{} {}{votes}", verdict.sign, verdict.label);
     if let Some(id) = world.cluster.cluster_id.last() {
         let _ = writeln!(text, "cluster {id}");
     }
@@ -62,7 +62,7 @@ fn finding_text(finding: &Finding, text: &mut String) {
     let since = finding.since.map_or_else(String::new, |since| {
         format!(" (since {} UTC)", since.strftime("%Y-%m-%d %H:%M:%S"))
     });
-    let _ = writeln!(text, "{}: {}{since}", finding.severity.word(), finding.title);
+    let _ = writeln!(text, "{}: {}{since}", finding.severity.label(), finding.title);
     let _ = writeln!(text, "    {}\n    {}", finding.evidence, finding.advice);
     for remedy in &finding.remedies {
         let _ = writeln!(text, "    - {}", remedy.title);

@@ -2,6 +2,8 @@
 //! connection or request.
 
 use quorate_client::{Client, KvClient, MaintenanceClient, MemberClient, MemberError};
+use quorate_cluster::connection::{Route, connect_member};
+use quorate_cluster::model::MemberId;
 
 use super::position::READ_TIMEOUT;
 use super::survey::{MemberState, Survey};
@@ -12,17 +14,14 @@ pub async fn connect(
     survey: &Survey,
     state: &MemberState,
 ) -> Result<MemberClient, MemberError> {
-    let first = client.find_member(state.member_id, &state.endpoint).await;
-    if first.is_err() {
-        let advertised =
-            survey.member(state.member_id).into_iter().flat_map(|member| &member.client_urls);
-        for url in advertised.filter(|url| **url != state.endpoint).collect::<Vec<_>>() {
-            if let Ok(member) = client.member(state.member_id, url).await {
-                return Ok(member);
-            }
-        }
-    }
-    first
+    let advertised = survey.member(state.member_id).map_or(&[][..], |member| &member.client_urls);
+    let mut routes = vec![Route::search(&state.endpoint)];
+    routes.extend(
+        advertised.iter().filter(|url| **url != state.endpoint).map(|url| Route::direct(url)),
+    );
+    let connected = connect_member(client, MemberId(state.member_id), &routes).await;
+    // The first route is the endpoint that the operator knows.
+    connected.map_err(|mut errors| errors.remove(0))
 }
 
 /// Connects to the source of a snapshot, which may be a gRPC proxy.

@@ -4,7 +4,6 @@ use super::guard::{self, Guard};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
-use crate::terminal::print_line;
 use quorate_client::proto::etcdserverpb::AlarmResponse;
 use quorate_cluster::plan::{self, Operation};
 use std::ffi::OsString;
@@ -73,18 +72,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 async fn disarm_guarded(guard: Guard, operation: &Operation, session: &Session) -> Outcome {
     let confirmed = guard.confirm(session, |cluster| plan::plan(cluster, operation)).await?;
     let Some(confirmed) = confirmed else { return Ok(()) };
-    let mut done = Vec::new();
-    let run = confirmed.run(&session.client, |step, _| {
-        if !session.printer.is_structured() {
-            print_line(format!("Done: {}", step.what));
-        }
-        done.push(step.what.clone());
-    });
-    run.await.map_err(guard::failure)?;
-    if !session.printer.is_structured() {
-        return Ok(());
-    }
-    session.printer.print(&Output::Plain { lines: Vec::new(), fields: vec![("done", done.into())] })
+    guard::run_steps(confirmed, session).await
 }
 
 fn no_arguments(rest: &[OsString], verb: &str) -> Outcome {

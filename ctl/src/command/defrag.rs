@@ -100,17 +100,5 @@ async fn guarded(args: &Args, session: &Session) -> Outcome {
     if let Some(reason) = why_empty.filter(|_| !session.printer.is_structured()) {
         print_line(format!("Nothing to do: {reason}"));
     }
-    let mut done = Vec::new();
-    let run = confirmed.run(&session.client, |step, _| {
-        if !session.printer.is_structured() {
-            print_line(format!("Done: {}", step.what));
-        }
-        done.push(step.what.clone());
-    });
-    run.await.map_err(guard::failure)?;
-    if session.printer.is_structured() {
-        let fields = vec![("done", done.into())];
-        session.printer.print(&Output::Plain { lines: Vec::new(), fields })?;
-    }
-    Ok(())
+    guard::run_steps(confirmed, session).await
 }

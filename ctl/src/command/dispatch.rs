@@ -60,7 +60,7 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
     options::show_settings(&session);
     let mut outcome = run_on_cluster(command, &session, arguments).await;
     if let Err(failure) = &mut outcome
-        && failure.text == "context deadline exceeded"
+        && failure.is_timeout
         && !session.client.is_logged_in().await
     {
         // etcdctl authenticates while connecting, so it reports a lost quorum as a failed
@@ -83,8 +83,8 @@ async fn explain(mut failure: Failure, session: &Session) -> Failure {
     let endpoints = session.endpoints();
     let Some(endpoint) = endpoints.first() else { return failure };
     if let Some(refusal) = diagnose_rejection(session.client.config(), endpoint).await {
-        let (word, advice) = (refusal.word(), refusal.advice());
-        failure.cause = format!("{}; {endpoint}: {word}. {advice}", failure.cause);
+        let (label, advice) = (refusal.label(), refusal.advice());
+        failure.cause = format!("{}; {endpoint}: {label}. {advice}", failure.cause);
     }
     failure
 }

@@ -5,7 +5,7 @@
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
 use crate::print::Output;
-use crate::terminal::print_error;
+use crate::terminal::{print_error, print_line};
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::model::{ClusterSnapshot, Collector, UnmatchedState};
 use quorate_cluster::plan::{ConfirmedPlan, Plan, PlanError, Verdict};
@@ -75,6 +75,22 @@ impl Guard {
     }
 }
 
+/// Runs the plan, and prints each finished step.
+pub async fn run_steps(confirmed: ConfirmedPlan, session: &Session) -> Outcome {
+    let mut done = Vec::new();
+    let run = confirmed.run(&session.client, |step, _| {
+        if !session.printer.is_structured() {
+            print_line(format!("Done: {}", step.what));
+        }
+        done.push(step.what.clone());
+    });
+    run.await.map_err(failure)?;
+    if !session.printer.is_structured() {
+        return Ok(());
+    }
+    session.printer.print(&Output::Plain { lines: Vec::new(), fields: vec![("done", done.into())] })
+}
+
 /// Takes a snapshot of the cluster to plan with, and compares the voters' data if `needs_comparison` says so.
 pub async fn inspect(
     session: &Session,
@@ -128,7 +144,7 @@ pub fn describe(plan: &Plan) -> Vec<String> {
     lines.push(format!("Rollback\n  {}", plan.undo));
     lines.push("Checks".to_owned());
     for check in &plan.checks {
-        lines.push(format!("  {:<8} {}", check.verdict.word(), check.found));
+        lines.push(format!("  {:<8} {}", check.verdict.label(), check.found));
     }
     lines.push("Steps".to_owned());
     for (at, step) in plan.steps.iter().enumerate() {

@@ -10,6 +10,7 @@ use crate::terminal::{print_line, print_text};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_cluster::model::{ClusterSnapshot, MemberId};
 use quorate_cluster::plan::{self, Operation, StepOutput};
+use quorate_host::MemberUrl;
 use std::ffi::OsString;
 
 /// Adds, changes, removes and lists the members of the cluster
@@ -148,18 +149,17 @@ fn split_urls(list: &str) -> Outcome<Vec<String>> {
 
 fn check_url(url: &str) -> Outcome {
     let bad = |text: String| Err(Failure::new(exit::ERROR, text));
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    if !["http", "https", "unix", "unixs"].contains(&scheme) {
-        return bad(format!("URL scheme must be http, https, unix, or unixs: {url}"));
+    let MemberUrl { scheme, address, path, .. } = MemberUrl::new(url);
+    match scheme {
+        Some("http" | "https") if !address.contains(':') => {
+            bad(format!("URL address does not have the form \"host:port\": {url}"))
+        }
+        Some("http" | "https") if !path.is_empty() => {
+            bad(format!("URL must not contain a path: {url}"))
+        }
+        Some("http" | "https" | "unix" | "unixs") => Ok(()),
+        _ => bad(format!("URL scheme must be http, https, unix, or unixs: {url}")),
     }
-    let (host, path) = rest.split_once('/').map_or((rest, ""), |(host, path)| (host, path));
-    if scheme.starts_with("http") && !host.contains(':') {
-        return bad(format!("URL address does not have the form \"host:port\": {url}"));
-    }
-    if scheme.starts_with("http") && (!path.is_empty() || rest.ends_with('/')) {
-        return bad(format!("URL must not contain a path: {url}"));
-    }
-    Ok(())
 }
 
 async fn add(

@@ -104,7 +104,7 @@ fn how_to_resume(done: &[Step]) -> &'static str {
 }
 
 fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
-    let id = u64::from_str_radix(wanted, 16).ok().and_then(|id| cluster.member(MemberId(id)));
+    let id = wanted.parse().ok().and_then(|id| cluster.member(id));
     let named: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
     match (id, &named[..]) {
         (Some(member), _) | (None, &[member]) => Ok(member.id),

@@ -91,9 +91,9 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
     let transfer = receive(&part, endpoint, session);
     // No default timeout, because a large snapshot can take a long time.
     let (version, bytes) = match session.flags.command_timeout {
-        Some(limit) => tokio::time::timeout(limit, transfer)
-            .await
-            .unwrap_or_else(|_| Err(interrupted("context deadline exceeded")))?,
+        Some(limit) => tokio::time::timeout(limit, transfer).await.unwrap_or_else(|_| {
+            Err(Failure { is_timeout: true, ..interrupted("context deadline exceeded") })
+        })?,
         None => transfer.await?,
     };
     let fields = [

@@ -57,7 +57,8 @@ pub async fn run(args: Args, session: &Session, arguments: &[OsString]) -> Outco
     if args.interactive {
         return LocalSet::new().run_until(interactive(session)).await;
     }
-    let (options, command) = plan(args, arguments)?;
+    let (key, range_end, command) = positionals(&args, arguments)?;
+    let options = options(&args, key, range_end)?;
     // Authenticate first: the watch has no timeout, but a login without quorum must time out.
     session.client.log_in().await?;
     let mut watcher = start(&session.client, options);
@@ -69,9 +70,12 @@ fn start(client: &Client, options: WatchOptions) -> Watcher {
     client.with_require_leader().watch().start(options)
 }
 
-/// Derives the watch options and the command to run from the arguments and the environment.
-fn plan(args: Args, arguments: &[OsString]) -> Outcome<(WatchOptions, Vec<OsString>)> {
-    let mut words = args.words;
+/// The key, the end of the range and the command to run, from the arguments and the environment.
+fn positionals(
+    args: &Args,
+    arguments: &[OsString],
+) -> Outcome<(OsString, Option<OsString>, Vec<OsString>)> {
+    let mut words = args.words.clone();
     let after = arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
     let command = match after {
         Some(0) => {
@@ -91,26 +95,26 @@ fn plan(args: Args, arguments: &[OsString]) -> Outcome<(WatchOptions, Vec<OsStri
     }
     let mut words = words.into_iter();
     // Like etcdctl, ignore extra arguments.
-    let (Some(key), range_end) = (words.next(), words.next()) else {
-        return Err(Failure::bad_args(BAD_NUMBER));
-    };
+    let key = words.next().ok_or_else(|| Failure::bad_args("bad number of arguments"))?;
+    Ok((key, words.next(), command))
+}
+
+fn options(args: &Args, key: OsString, range_end: Option<OsString>) -> Outcome<WatchOptions> {
     if args.prefix && range_end.is_some() {
         return Err(Failure::bad_args("`range_end` and `--prefix` are mutually exclusive"));
     }
     let kind = if args.prefix { RangeKind::Prefix } else { RangeKind::Key };
     let (key, range_end) = kind.interval(bytes(key), range_end.map(bytes))?;
-    let options = WatchOptions {
+    Ok(WatchOptions {
         key,
         range_end,
         start_revision: args.rev,
         prev_kv: args.prev_kv,
         progress_notify: args.progress_notify,
         ..Default::default()
-    };
-    Ok((options, command))
+    })
 }
 
-const BAD_NUMBER: &str = "bad number of arguments";
 const KEY_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_KEY", "QUORATECTL_WATCH_KEY"];
 const RANGE_END_VARIABLES: [&str; 2] = ["ETCDCTL_WATCH_RANGE_END", "QUORATECTL_WATCH_RANGE_END"];
 
@@ -148,7 +152,7 @@ async fn print_all(
 /// Reports a watch that the server canceled.
 fn canceled(watcher: &Watcher, error: &ClientError, session: &Session) -> Failure {
     if !matches!(error, ClientError::Compacted { .. } | ClientError::WatchCanceled { .. }) {
-        return Failure::new(exit::INTERRUPTED, error_text(error));
+        return Failure::of_request(exit::INTERRUPTED, error);
     }
     if let Some(message) = watcher.closing() {
         // For a watch rejected at creation, Go's client reports only that it was canceled.
@@ -263,14 +267,18 @@ fn line_plan(
         return Ok(None);
     }
     match parse_line(session.program, words) {
-        Ok(Command::Watch(args)) => match plan(args, words) {
-            Ok(plan) => return Ok(Some(plan)),
-            // A wrong number of arguments is fatal too.
-            Err(failure) if failure.text.starts_with(BAD_NUMBER) && !has_command(words) => {
-                return Err(failure);
-            }
-            Err(failure) => print_error(format!("Invalid command {line} ({})", failure.text)),
-        },
+        Ok(Command::Watch(args)) => {
+            let failure = match positionals(&args, words) {
+                Ok((key, range_end, command)) => match options(&args, key, range_end) {
+                    Ok(options) => return Ok(Some((options, command))),
+                    Err(failure) => failure,
+                },
+                // A wrong number of arguments is fatal too.
+                Err(failure) if !has_command(words) => return Err(failure),
+                Err(failure) => failure,
+            };
+            print_error(format!("Invalid command {line} ({})", failure.text));
+        }
         Ok(_) => {}
         Err(CliError::Error { text, .. }) => return Err(Failure::bad_args(text)),
         Err(CliError::Help(_)) => return Err(Failure::bad_args("pflag: help requested")),

@@ -21,7 +21,7 @@ impl Intent {
     }
 
     /// A short label, matching the palette command.
-    pub fn word(&self) -> &'static str {
+    pub fn label(&self) -> &'static str {
         let Self::Operation(operation) = self else { return "restore" };
         match operation {
             Operation::Defragment { .. } => "defrag",

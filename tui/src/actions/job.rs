@@ -41,7 +41,7 @@ pub struct Job {
     pub id: u64,
     pub title: String,
     /// A short label for the header.
-    pub word: &'static str,
+    pub label: &'static str,
     pub steps: Vec<JobStep>,
     pub begun: Timestamp,
     /// When it ended, and the outcome.
@@ -121,7 +121,7 @@ impl Job {
         let (n_done, n_steps) = self.count();
         let needs_operator = |step: &JobStep| matches!(step.state, StepState::NeedsOperator(_));
         let waits = if self.steps.iter().any(needs_operator) { " needs you" } else { "" };
-        format!("{} {}/{n_steps}{waits}", self.word, (n_done + 1).min(n_steps))
+        format!("{} {}/{n_steps}{waits}", self.label, (n_done + 1).min(n_steps))
     }
 }
 
@@ -133,7 +133,7 @@ pub struct Jobs {
 
 impl Jobs {
     /// Adds a job and returns its ID.
-    pub fn add(&mut self, plan: &Plan, word: &'static str, now: Timestamp) -> u64 {
+    pub fn add(&mut self, plan: &Plan, label: &'static str, now: Timestamp) -> u64 {
         let id = self.jobs.len() as u64 + 1;
         let step = |step: &plan::Step| JobStep {
             what: step.what.clone(),
@@ -144,7 +144,7 @@ impl Jobs {
         self.jobs.push(Job {
             id,
             title: plan.title.clone(),
-            word,
+            label,
             steps: plan.steps.iter().map(step).collect(),
             begun: now,
             ended: None,

@@ -153,7 +153,7 @@ fn begin(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
             "not started: read-only mode, or another action is running".into(),
         )];
     }
-    let id = world.jobs.add(&plan, intent.word(), world.now);
+    let id = world.jobs.add(&plan, intent.label(), world.now);
     let mut requests = vec![Request::Do(match intent {
         Intent::Restore(restore) => Effect::Restore { id, plan, ticket: restore.ticket },
         Intent::Operation(operation) => {

@@ -10,37 +10,37 @@ use super::World;
 #[derive(Debug, Clone, PartialEq)]
 pub struct Verdict {
     pub sign: &'static str,
-    pub word: &'static str,
-    /// The word that `--check` prints. Scripts match it, so it keeps its released wording.
-    pub check_word: &'static str,
+    pub label: &'static str,
+    /// The label that `--check` prints. Scripts match it, so it keeps its released wording.
+    pub check_label: &'static str,
     pub style: Style,
 }
 
 pub fn verdict(world: &World) -> Verdict {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-    let of = |sign, word, style| Verdict { sign, word, check_word: word, style };
+    let of = |sign, label, style| Verdict { sign, label, check_label: label, style };
     let (cluster, state) = (&world.cluster, world.report.state);
     let is_asking = cluster.members.is_empty() && world.report.findings.is_empty();
     if cluster.round == 0 || is_asking {
-        return Verdict { check_word: "asking", ..of(symbols.waiting, "connecting", theme.quiet) };
+        return Verdict { check_label: "asking", ..of(symbols.waiting, "connecting", theme.quiet) };
     }
-    let critical = |word| of(symbols.critical, word, theme.critical);
+    let critical = |label| of(symbols.critical, label, theme.critical);
     let is_critical = |finding: &Finding| finding.severity == Severity::Critical;
     match state {
-        ClusterState::Healthy => of(symbols.good, state.word(), theme.good),
+        ClusterState::Healthy => of(symbols.good, state.label(), theme.good),
         ClusterState::Degraded if world.report.findings.iter().any(is_critical) => {
             critical("critical")
         }
-        ClusterState::Degraded => of(symbols.warning, state.word(), theme.warning),
-        ClusterState::NoQuorum => critical(state.word()),
+        ClusterState::Degraded => of(symbols.warning, state.label(), theme.warning),
+        ClusterState::NoQuorum => critical(state.label()),
         ClusterState::NoLeaderInSight => {
-            Verdict { check_word: "no leader in sight", ..critical(state.word()) }
+            Verdict { check_label: "no leader in sight", ..critical(state.label()) }
         }
         ClusterState::OutOfSight if cluster.denies_access() => {
-            Verdict { check_word: "refuses us", ..of(symbols.warning, "no access", theme.warning) }
+            Verdict { check_label: "refuses us", ..of(symbols.warning, "no access", theme.warning) }
         }
         ClusterState::OutOfSight => {
-            Verdict { check_word: "out of sight", ..of(symbols.unsure, state.word(), theme.info) }
+            Verdict { check_label: "out of sight", ..of(symbols.unsure, state.label(), theme.info) }
         }
     }
 }

@@ -221,7 +221,7 @@ impl World {
 
     /// The member's name, or its ID if it is not listed.
     pub fn member_label(&self, id: MemberId) -> String {
-        self.cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label)
+        self.cluster.label_of(id)
     }
 
     /// Finds a member by name or by a unique ID prefix. The error is a message for the operator.

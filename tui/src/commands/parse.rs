@@ -75,10 +75,12 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
         }
         Argument::Measure => Measure::ALL
             .iter()
-            .map(|m| (m.word().to_owned(), crate::style::heading(measure_title(*m)).to_lowercase()))
+            .map(|m| {
+                (m.label().to_owned(), crate::style::heading(measure_title(*m)).to_lowercase())
+            })
             .collect(),
         Argument::Theme => {
-            ThemeName::ALL.iter().map(|name| (name.word().to_owned(), String::new())).collect()
+            ThemeName::ALL.iter().map(|name| (name.label().to_owned(), String::new())).collect()
         }
         Argument::Word => {
             WORDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
@@ -159,7 +161,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
         }),
         "charts" => Location::Charts(match first {
             Some(word) => Some(measure_of(word).ok_or_else(|| {
-                let words: Vec<&str> = Measure::ALL.iter().map(|measure| measure.word()).collect();
+                let words: Vec<&str> = Measure::ALL.iter().map(|measure| measure.label()).collect();
                 format!("unknown metric {word}; choose from {}", words.join(", "))
             })?),
             None => None,

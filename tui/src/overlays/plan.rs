@@ -200,7 +200,7 @@ impl PlanDialog {
         }
         for (at, check) in self.plan.checks.iter().enumerate() {
             let label = if at == 0 { "CHECKS" } else { "" };
-            let word = format!("{:<9}", check.verdict.word());
+            let word = format!("{:<9}", check.verdict.label());
             let style = match check.verdict {
                 Verdict::Holds => theme.text,
                 Verdict::Warns => theme.warning,

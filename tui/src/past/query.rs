@@ -104,7 +104,7 @@ pub enum DifferenceKind {
 impl DifferenceKind {
     pub const ALL: [Self; 3] = [Self::Deleted, Self::Changed, Self::Added];
 
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Deleted => "deleted",
             Self::Changed => "changed",

@@ -26,17 +26,17 @@ impl Alarms {
     fn selected<'a>(&self, world: &'a World) -> Option<&'a Alarm> {
         let row = self.list.row(&rows(world)).map(|row| row.id.clone())?;
         let mut alarms = world.cluster.alarms.last().into_iter().flatten();
-        alarms.find(|alarm| format!("{} {}", alarm.kind.word(), alarm.member) == row)
+        alarms.find(|alarm| format!("{} {}", alarm.kind.label(), alarm.member) == row)
     }
 }
 
 fn rows(world: &World) -> Vec<Row> {
     let (look, theme) = (&world.look, &world.look.theme);
     let row = |alarm: &Alarm| Row {
-        id: format!("{} {}", alarm.kind.word(), alarm.member),
+        id: format!("{} {}", alarm.kind.label(), alarm.member),
         sign: Some((look.symbols.critical, theme.critical)),
         cells: vec![
-            Cell::text(alarm.kind.word(), theme.critical),
+            Cell::text(alarm.kind.label(), theme.critical),
             Cell::text(world.member_label(alarm.member), theme.text),
             Cell::text(alarm.member.to_string(), theme.quiet),
         ],
@@ -91,7 +91,7 @@ impl Screen for Alarms {
             _ => MenuEntry::new("disarm", "y", format!("disarm {word}")),
         };
         let open = MenuEntry::new("show member details", "", format!("members {word}"));
-        Some(Menu::new(format!("{} on {name}", alarm.kind.word()), vec![end, open]))
+        Some(Menu::new(format!("{} on {name}", alarm.kind.label()), vec![end, open]))
     }
 
     fn list(&mut self) -> Option<&mut List> {

@@ -394,7 +394,7 @@ impl Screen for Findings {
             sign: None,
             cells: [
                 &finding.title,
-                finding.severity.word(),
+                finding.severity.label(),
                 finding.rule,
                 &finding.evidence,
                 &finding.advice,

@@ -77,7 +77,7 @@ fn too_small(world: &World, buffer: &mut Buffer) {
     let verdict = verdict(world);
     let votes = votes(&world.cluster).unwrap_or_default();
     let state = match world.has_cluster() {
-        true => format!("{} {} {votes}", verdict.sign, verdict.word),
+        true => format!("{} {} {votes}", verdict.sign, verdict.label),
         false => world.name(),
     };
     for (text, style) in [(state, verdict.style), (needed, world.look.theme.text)] {

@@ -40,7 +40,8 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
     let (world, theme, symbols) = (&app.world, &app.world.look.theme, &app.world.look.symbols);
     let mut area = Area::new(buffer, rect, symbols);
     let verdict = verdict(world);
-    let mut right = vec![Span::styled(format!("{} {}", verdict.sign, verdict.word), verdict.style)];
+    let mut right =
+        vec![Span::styled(format!("{} {}", verdict.sign, verdict.label), verdict.style)];
     let mut optional = Vec::new();
     let votes = votes(&world.cluster);
     if let Some(votes) = &votes {

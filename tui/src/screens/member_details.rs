@@ -40,12 +40,12 @@ impl Details<'_> {
         fields.extend(member.peer_reports.iter().map(|report| self.peer(report)));
         fields.extend(member.addresses.iter().map(|address| self.address(address)));
         let is_voter =
-            if member.is_learner { self.word("no (learner)", "no, a learner") } else { "yes" };
+            if member.is_learner { self.wording("no (learner)", "no, a learner") } else { "yes" };
         let started = self.value(&member.started, |at| format!("{} ago", self.distance(*at)));
         fields.extend([
-            Field::new("role", self.value(&member.role, |role| role.word().into())),
+            Field::new("role", self.value(&member.role, |role| role.label().into())),
             Field::new("id", member.id.to_string()),
-            Field::new(self.word("voter", "votes"), is_voter),
+            Field::new(self.wording("voter", "votes"), is_voter),
             Field::new("client URLs", joined(&member.client_urls)),
             Field::new("peer URLs", joined(&member.peer_urls)),
             Field::new("version", self.value(&member.version, String::clone)),
@@ -66,21 +66,21 @@ impl Details<'_> {
             Field { label, value, mark: severity(measure, member, self.world).map(mark) }
         };
         let leader = self.value(&member.leader, |leader| match leader {
-            None => self.word("none", "nobody").into(),
-            Some(id) if *id == member.id => self.word("this member", "nobody, it leads").into(),
+            None => self.wording("none", "nobody").into(),
+            Some(id) if *id == member.id => self.wording("this member", "nobody, it leads").into(),
             Some(id) => self.world.member_label(*id),
         });
         let alarms = self.value(&member.alarms, |alarms| {
-            joined(&Vec::from_iter(alarms.iter().map(|alarm| alarm.word().to_owned())))
+            joined(&Vec::from_iter(alarms.iter().map(|alarm| alarm.label().to_owned())))
         });
         let window = percentile_window(std::iter::once(member));
         let writes = self.value(&member.puts_per_second, |n| format!("{} puts/s", rate(*n)));
         let files = format!("{} of {}", number(&member.open_files), number(&member.files_limit));
-        let fsync = self.word("WAL fsync p99", "log fsync p99");
-        let read = self.word("linearizable read", "majority read");
+        let fsync = self.wording("WAL fsync p99", "log fsync p99");
+        let read = self.wording("linearizable read", "majority read");
         vec![
             Field::new("term", number(&member.term)),
-            Field::new(self.word("leader", "follows"), leader),
+            Field::new(self.wording("leader", "follows"), leader),
             Field::new("commit index", number(&member.commit_index)),
             Field::new("applied index", number(&member.applied_index)),
             rated(Measure::Lag, "lag", self.value(&member.lag, |n| behind(*n))),
@@ -102,7 +102,7 @@ impl Details<'_> {
     }
 
     /// Scripts match exports, so they keep their released wording.
-    fn word<'a>(&self, on_screen: &'a str, exported: &'a str) -> &'a str {
+    fn wording<'a>(&self, on_screen: &'a str, exported: &'a str) -> &'a str {
         if self.is_exported { exported } else { on_screen }
     }
 
@@ -111,24 +111,24 @@ impl Details<'_> {
         match value {
             Value::Known(known) => text(known),
             Value::Stale { value, age } => format!("{}  ({} ago)", text(value), short_age(*age)),
-            Value::Unknown(reason) => format!("{}: {reason}", self.word("unknown", "not known")),
+            Value::Unknown(reason) => format!("{}: {reason}", self.wording("unknown", "not known")),
         }
     }
 
     fn state(&self) -> Field {
         let state = &self.member.state;
         let mut value = match state {
-            MemberState::Healthy => self.word("healthy", "answers, reads get through").into(),
-            MemberState::NotPolled => self.word(state.word(), "not asked").into(),
-            MemberState::Silent { .. } => self.word(state.word(), "silent").into(),
+            MemberState::Healthy => self.wording("healthy", "answers, reads get through").into(),
+            MemberState::NotPolled => self.wording(state.label(), "not asked").into(),
+            MemberState::Silent { .. } => self.wording(state.label(), "silent").into(),
             MemberState::Impaired { fault } => {
-                format!("{}: {}", self.word("degraded", "answers, but"), fault.word())
+                format!("{}: {}", self.wording("degraded", "answers, but"), fault.label())
             }
             MemberState::AccessDenied { refusal, reason } => {
-                let word = self.word(state.word(), "refuses us");
-                format!("{word}: {} ({reason}). {}", refusal.word(), refusal.advice())
+                let label = self.wording(state.label(), "refuses us");
+                format!("{label}: {} ({reason}). {}", refusal.label(), refusal.advice())
             }
-            state => state.word().to_owned(),
+            state => state.label().to_owned(),
         };
         value.extend(state.silence().map(|since| format!(" for {}", short_age(since))));
         let mark = (*state != MemberState::Healthy).then(|| mark(self.member, self.world));
@@ -137,25 +137,27 @@ impl Details<'_> {
 
     fn address(&self, address: &Address) -> Field {
         let origin = match address.origin {
-            Origin::Given => self.word("configured", "given"),
+            Origin::Given => self.wording("configured", "given"),
             Origin::Advertised => "advertised",
-            Origin::PeerHost => self.word("derived from peer URL", "from the peers"),
+            Origin::PeerHost => self.wording("derived from peer URL", "from the peers"),
         };
         let contact = match &address.contact {
-            Contact::Answers => self.word("responding", "answers"),
-            Contact::NotPolled => self.word("not polled", "not asked"),
+            Contact::Answers => self.wording("responding", "answers"),
+            Contact::NotPolled => self.wording("not polled", "not asked"),
             Contact::Fails { reason, .. } => reason,
         };
         Field::new("address", format!("{} ({origin}): {contact}", address.url))
     }
 
     fn peer(&self, report: &PeerReport) -> Field {
-        let contact = match report.says {
-            PeerContact::Hears => self.word("in contact with this member", "hears it now").into(),
-            PeerContact::HasLost { since } => {
-                format!("{} {} ago", self.word("lost contact", "lost it"), short_age(since))
+        let contact = match report.contact {
+            PeerContact::InContact => {
+                self.wording("in contact with this member", "hears it now").into()
             }
-            PeerContact::CannotTell => self.word("unknown", "cannot tell").into(),
+            PeerContact::HasLost { since } => {
+                format!("{} {} ago", self.wording("lost contact", "lost it"), short_age(since))
+            }
+            PeerContact::CannotTell => self.wording("unknown", "cannot tell").into(),
         };
         Field::new("peer", format!("{}: {contact}", self.world.member_label(report.peer)))
     }
@@ -166,8 +168,8 @@ impl Details<'_> {
 
     fn expiry(&self, at: Timestamp) -> String {
         match at > self.world.now {
-            true => format!("{} in {}", self.word("expires", "ends"), self.distance(at)),
-            false => format!("{} {} ago", self.word("expired", "ended"), self.distance(at)),
+            true => format!("{} in {}", self.wording("expires", "ends"), self.distance(at)),
+            false => format!("{} {} ago", self.wording("expired", "ended"), self.distance(at)),
         }
     }
 }

@@ -47,7 +47,7 @@ pub fn measure_of(word: &str) -> Option<Measure> {
     if word == "writes" {
         return Some(Measure::Puts);
     }
-    let mut found = Measure::ALL.into_iter().filter(|measure| measure.word().starts_with(word));
+    let mut found = Measure::ALL.into_iter().filter(|measure| measure.label().starts_with(word));
     let first = found.next()?;
-    (first.word() == word || found.next().is_none()).then_some(first)
+    (first.label() == word || found.next().is_none()).then_some(first)
 }

@@ -22,7 +22,7 @@ impl ThemeName {
     pub const CHOICES: &str = "the themes are neutral, dark, light and plain";
 
     /// The name used by `:theme`.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Neutral => "neutral",
             Self::Dark => "dark",
@@ -32,7 +32,7 @@ impl ThemeName {
     }
 
     pub fn of(word: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|name| name.word() == word)
+        Self::ALL.into_iter().find(|name| name.label() == word)
     }
 }
 

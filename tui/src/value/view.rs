@@ -23,7 +23,7 @@ pub enum View {
 }
 
 impl View {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Object => "object",
             Self::FullObject => "object with managedFields",

@@ -62,7 +62,7 @@ fn member_states() {
         (MemberState::Dead { since }, "dead 3s"),
         (MemberState::Hung { since }, "hung 3s"),
         (MemberState::Lost { since }, "lost 3s"),
-        (MemberState::Unreachable { since, is_heard: true }, "unreachable"),
+        (MemberState::Unreachable { since, has_peer_contact: true }, "unreachable"),
         (MemberState::NotReady { since }, "unreachable"),
     ];
     for (state, word) in states {
@@ -117,7 +117,7 @@ fn check_status() {
     let since = Duration::from_secs(30);
     let mut cut_off = samples::no_quorum();
     for member in &mut cut_off.members[..2] {
-        member.state = MemberState::Unreachable { since, is_heard: false };
+        member.state = MemberState::Unreachable { since, has_peer_contact: false };
     }
     let mut denied = samples::no_quorum();
     for member in &mut denied.members {

@@ -255,7 +255,7 @@ impl Timeline {
             format!("; no leader for {}", short_duration(span))
         });
         if let Some((before, term)) = last.leader.filter(|before| *before != present) {
-            let name = |id| cluster.member(id).map_or_else(|| id.to_string(), |m| m.label());
+            let name = |id| cluster.label_of(id);
             let text = match before == leader {
                 true => format!("{} re-elected, term {term} → {}{gap}", name(leader), present.1),
                 false => format!(
@@ -286,7 +286,7 @@ impl Timeline {
         let text = |alarm: &Alarm| {
             let who = cluster.member(alarm.member);
             let who = who.map_or_else(|| alarm.member.to_string(), MemberSnapshot::label);
-            format!("alarm {} on {who}", alarm.kind.word())
+            format!("alarm {} on {who}", alarm.kind.label())
         };
         for alarm in alarms.iter().filter(|alarm| !last.alarms.contains(alarm)) {
             self.see(cluster.at, EventSeverity::Critical, text(alarm), vec![Location::Alarms]);
@@ -330,7 +330,7 @@ impl Timeline {
             }
             let is_settled =
                 !matches!(member.state, MemberState::Silent { .. } | MemberState::NotPolled);
-            if is_settled && member.state.word() != known.state.word() {
+            if is_settled && member.state.label() != known.state.label() {
                 changes_found.push(change(member, known, cluster.at));
                 if known.state == MemberState::Healthy {
                     let silence = member.state.silence().unwrap_or_default();

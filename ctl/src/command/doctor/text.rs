@@ -112,7 +112,7 @@ fn counted(n: usize, noun: &str) -> String {
 /// Says which cluster was checked.
 fn describe(cluster: &ClusterSnapshot) -> Option<String> {
     let member = |member: &MemberSnapshot| {
-        let state = member.role.known().map_or(member.state.word(), |role| role.word());
+        let state = member.role.known().map_or(member.state.label(), |role| role.label());
         format!("{} ({state})", member.label())
     };
     let members: Vec<String> = cluster.members.iter().map(member).collect();

@@ -109,7 +109,7 @@ impl Changes {
             let cells = (0..3).map(|kind| match (group.counts[kind], &group.item) {
                 (0, _) => Cell::text("", theme.quiet),
                 (_, Item::Key(_)) => {
-                    Cell::number(1.0, DifferenceKind::ALL[kind].word(), styles[kind])
+                    Cell::number(1.0, DifferenceKind::ALL[kind].label(), styles[kind])
                 }
                 (number, _) => Cell::number(number as f64, count(number), styles[kind]),
             });
@@ -153,7 +153,7 @@ impl Changes {
         };
         let totals = DifferenceKind::ALL.iter().enumerate().map(|(at, kind)| {
             let total = self.groups.iter().map(|group| group.counts[at]).sum();
-            format!("{} {}", count(total), kind.word())
+            format!("{} {}", count(total), kind.label())
         });
         let filter = match self.list.filter.is_empty() {
             true => String::new(),

@@ -169,7 +169,7 @@ impl Screen for Charts {
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
-        self.full.map_or_else(|| "charts".into(), |measure| format!("charts {}", measure.word()))
+        self.full.map_or_else(|| "charts".into(), |measure| format!("charts {}", measure.label()))
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {

@@ -13,35 +13,35 @@ use crate::app::World;
 use crate::style::{Appearance, bytes, count, milliseconds, percent, short_age};
 
 /// The STATE cell: the role of a healthy member, otherwise the problem and its duration.
-pub fn state_word(member: &MemberSnapshot, width: usize) -> String {
+pub fn state_label(member: &MemberSnapshot, width: usize) -> String {
     let state = &member.state;
-    let word = match state {
-        MemberState::Healthy => member.role.last().map_or("up", |role| role.word()),
+    let label = match state {
+        MemberState::Healthy => member.role.last().map_or("up", |role| role.label()),
         MemberState::Unreachable { .. } => "unreachable",
         MemberState::NeverStarted if width < STATE_WIDTH => "not started",
-        state => state.word(),
+        state => state.label(),
     };
-    with_duration(word, state, width)
+    with_duration(label, state, width)
 }
 
 /// The STATE cell in exports.
 pub fn exported_state(member: &MemberSnapshot) -> String {
-    let word = match &member.state {
-        MemberState::Healthy => member.role.last().map_or("answers", |role| role.word()),
+    let label = match &member.state {
+        MemberState::Healthy => member.role.last().map_or("answers", |role| role.label()),
         MemberState::Unreachable { .. } | MemberState::NotReady { .. } => "unreachable",
         MemberState::NotPolled => "not asked",
         MemberState::AccessDenied { .. } => "refuses us",
         MemberState::Silent { .. } => "silent",
-        state => state.word(),
+        state => state.label(),
     };
-    with_duration(word, &member.state, STATE_WIDTH)
+    with_duration(label, &member.state, STATE_WIDTH)
 }
 
-fn with_duration(word: &str, state: &MemberState, width: usize) -> String {
-    match state.silence().map(|since| format!("{word} {}", short_age(since))) {
+fn with_duration(label: &str, state: &MemberState, width: usize) -> String {
+    match state.silence().map(|since| format!("{label} {}", short_age(since))) {
         // In a narrow column, drop the duration.
         Some(text) if text.len() <= width => text,
-        _ => word.to_owned(),
+        _ => label.to_owned(),
     }
 }
 
@@ -50,14 +50,14 @@ pub fn problem(member: &MemberSnapshot) -> Option<String> {
     match &member.state {
         MemberState::Healthy | MemberState::NotPolled => None,
         MemberState::NeverStarted => Some("added but never started".into()),
-        MemberState::Impaired { fault } => Some(fault.word().to_owned()),
-        MemberState::AccessDenied { refusal, .. } => Some(refusal.word().to_owned()),
+        MemberState::Impaired { fault } => Some(fault.label().to_owned()),
+        MemberState::AccessDenied { refusal, .. } => Some(refusal.label().to_owned()),
         state => {
             let failed = member.addresses.iter().find_map(|address| match &address.contact {
                 Contact::Fails { reason, .. } => Some(reason.clone()),
                 Contact::Answers | Contact::NotPolled => None,
             });
-            failed.or_else(|| Some(state.word().to_owned()))
+            failed.or_else(|| Some(state.label().to_owned()))
         }
     }
 }
@@ -76,7 +76,7 @@ pub fn text(column: Column, member: &MemberSnapshot, world: &World) -> (String, 
     let latency = |value: &Value<Duration>| rated(value.known().copied().map(milliseconds));
     match column {
         Column::Name => (member.label(), if is_down { theme.quiet } else { theme.strong }),
-        Column::State => (state_word(member, STATE_WIDTH), state_style(member, world)),
+        Column::State => (state_label(member, STATE_WIDTH), state_style(member, world)),
         Column::Id => (member.id.to_string(), theme.quiet),
         Column::Version => (figure(&member.version, look, String::clone), plain),
         Column::Term => (figure(&member.term, look, |n| n.to_string()), plain),
@@ -155,7 +155,7 @@ fn lag(entries: u64) -> String {
 fn alarms(member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
     let text = figure(&member.alarms, look, |alarms| match alarms.as_slice() {
         [] => "none".to_owned(),
-        raised => raised.iter().map(|alarm| alarm.word()).collect::<Vec<_>>().join(","),
+        raised => raised.iter().map(|alarm| alarm.label()).collect::<Vec<_>>().join(","),
     });
     let is_raised = member.alarms.last().is_some_and(|alarms| !alarms.is_empty());
     (text, if is_raised { look.theme.critical } else { look.theme.quiet })

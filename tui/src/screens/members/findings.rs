@@ -67,7 +67,7 @@ fn summary(world: &World, width: usize) -> Line<'static> {
     let counted = |severity| {
         let found = report.findings.iter().filter(|f| f.severity == severity).count();
         let plural = if found > 1 && severity == Severity::Warning { "s" } else { "" };
-        let text = format!("{found} {}{plural}", severity.word());
+        let text = format!("{found} {}{plural}", severity.label());
         (found > 0).then(|| Span::styled(text, severity_style(severity, look)))
     };
     let counts = [Severity::Critical, Severity::Warning, Severity::Info].map(counted);

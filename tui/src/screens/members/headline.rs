@@ -136,7 +136,7 @@ fn metric_tiles(world: &World) -> Vec<Tile> {
 
 fn status(world: &World) -> Tile {
     let verdict = verdict(world);
-    let text = format!(" {} {} ", verdict.sign, verdict.word.to_uppercase());
+    let text = format!(" {} {} ", verdict.sign, verdict.label.to_uppercase());
     Tile::new("STATUS", 22, 0, (text, verdict.style.patch(world.look.theme.badge)))
 }
 
@@ -217,7 +217,7 @@ fn alarms(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
             (figure(&cluster.alarms, look, |_| "none".into()), look.theme.text)
         }
         Some(alarms) => {
-            let first = alarms[0].kind.word();
+            let first = alarms[0].kind.label();
             let more =
                 if alarms.len() > 1 { format!(" +{}", alarms.len() - 1) } else { String::new() };
             (format!("{first}{more}"), look.theme.critical)

@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{Measure, MemberSnapshot};
 
-use super::cells::{figure, problem, state_style, state_word};
+use super::cells::{figure, problem, state_label, state_style};
 use super::gauge;
 use super::rating::{mark, percentile_window, rated};
 use super::screen::{Members, rows};
@@ -149,7 +149,7 @@ fn frame(member: &MemberSnapshot, name: &str, world: &World, width: usize) -> Pa
         Span::styled(format!("{sign} "), style),
         Span::styled(name.to_owned(), theme.strong),
     ]);
-    let state = state_word(member, width.saturating_sub(name.width() + 7));
+    let state = state_label(member, width.saturating_sub(name.width() + 7));
     let window = percentile_window(std::iter::once(member)).map(|window| format!("p99 {window}"));
     let footer = window.into_iter().chain(member.endpoint.clone());
     Panel {

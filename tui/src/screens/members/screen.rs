@@ -5,7 +5,7 @@ use ratatui::layout::Rect;
 
 use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 
-use super::cells::{self, state_word};
+use super::cells::{self, state_label};
 use super::columns::Column;
 use super::{page, rating};
 use crate::app::{Hint, Location, Request, Screen, World};
@@ -44,7 +44,7 @@ fn cell(column: Column, member: &MemberSnapshot, world: &World) -> Cell {
 }
 
 pub(super) fn id_of(row: &Row) -> Option<MemberId> {
-    u64::from_str_radix(&row.id, 16).ok().map(MemberId)
+    row.id.parse().ok()
 }
 
 /// Whether the terminal is large enough for the member panels.
@@ -141,10 +141,8 @@ impl Screen for Members {
         self.finding.at = self.finding.at.min(n_findings.saturating_sub(1));
         self.is_in_findings &= n_findings > 0;
         // A click changes the list's selection, which must be shared with the other screens.
-        if let Some(id) =
-            self.list.selected.as_ref().and_then(|id| u64::from_str_radix(id, 16).ok())
-        {
-            world.member = Some(MemberId(id));
+        if let Some(id) = self.list.selected.as_ref().and_then(|id| id.parse().ok()) {
+            world.member = Some(id);
         }
         Vec::new()
     }
@@ -194,7 +192,8 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let alarms = world.cluster.alarms.last().into_iter().flatten();
     let has_alarm = alarms.into_iter().any(|alarm| alarm.member == id);
     let no_alarm = (!has_alarm).then(|| "no active alarm".to_owned());
-    let title = format!("{} {} {}", member.label(), world.look.symbols.dot, state_word(member, 40));
+    let title =
+        format!("{} {} {}", member.label(), world.look.symbols.dot, state_label(member, 40));
     let entries = vec![
         MenuEntry::new("show details", "", format!("members {name}")),
         MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(silent()),

@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
-use super::cells::{figure, problem, state_word, text};
+use super::cells::{figure, problem, state_label, text};
 use super::columns::{Column, LEFT, Placed, location};
 use super::rating::{mark, percentile_window, severity};
 use super::screen::{Members, id_of, rows};
@@ -145,7 +145,7 @@ fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'
     let state = match &unmatched.state {
         UnmatchedState::Silent { reason } => reason.clone(),
         UnmatchedState::Refused { reason, refusal } => {
-            format!("no access: {}: {reason}", refusal.word())
+            format!("no access: {}: {reason}", refusal.label())
         }
         UnmatchedState::OtherCluster { cluster_id } => format!("belongs to cluster {cluster_id}"),
         UnmatchedState::NotListed { member_id, .. } => {
@@ -181,7 +181,7 @@ fn row(
         let (text, style) = text(column, member, world);
         let text = match column {
             Column::Name => name.to_owned(),
-            Column::State => state_word(member, width),
+            Column::State => state_label(member, width),
             _ => text,
         };
         area.cell(x, width, column.align(), &text, style);

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Client, Config, EtcdError, Obstacle, Patience, Tls, diagnose};
+use quorate_host::MemberUrl;
 use quorate_proto::etcdserverpb as pb;
 
 use super::handshake::handshake;
@@ -94,10 +95,10 @@ async fn is_open(
 /// etcd and Quorate ask for a client certificate only if they require one. Trying without one would make them log a warning.
 async fn requires_certificate(config: &Config, endpoint: &str, timeout: Duration) -> bool {
     let Some(tls) = config.tls.as_ref().filter(|tls| tls.cert.is_some()) else { return false };
-    let url =
-        if endpoint.contains("://") { endpoint.to_owned() } else { format!("https://{endpoint}") };
-    url.starts_with("https://")
-        && handshake(&url, Some(tls), timeout)
-            .await
-            .is_ok_and(|found| found.wants_client_certificate)
+    let url = match MemberUrl::new(endpoint).scheme {
+        None => format!("https://{endpoint}"),
+        Some("https") => endpoint.to_owned(),
+        Some(_) => return false,
+    };
+    handshake(&url, Some(tls), timeout).await.is_ok_and(|found| found.wants_client_certificate)
 }

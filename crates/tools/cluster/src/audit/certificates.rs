@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use jiff::{SignedDuration, Timestamp};
 use quorate_client::{Config, Tls};
-use quorate_host::CertificateInfo;
+use quorate_host::{CertificateInfo, MemberUrl};
 use rustls::crypto::aws_lc_rs::default_provider;
 use rustls::pki_types::CertificateDer;
 use serde::{Deserialize, Serialize};
@@ -84,15 +84,17 @@ impl Parsed {
             let key = issuer.public_key().subject_public_key.as_ref();
             let (message, signature) = (own.tbs_certificate.as_ref(), own.signature_value.as_ref());
             let algorithms = default_provider().signature_verification_algorithms.all;
-            algorithms.iter().any(|it| it.verify_signature(key, message, signature).is_ok())
+            algorithms
+                .iter()
+                .any(|algorithm| algorithm.verify_signature(key, message, signature).is_ok())
         })
     }
 }
 
 /// Whether the result is likely to change soon.
 pub(super) fn is_urgent(certificates: &Certificates, now: Timestamp) -> bool {
-    let mut verified = certificates.found.iter().filter(|it| !it.is_auto_generated);
-    verified.any(|it| it.not_after.duration_since(now) < URGENT || it.not_before > now)
+    let mut verified = certificates.found.iter().filter(|cert| !cert.is_auto_generated);
+    verified.any(|cert| cert.not_after.duration_since(now) < URGENT || cert.not_before > now)
 }
 
 /// The URL at which to read a member's server certificate. A handshake does not identify the member, so the polled
@@ -102,16 +104,16 @@ fn client_url(
     cluster: &ClusterSnapshot,
     member: &MemberSnapshot,
 ) -> Option<String> {
-    let with_scheme = |endpoint: &str| match endpoint.contains("://") || config.tls.is_none() {
-        true => endpoint.to_owned(),
-        false => format!("https://{endpoint}"),
+    let with_scheme = |endpoint: &str| match (MemberUrl::new(endpoint).scheme, &config.tls) {
+        (None, Some(_)) => format!("https://{endpoint}"),
+        _ => endpoint.to_owned(),
     };
     if cluster.is_behind_balancer(member) {
         return cluster.own_addresses(member).into_iter().next();
     }
     let polled = with_scheme(member.endpoint.as_deref()?);
     let is_shared = |url: &String| {
-        cluster.members.iter().any(|it| it.id != member.id && it.client_urls.contains(url))
+        cluster.members.iter().any(|other| other.id != member.id && other.client_urls.contains(url))
     };
     let mut own = member.client_urls.iter().filter(|url| is_loopback(url) || !is_shared(url));
     if own.clone().any(|url| is_same(url, &polled)) {
@@ -150,7 +152,7 @@ async fn presented(
 ) -> Result<Vec<Parsed>, Gap> {
     let source = printable(url.as_bytes());
     let unreadable = |cause: String| {
-        let (role, name) = (role.word(), member.label());
+        let (role, name) = (role.label(), member.label());
         Gap::new(
             format!("cannot read the {role} certificate of {name} at {source}: {cause}"),
             "Check again from a host that can reach this URL, while the member is running.",
@@ -258,7 +260,7 @@ fn add_issuers(
     authorities: &mut Vec<Parsed>,
 ) -> Result<(), Gap> {
     let Some((mut current, presented)) = chain.split_first() else { return Ok(()) };
-    let is_root = |it: &Parsed| it.facts.subject == it.facts.issuer;
+    let is_root = |cert: &Parsed| cert.facts.subject == cert.facts.issuer;
     // The bound ends a cycle of CAs that have signed each other.
     for _ in 0..chain.len() + trusted.len() {
         if is_root(current) {
@@ -284,7 +286,7 @@ fn unknown_issuer(certificate: &Certificate, trusted: &[Parsed]) -> Gap {
         true => Gap::new(
             format!(
                 "the {} certificate at {source} is signed by another {issuer} than the one in --cacert",
-                role.word()
+                role.label()
             ),
             "If that CA was generated again, the members may reject this certificate after a restart. Reissue it, or \
              pass a --cacert file that contains both CAs.",

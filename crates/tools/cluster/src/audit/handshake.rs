@@ -11,7 +11,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use quorate_client::{Tls, relay};
-use quorate_host::ServerTrust;
+use quorate_host::{MemberUrl, ServerTrust};
 use rustls::client::ResolvesClientCert;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::CryptoProvider;
@@ -21,8 +21,6 @@ use rustls::sign::CertifiedKey;
 use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
-
-use crate::model::host_and_port;
 
 /// How long the server may take to close the connection.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
@@ -42,9 +40,8 @@ pub(super) async fn handshake(
     tls: Option<&Tls>,
     limit: Duration,
 ) -> io::Result<Handshake> {
-    let address =
-        host_and_port(url).and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
-    let (host, port) = address.ok_or_else(|| io::Error::other("the URL has no port"))?;
+    let (_, host, port) =
+        MemberUrl::new(url).http_parts().ok_or_else(|| io::Error::other("the URL has no port"))?;
     let host = host.trim_matches(['[', ']']).to_owned();
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
     let signatures = ServerTrust::insecure(Arc::clone(&provider));

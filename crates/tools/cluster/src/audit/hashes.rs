@@ -149,7 +149,7 @@ fn too_slow(name: &str, limit: Duration) -> Gap {
 }
 
 fn not_stored(cluster: &ClusterSnapshot, id: MemberId) -> Gap {
-    let name = cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let name = cluster.label_of(id);
     Gap::new(
         format!(
             "the comparison stopped, because {name} had no stored hash and paused to compute one"
@@ -192,7 +192,7 @@ async fn hash(
     let member = target
         .connect_to_read(client, allowance)
         .await
-        .map_err(|_| HashError::Failed(unconfirmed(name)))?;
+        .ok_or_else(|| HashError::Failed(unconfirmed(name)))?;
     let request = async {
         match source {
             Source::Data(revision) => hash_data(&member, revision).await,

@@ -35,9 +35,9 @@ async fn list_and_sample(client: &Client) -> Result<LeaseCount, ClientError> {
     let sample = all.iter().step_by(all.len() / SAMPLE_SIZE);
     let look_up = |id| own_request(None, "LeaseTimeToLive", lease.time_to_live(id, true));
     let sample = try_join_all(sample.map(|listed| look_up(listed.id))).await?;
-    let empty = sample.iter().filter(|it| it.ttl > 0 && it.keys.is_empty());
-    let n_overdue = empty.clone().filter(|it| is_overdue(it)).count();
-    let ttls: Vec<u64> = empty.map(|it| it.granted_ttl.unsigned_abs()).collect();
+    let empty = sample.iter().filter(|lease| lease.ttl > 0 && lease.keys.is_empty());
+    let n_overdue = empty.clone().filter(|lease| is_overdue(lease)).count();
+    let ttls: Vec<u64> = empty.map(|lease| lease.granted_ttl.unsigned_abs()).collect();
     Ok(LeaseCount {
         total,
         estimated_without_keys: total * ttls.len() as u64 / sample.len() as u64,

@@ -90,7 +90,7 @@ impl Method {
 
 /// Whether the metrics that [`Method::choose`] needs have been read, if they can be read at all.
 pub(super) fn can_choose(cluster: &ClusterSnapshot) -> bool {
-    is_small(cluster) || voters(cluster).all(|it| !it.stored_hash_revision.is_pending())
+    is_small(cluster) || voters(cluster).all(|voter| !voter.stored_hash_revision.is_pending())
 }
 
 pub(super) fn is_small(cluster: &ClusterSnapshot) -> bool {
@@ -105,8 +105,9 @@ fn in_use(cluster: &ClusterSnapshot) -> u64 {
 /// Quorate keeps serving while it hashes, but needs CPU time and disk reads for it.
 fn reason_not_to_scan(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Option<Gap> {
     let findings = evaluate(cluster, thresholds).findings;
-    let strain =
-        findings.iter().find(|it| it.severity < Severity::Info && STRAIN_RULES.contains(&it.rule));
+    let strain = findings
+        .iter()
+        .find(|finding| finding.severity < Severity::Info && STRAIN_RULES.contains(&finding.rule));
     let size = bytes(in_use(cluster));
     match strain {
         Some(finding) => Some(Gap::new(

@@ -11,13 +11,14 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use quorate_client::{Config, http_get, relay};
+use quorate_host::MemberUrl;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use tokio::time::timeout;
 
 use super::Audit;
 use crate::model::{
-    ClusterSnapshot, Failure, MemberId, MemberSnapshot, Scrape, host_and_port, is_loopback, is_same,
+    ClusterSnapshot, Failure, MemberId, MemberSnapshot, Scrape, is_loopback, is_same,
 };
 use crate::text::printable;
 
@@ -159,8 +160,8 @@ pub(crate) async fn follow(
 
 /// `None` if the URL has no TCP port.
 async fn connect(url: &str) -> Option<Port> {
-    let (host, port) = host_and_port(url)?;
-    let connection = relay::connect(host.trim_matches(['[', ']']), port.parse().ok()?);
+    let (_, host, port) = MemberUrl::new(url).http_parts()?;
+    let connection = relay::connect(host.trim_matches(['[', ']']), port);
     Some(match timeout(PROBE_TIMEOUT, connection).await {
         Ok(Ok(_)) => Port::Open,
         Ok(Err(error)) if error.kind() == ErrorKind::ConnectionRefused => Port::Refused,

@@ -161,7 +161,7 @@ pub enum CertificateRole {
 }
 
 impl CertificateRole {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Server => "server",
             Self::Peer => "peer",

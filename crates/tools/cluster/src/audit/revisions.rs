@@ -29,7 +29,7 @@ pub(super) async fn compare(
     let connections = voters(cluster).map(|voter| async move {
         let (target, allowance) = (Target::of(cluster, voter), distance_allowance(cluster));
         let connection = timeout(limit + allowance, target.connect_to_read(client, allowance));
-        (voter, connection.await.ok().and_then(Result::ok))
+        (voter, connection.await.ok().flatten())
     });
     for (voter, connection) in join_all(connections).await {
         match connection {
@@ -80,8 +80,12 @@ async fn read_revisions(members: &[MemberClient]) -> Result<Vec<i64>, ClientErro
 /// member, returns the revision of its second read.
 fn align(first: &[i64], second: &[i64]) -> Vec<i64> {
     let ranges = || first.iter().zip(second).map(|(from, to)| *from..=*to);
-    let common = first.iter().max_by_key(|it| ranges().filter(|range| range.contains(*it)).count());
-    ranges().map(|range| *common.filter(|it| range.contains(*it)).unwrap_or(range.end())).collect()
+    let common = first
+        .iter()
+        .max_by_key(|revision| ranges().filter(|range| range.contains(*revision)).count());
+    ranges()
+        .map(|range| *common.filter(|revision| range.contains(*revision)).unwrap_or(range.end()))
+        .collect()
 }
 
 #[cfg(test)]

@@ -222,7 +222,7 @@ impl Task {
             }
         });
         let differs =
-            self.results.borrow().data.as_ref().is_some_and(|it| hashes::differs(&it.result));
+            self.results.borrow().data.as_ref().is_some_and(|data| hashes::differs(&data.result));
         if differs && is_small(&cluster) { PAUSE_WHILE_URGENT } else { pause }
     }
 
@@ -231,7 +231,7 @@ impl Task {
         if self.options.hashing == Hashing::Never {
             return Err(Gap::new("hashes were not compared", "Run `quoratectl doctor`."));
         }
-        drop(timeout(self.timeout * 2, snapshots.wait_for(|it| can_choose(it))).await);
+        drop(timeout(self.timeout * 2, snapshots.wait_for(|cluster| can_choose(cluster))).await);
         let cluster = snapshots.borrow().clone();
         Method::choose(&cluster, &Thresholds::default())
     }
@@ -242,7 +242,10 @@ pub(super) fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSn
     let mut old = old.clone();
     old.hashes.retain(|hash| cluster.member(hash.member).is_some());
     let is_complete = new.stored_at.is_none()
-        && old.hashes.iter().all(|it| new.hashes.iter().any(|new| new.member == it.member));
+        && old
+            .hashes
+            .iter()
+            .all(|earlier| new.hashes.iter().any(|new| new.member == earlier.member));
     is_complete || hashes::differs(new) || !hashes::differs(&old)
 }
 
@@ -254,7 +257,7 @@ pub(super) fn dated<T>(result: T) -> Option<Dated<T>> {
 type Attendance = (MemberId, bool, Option<String>);
 
 fn attendance(cluster: &ClusterSnapshot) -> Vec<Attendance> {
-    let silence = |m: &MemberSnapshot| m.term.known().is_none().then(|| m.state.word().to_owned());
+    let silence = |m: &MemberSnapshot| m.term.known().is_none().then(|| m.state.label().to_owned());
     cluster.members.iter().map(|member| (member.id, member.is_learner, silence(member))).collect()
 }
 

@@ -52,7 +52,8 @@ pub(super) async fn compare(
         return Gap::new(reason, "Check again after the next compaction.").into();
     };
     let later = cluster.revision.last().map_or(0, |now| now - revision).max(0);
-    if found.gaps.is_empty() && found.hashes.first().is_some_and(|it| covers_little(it, later)) {
+    if found.gaps.is_empty() && found.hashes.first().is_some_and(|hash| covers_little(hash, later))
+    {
         found.gaps.push(Gap::new(
             format!("the stored hashes cover the data only up to revision {revision}, and {later} later revisions were not hashed"),
             "Run `quoratectl doctor --force-hashes` at a quiet time. It pauses each member in turn.",
@@ -83,8 +84,10 @@ fn covers_little(hash: &MemberHash, later: i64) -> bool {
 pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, String> {
     let candidates = voters(cluster).filter_map(|member| stored_by(member).ok());
     let candidates = candidates.map(|(revision, at)| holders_of(cluster, revision, at));
-    let Some(best) = candidates.max_by_key(|it| (it.holders.len(), it.at)) else {
-        let reason = voters(cluster).find_map(|it| Some(unusable(it, stored_by(it).err()?)));
+    let Some(best) = candidates.max_by_key(|candidate| (candidate.holders.len(), candidate.at))
+    else {
+        let reason =
+            voters(cluster).find_map(|voter| Some(unusable(voter, stored_by(voter).err()?)));
         return Err(reason.unwrap_or_else(|| "no voter responds".into()));
     };
     if let ([_], [reason, ..]) = (&best.holders[..], &best.left_out[..]) {
@@ -151,18 +154,18 @@ mod tests {
         let asked = |change: fn(&mut ClusterSnapshot)| {
             let mut cluster = samples::healthy();
             change(&mut cluster);
-            last_compaction(&cluster).map(|it| it.holders).unwrap_or_default()
+            last_compaction(&cluster).map(|compaction| compaction.holders).unwrap_or_default()
         };
         assert_eq!(asked(|_| {}), samples::IDS);
-        assert_eq!(asked(|it| it.members[1].version = Value::Known("3.5.10".into())), samples::IDS);
+        assert_eq!(asked(|s| s.members[1].version = Value::Known("3.5.10".into())), samples::IDS);
         let others = [samples::IDS[0], samples::IDS[2]];
-        assert_eq!(asked(|it| it.members[1].version = Value::Known("3.5.4".into())), others);
-        assert_eq!(asked(|it| it.members[1].stored_hash_revision = Value::unknown("")), others);
-        assert_eq!(asked(|it| it.members[1].stored_hash_revision = Value::Known(7)), others);
-        assert_eq!(asked(|it| it.members[1].last_compaction = Value::Known(it.at)), others);
-        assert!(asked(|it| it.at += SignedDuration::from_hours(2)).is_empty());
-        let only_one = |it: &mut ClusterSnapshot| {
-            it.members[1..].iter_mut().for_each(|m| m.stored_hash_revision = Value::unknown(""));
+        assert_eq!(asked(|s| s.members[1].version = Value::Known("3.5.4".into())), others);
+        assert_eq!(asked(|s| s.members[1].stored_hash_revision = Value::unknown("")), others);
+        assert_eq!(asked(|s| s.members[1].stored_hash_revision = Value::Known(7)), others);
+        assert_eq!(asked(|s| s.members[1].last_compaction = Value::Known(s.at)), others);
+        assert!(asked(|s| s.at += SignedDuration::from_hours(2)).is_empty());
+        let only_one = |s: &mut ClusterSnapshot| {
+            s.members[1..].iter_mut().for_each(|m| m.stored_hash_revision = Value::unknown(""));
         };
         assert!(asked(only_one).is_empty());
     }

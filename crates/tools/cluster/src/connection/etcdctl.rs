@@ -21,7 +21,7 @@ pub struct EtcdctlVariables {
 impl EtcdctlVariables {
     pub fn from_env() -> Self {
         let [ca, cert, key] =
-            ["CACERT", "CERT", "KEY"].map(|it| etcdctl_variable(it).map(PathBuf::from));
+            ["CACERT", "CERT", "KEY"].map(|name| etcdctl_variable(name).map(PathBuf::from));
         let endpoints = etcdctl_variable("ENDPOINTS").unwrap_or_default();
         Self {
             endpoints: split_list(&endpoints).map(str::to_owned).collect(),

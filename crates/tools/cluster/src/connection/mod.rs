@@ -10,8 +10,10 @@
 
 mod discovery;
 mod etcdctl;
+mod member;
 mod target;
 
 pub use discovery::{Discovered, discover};
 pub use etcdctl::{EtcdctlVariables, etcdctl_variable};
+pub use member::{Route, connect_member};
 pub use target::{Target, TargetError, includes, with_detected_tls};

@@ -3,12 +3,14 @@
 use std::time::Duration;
 
 use quorate_client::{Client, Config, Obstacle, Patience, Tls, diagnose};
+use quorate_host::host_of;
 use quorate_installation::{
     DetectError, Detection, HELD_BY_RECOVERY, Installation, ProblemKind, UntrustedListener, detect,
     foreign_listener, host_root, is_held_by_recovery, untrusted_listener,
 };
 
 use crate::connection::etcdctl::EtcdctlVariables;
+use crate::model::is_same;
 
 /// The default endpoint is on loopback, where a response takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
@@ -80,7 +82,7 @@ impl Target {
     pub async fn local() -> Result<Target, TargetError> {
         let detection = detection().await;
         let is_warning = |kind| matches!(kind, ProblemKind::Warning | ProblemKind::Conflict);
-        let warnings = detection.problems.iter().filter(|it| is_warning(it.kind));
+        let warnings = detection.problems.iter().filter(|problem| is_warning(problem.kind));
         let warnings: Vec<_> = warnings.map(ToString::to_string).collect();
         let member = detection.single()?;
         // The other URLs lead to the same member.
@@ -191,7 +193,7 @@ impl Target {
         let members = detection().await.installations;
         let listener = untrusted_listener(default, &members)?;
         let mut alternatives =
-            Vec::from_iter(members.iter().map(|it| format!("this host's member {it}")));
+            Vec::from_iter(members.iter().map(|member| format!("this host's member {member}")));
         if !inherited.endpoints.is_empty() && !includes(&inherited.endpoints, default) {
             alternatives.push(format!("ETCDCTL_ENDPOINTS={}", inherited.endpoints.join(",")));
         }
@@ -260,13 +262,9 @@ pub fn with_detected_tls(given: Option<Tls>, member: &Installation) -> Option<Tl
 
 /// Whether `wanted` is one of the endpoints. The scheme is ignored, and `localhost` equals `127.0.0.1`.
 pub fn includes(endpoints: &[String], wanted: &str) -> bool {
-    let address = |url: &str| {
-        let address = url.rsplit("://").next().unwrap_or(url).trim_end_matches('/');
-        address
-            .strip_prefix("localhost:")
-            .map_or(address.to_owned(), |it| format!("127.0.0.1:{it}"))
-    };
-    endpoints.iter().any(|endpoint| address(endpoint) == address(wanted))
+    // One user's server can listen on `127.0.0.1`, and another's on the same port of `[::1]`.
+    let is_ipv6 = |url: &str| host_of(url).starts_with('[');
+    endpoints.iter().any(|url| is_same(url, wanted) && is_ipv6(url) == is_ipv6(wanted))
 }
 
 /// Detection may wait for a container runtime.
@@ -292,5 +290,16 @@ async fn probe(config: &Config) -> Response {
         None => Response::Works,
         Some(Obstacle::NoAnswer | Obstacle::NoConnection) => Response::Hangs,
         Some(_) => Response::Fails,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ipv6_loopback_is_not_the_default_endpoint() {
+        assert!(includes(&["https://localhost:2379/".into()], "127.0.0.1:2379"));
+        assert!(!includes(&["http://[::1]:2379".into()], "127.0.0.1:2379"));
     }
 }

@@ -14,7 +14,7 @@ const DISARM: &str = "alarm disarm --guarded";
 const REMOVE_4: &str = "member remove 4 --guarded";
 
 fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
-    report(change).findings.into_iter().find(|it| it.rule == rule).unwrap()
+    report(change).findings.into_iter().find(|finding| finding.rule == rule).unwrap()
 }
 
 fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
@@ -24,7 +24,9 @@ fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
 /// Each remedy's commands without the program and its endpoints, or `blocked`.
 fn offered(finding: &Finding) -> Vec<&str> {
     let first = finding.remedies.iter().map(|remedy| remedy.commands.first());
-    first.map(|line| line.map_or("blocked", |it| it.splitn(3, ' ').last().unwrap())).collect()
+    first
+        .map(|line| line.map_or("blocked", |command| command.splitn(3, ' ').last().unwrap()))
+        .collect()
 }
 
 fn add_learner(cluster: &mut ClusterSnapshot, n: u64) {
@@ -46,7 +48,7 @@ fn every_learner_is_removed_before_voters_that_differ() {
             let finding = finding(rule, |s| {
                 corrupt(s, IDS[0]);
                 let found = &mut s.audit.data.as_mut().unwrap().result.hashes;
-                found.iter_mut().zip(hashes).for_each(|(it, hash)| it.hash = hash);
+                found.iter_mut().zip(hashes).for_each(|(entry, hash)| entry.hash = hash);
                 (4..=5).for_each(|n| add_learner(s, n));
             });
             let offered = offered(&finding);
@@ -211,7 +213,8 @@ fn nospace_can_be_recovered_without_a_partitioned_voter() {
     let alarm = finding_in(&cluster, "alarm");
     assert!(alarm.advice.starts_with("Reconnect n3 "), "{alarm:#?}");
     let reclaim = alarm.remedies.last().expect("a remedy");
-    let n_defragmented = reclaim.commands.iter().filter(|it| it.ends_with(" defrag")).count();
+    let n_defragmented =
+        reclaim.commands.iter().filter(|command| command.ends_with(" defrag")).count();
     assert_eq!(n_defragmented, 2, "{reclaim:#?}");
     cluster.members[..2].iter_mut().for_each(|voter| voter.db_size = Value::Known(1 << 20));
     assert_eq!(offered(&finding_in(&cluster, "alarm")), [DISARM]);

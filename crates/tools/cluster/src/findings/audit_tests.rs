@@ -34,8 +34,8 @@ fn add(cluster: &mut ClusterSnapshot, certificate: Certificate) {
 }
 
 fn is_unchecked(report: &Report, rule: &str) -> bool {
-    report.not_checked.iter().any(|it| it.rule == rule)
-        && report.passed.iter().all(|it| it.rule != rule)
+    report.not_checked.iter().any(|gap| gap.rule == rule)
+        && report.passed.iter().all(|passed| passed.rule != rule)
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_divergent_learner_is_removed_and_never_promoted() {
         s.members[0].commit_index = Value::Known(9);
     });
     assert_eq!(report.findings[0].remedies[0].act, Some(Operation::Remove { member: IDS[2] }));
-    let learner = report.findings.iter().find(|it| it.rule == "learner").unwrap();
+    let learner = report.findings.iter().find(|finding| finding.rule == "learner").unwrap();
     assert_eq!(learner.remedies, report.findings[0].remedies);
 }
 
@@ -114,7 +114,8 @@ fn a_member_is_added_only_to_voters_that_agree() {
 
 #[test]
 fn consistency_passes_only_if_every_voter_was_hashed() {
-    let passed = report(|_| {}).passed.into_iter().find(|it| it.rule == "consistency").unwrap();
+    let passed =
+        report(|_| {}).passed.into_iter().find(|passed| passed.rule == "consistency").unwrap();
     assert!(passed.statement.ends_with("(hashed 4m ago)"), "{passed:?}");
     assert!(is_unchecked(&report(|s| s.audit.data = None), "consistency"));
     assert!(is_unchecked(&report(|s| comparison(s).hashes.truncate(2)), "consistency"));
@@ -126,7 +127,7 @@ fn consistency_passes_only_if_every_voter_was_hashed() {
     let unread = report(|s| s.audit.revision_gaps = vec![Gap::new("a", "b")]);
     assert!(is_unchecked(&unread, "consistency"));
     let single = report(|s| s.members.truncate(1));
-    assert!(single.not_applicable.iter().any(|it| it.rule == "consistency"));
+    assert!(single.not_applicable.iter().any(|check| check.rule == "consistency"));
 }
 
 #[test]
@@ -143,7 +144,10 @@ fn one_member_without_input_keeps_a_rule_from_passing() {
 fn expiry_of_each_kind_of_certificate() {
     let with = |role, member, days| {
         let report = report(|s| add(s, samples::certificate(role, member, days)));
-        report.findings.first().map(|it| format!("{} {}", it.severity.word(), it.title))
+        report
+            .findings
+            .first()
+            .map(|finding| format!("{} {}", finding.severity.label(), finding.title))
     };
     let expect = |text: &str| Some(text.to_owned());
     assert_eq!(
@@ -332,7 +336,7 @@ fn a_rule_does_not_pass_beside_a_finding_that_contradicts_it() {
     let failing = report(|s| s.members[1].linearizable_read = Value::unknown("no response"));
     assert!(is_unchecked(&failing, "read-latency"));
     let full = report(|s| *s = samples::nospace());
-    assert!(full.passed.iter().all(|it| it.rule != "quota"));
+    assert!(full.passed.iter().all(|passed| passed.rule != "quota"));
 }
 
 #[test]
@@ -346,7 +350,7 @@ fn two_dead_voters_of_five_can_be_removed() {
         }
         s.quorum = Value::Known(crate::model::Quorum { voters: 5, up: 3 });
     });
-    let dead = report.findings.iter().find(|it| it.rule == "member-up").unwrap();
+    let dead = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
     assert!(dead.remedies[1].commands.concat().contains(" member remove "), "{dead:?}");
 }
 
@@ -354,8 +358,8 @@ fn two_dead_voters_of_five_can_be_removed() {
 fn a_blocked_plan_offers_no_commands() {
     let remedy = |change: fn(&mut ClusterSnapshot), rule: &str| {
         let findings = report(change).findings;
-        let finding = findings.into_iter().find(|it| it.rule == rule).unwrap();
-        finding.remedies.into_iter().find(|it| it.act.is_some()).unwrap()
+        let finding = findings.into_iter().find(|finding| finding.rule == rule).unwrap();
+        finding.remedies.into_iter().find(|remedy| remedy.act.is_some()).unwrap()
     };
     assert!(!remedy(|s| *s = samples::nospace(), "alarm").commands.is_empty());
     let full_and_down = remedy(

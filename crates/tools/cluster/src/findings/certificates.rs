@@ -43,7 +43,7 @@ pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         if roles.contains(&Role::Ca) { "; the members' own CA files cannot be read" } else { "" };
     Verdict::Passed(format!(
         "the {} certificates are valid until {} or later (read {}){caveat}",
-        roles.into_iter().map(Role::word).collect::<Vec<_>>().join(", "),
+        roles.into_iter().map(Role::label).collect::<Vec<_>>().join(", "),
         first.strftime("%Y-%m-%d"),
         ago(audit.at, cluster.at)
     ))
@@ -73,10 +73,10 @@ pub(super) fn has_lapsed_peer_certificate(
     member: &MemberSnapshot,
 ) -> bool {
     let mut found = cluster.audit.certificates.iter().flat_map(|audit| &audit.result.found);
-    found.any(|it| {
-        (it.role, it.member) == (Role::Peer, Some(member.id))
-            && !it.is_auto_generated
-            && !(it.not_before..it.not_after).contains(&cluster.at)
+    found.any(|cert| {
+        (cert.role, cert.member) == (Role::Peer, Some(member.id))
+            && !cert.is_auto_generated
+            && !(cert.not_before..cert.not_after).contains(&cluster.at)
     })
 }
 
@@ -88,7 +88,7 @@ fn findings(
 ) -> Vec<Finding> {
     let mut groups: BTreeMap<(Defect, Role, Severity), Vec<&Certificate>> = BTreeMap::new();
     for certificate in
-        all.iter().filter(|it| it.member.is_none_or(|id| cluster.member(id).is_some()))
+        all.iter().filter(|cert| cert.member.is_none_or(|id| cluster.member(id).is_some()))
     {
         for (defect, severity) in defects(cluster, certificate, thresholds) {
             groups.entry((defect, certificate.role, severity)).or_default().push(certificate);
@@ -96,7 +96,7 @@ fn findings(
     }
     let each = groups.into_iter().map(|((defect, role, severity), alike)| {
         let has_one =
-            |member: &&MemberSnapshot| alike.iter().any(|it| it.member == Some(member.id));
+            |member: &&MemberSnapshot| alike.iter().any(|cert| cert.member == Some(member.id));
         let owners: Vec<_> = cluster.members.iter().filter(has_one).collect();
         let of = if owners.is_empty() {
             String::new()
@@ -104,12 +104,12 @@ fn findings(
             format!(" of {}", names(owners.clone()))
         };
         let title =
-            format!("{} certificate{of} {}", role.word(), complaint(defect, &alike, cluster.at));
+            format!("{} certificate{of} {}", role.label(), complaint(defect, &alike, cluster.at));
         let subject = match (defect, role) {
-            (Defect::Expiry, Role::Server) => severity.word().to_owned(),
-            _ => format!("{} {defect:?} {}", role.word(), severity.word()).to_lowercase(),
+            (Defect::Expiry, Role::Server) => severity.label().to_owned(),
+            _ => format!("{} {defect:?} {}", role.label(), severity.label()).to_lowercase(),
         };
-        let evidence: Vec<String> = alike.iter().map(|it| evidence(defect, it)).collect();
+        let evidence: Vec<String> = alike.iter().map(|cert| evidence(defect, cert)).collect();
         Finding::new("certificate", severity, title)
             .about(owners.iter().map(|member| member.id))
             .subject(subject)
@@ -177,7 +177,7 @@ fn time_left(until: Timestamp, now: Timestamp) -> Duration {
 }
 
 fn complaint(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
-    let first = alike.iter().map(|it| it.not_after).min().unwrap_or(now);
+    let first = alike.iter().map(|cert| cert.not_after).min().unwrap_or(now);
     match (defect, time_left(first, now).as_secs() / 3600) {
         (Defect::Expiry, _) if first <= now => "has expired".into(),
         (Defect::Expiry, hours @ 0..48) => format!("expires in {hours}h"),

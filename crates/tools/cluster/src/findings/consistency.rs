@@ -43,7 +43,8 @@ impl Agreement {
         if splits(cluster).iter().any(divides) {
             return Self::Different;
         }
-        let running = cluster.members.iter().filter(stays).filter(|it| !it.state.is_removable());
+        let running =
+            cluster.members.iter().filter(stays).filter(|member| !member.state.is_removable());
         let running: Vec<_> = running.collect();
         if running.len() < 2 {
             return Self::Alone;
@@ -193,7 +194,8 @@ fn not_hashed(later_revisions: i64) -> String {
 fn by_hash<'a>(cluster: &'a ClusterSnapshot, data: &Dated<Comparison>) -> Option<Split<'a>> {
     let hashes = &data.result.hashes;
     let revision = hashes.first()?.revision;
-    let listed = hashes.iter().filter_map(|it| Some((cluster.member(it.member)?, it.hash.into())));
+    let listed =
+        hashes.iter().filter_map(|entry| Some((cluster.member(entry.member)?, entry.hash.into())));
     split(listed, &format!("hash at revision {revision} ({})", when(cluster, data)))
 }
 
@@ -206,7 +208,8 @@ fn when(cluster: &ClusterSnapshot, data: &Dated<Comparison>) -> String {
 
 fn by_simultaneous_reads(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
     let Dated { at, result } = cluster.audit.revisions.as_ref()?;
-    let listed = result.iter().filter_map(|it| Some((cluster.member(it.member)?, it.revision)));
+    let listed =
+        result.iter().filter_map(|entry| Some((cluster.member(entry.member)?, entry.revision)));
     split(listed, &format!("revision of linearizable reads ({})", ago(*at, cluster.at)))
 }
 
@@ -227,7 +230,7 @@ fn by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
 pub(crate) fn differs_from_a_voter(cluster: &ClusterSnapshot, learner: MemberId) -> bool {
     by_revision(cluster).is_some_and(|Split { groups, .. }| {
         let (own, others): (Vec<_>, Vec<_>) =
-            groups.into_iter().partition(|group| group.iter().any(|it| it.id == learner));
+            groups.into_iter().partition(|group| group.iter().any(|member| member.id == learner));
         !own.is_empty() && voters(others.into_iter().flatten()) > 0
     })
 }
@@ -258,7 +261,7 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
     let evidence: Vec<&str> = splits.iter().map(|split| split.evidence.as_str()).collect();
     let evidence = evidence.join(". ");
     let among =
-        |group: &[&MemberSnapshot], m: &MemberSnapshot| group.iter().any(|it| it.id == m.id);
+        |group: &[&MemberSnapshot], m: &MemberSnapshot| group.iter().any(|other| other.id == m.id);
     let agreeing = cluster.members.iter().filter(|m| splits.iter().all(|s| among(&s.groups[0], m)));
     if voters(agreeing) * 2 <= voters(cluster.members.iter()) {
         return vec![learners_first(cluster, no_majority(cluster)).evidence(evidence)];
@@ -282,14 +285,15 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     }
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
     let is_writable =
-        !cluster.alarms.last().into_iter().flatten().any(|it| it.kind == AlarmKind::Corrupt);
+        !cluster.alarms.last().into_iter().flatten().any(|alarm| alarm.kind == AlarmKind::Corrupt);
     let mut advice = String::from(match (is_writable, is_stored(cluster)) {
         (false, _) => "",
         (true, false) => "The member's clients get wrong answers. ",
         (true, true) => "The member's clients may get wrong answers. ",
     });
-    let down = cluster.members.iter().filter(|it| !it.is_learner && it.state.is_removable());
-    let down = names(down.filter(|it| it.id != member.id));
+    let down =
+        cluster.members.iter().filter(|other| !other.is_learner && other.state.is_removable());
+    let down = names(down.filter(|other| other.id != member.id));
     if !down.is_empty() {
         advice += &format!(
             "Before the repair, restart {down}, or run `quoratectl member remove` for any whose disk is lost. "
@@ -317,7 +321,12 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
 
 /// Includes learners that have never started, because they would copy the leader's data, and they block a repair.
 fn learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
-    remove_first(cluster, cluster.members.iter().filter(|it| it.is_learner), UNHASHED, finding)
+    remove_first(
+        cluster,
+        cluster.members.iter().filter(|member| member.is_learner),
+        UNHASHED,
+        finding,
+    )
 }
 
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {
@@ -334,7 +343,8 @@ fn no_majority(cluster: &ClusterSnapshot) -> Finding {
         format!("quorate-backup-agent diff --values --from-file {from} --to-file {to}")
     }));
     if is_stored(cluster) {
-        let left_out = names(responding.iter().copied().filter(|it| !is_hashed(cluster, it)));
+        let left_out =
+            names(responding.iter().copied().filter(|member| !is_hashed(cluster, member)));
         let why = match left_out.is_empty() {
             true => "These hashes are from the last compaction".into(),
             false => format!("{left_out} was not hashed"),

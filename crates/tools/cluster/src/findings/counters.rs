@@ -95,7 +95,8 @@ fn frequent(
         let uptime = member.uptime(cluster.at);
         let hours = uptime.unwrap_or_default().as_secs_f64() / 3600.0;
         if count as f64 >= EVENTS_PER_HOUR_MIN * hours || is_growing(member) {
-            let ago = uptime.map_or_else(String::new, |it| format!(" {} ago", short_duration(it)));
+            let ago = uptime
+                .map_or_else(String::new, |uptime| format!(" {} ago", short_duration(uptime)));
             evidence.push(format!("{count} since {} started{ago}", member.label()));
             members.push(member);
         }

@@ -50,7 +50,7 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
     let mut gaps = Vec::new();
     if !silent.is_empty() {
         let is_out_of_reach =
-            |it: &&MemberSnapshot| matches!(it.state, MemberState::Unreachable { .. });
+            |member: &&MemberSnapshot| matches!(member.state, MemberState::Unreachable { .. });
         let remedy = match silent.iter().all(is_out_of_reach) {
             true => REACH_EVERY_MEMBER,
             false => FIX_FINDINGS,

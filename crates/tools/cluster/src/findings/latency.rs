@@ -177,7 +177,8 @@ fn together(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
         }
         let names: Vec<_> = alike.iter().map(|slow| slow.member.label()).collect();
         let measures = alike.chunk_by(|a, b| a.measure == b.measure).map(|same| {
-            let times = same.iter().map(|it| format!("{} {}", it.member.label(), ms(it.took)));
+            let times =
+                same.iter().map(|slow| format!("{} {}", slow.member.label(), ms(slow.took)));
             format!("{}: {}", same[0].measure, times.collect::<Vec<_>>().join(", "))
         });
         let measures = measures.collect::<Vec<_>>().join("; ");
@@ -185,7 +186,7 @@ fn together(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
         let evidence = format!("{measures}; should be at most {}", ms(latency_rule.good));
         let finding = Finding::new(latency_rule.rule, severity, title)
             .about(alike.iter().map(|slow| slow.member.id))
-            .subject(severity.word())
+            .subject(severity.label())
             .evidence(evidence)
             .advice(latency_rule.advice)
             .chart(latency_rule.chart);

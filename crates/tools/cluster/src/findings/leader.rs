@@ -86,7 +86,7 @@ pub(super) fn agreement(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if snapshot.is_quorum_lost() {
         return Verdict::NotApplicable("there is no quorum".into());
     }
-    let name = snapshot.member(*leader).map_or_else(|| leader.to_string(), |m| m.label());
+    let name = snapshot.label_of(*leader);
     // A stalled member is not partitioned, and has its own finding.
     let findings = snapshot.members.iter().filter(|m| !m.is_stalled()).filter_map(|member| {
         let sees = match member.leader.known()? {
@@ -116,8 +116,10 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         let window = short_duration(seen.window);
         (Severity::Warning, format!("{} changes in the last {window}", seen.count))
     });
-    let counted = snapshot.members.iter().filter_map(|it| counted(snapshot, it, thresholds));
-    let Some((severity, evidence)) = observed.into_iter().chain(counted).min_by_key(|it| it.0)
+    let counted =
+        snapshot.members.iter().filter_map(|member| counted(snapshot, member, thresholds));
+    let Some((severity, evidence)) =
+        observed.into_iter().chain(counted).min_by_key(|change| change.0)
     else {
         return Verdict::fine();
     };
@@ -146,7 +148,7 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
 fn restarts_within(snapshot: &ClusterSnapshot, span: Duration) -> u64 {
     let may_have_started = |member: &&MemberSnapshot| match member.uptime(snapshot.at) {
         Some(uptime) => uptime < span,
-        None => matches!(member.state, MemberState::Unreachable { is_heard: true, .. }),
+        None => matches!(member.state, MemberState::Unreachable { has_peer_contact: true, .. }),
     };
     snapshot.members.iter().filter(may_have_started).count() as u64
 }

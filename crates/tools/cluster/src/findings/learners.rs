@@ -32,7 +32,8 @@ fn of_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
             .advice("Check that it is running.");
     };
     let uptime = learner.uptime(cluster.at).map(short_duration);
-    let running = uptime.map_or_else(String::new, |it| format!(", and has been running for {it}"));
+    let running =
+        uptime.map_or_else(String::new, |uptime| format!(", and has been running for {uptime}"));
     let finding = finding
         .evidence(format!("it has {:.0} % of the leader's log{running}", (share * 100.0).floor()));
     let promote = Operation::Promote { member: learner.id };

@@ -132,7 +132,7 @@ fn locked_out(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Fin
         member.state,
         MemberState::Hung { .. }
             | MemberState::Lost { .. }
-            | MemberState::Unreachable { is_heard: false, .. }
+            | MemberState::Unreachable { has_peer_contact: false, .. }
     );
     (is_waiting && has_lapsed_peer_certificate(snapshot, member)).then(|| {
         let title = format!(
@@ -159,14 +159,14 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
         }
     }
     let who = |predicate: fn(&PeerContact) -> bool| {
-        let words = member.peer_reports.iter().filter(|word| predicate(&word.says));
-        let names = words.filter_map(|word| snapshot.member(word.peer));
+        let reports = member.peer_reports.iter().filter(|report| predicate(&report.contact));
+        let names = reports.filter_map(|report| snapshot.member(report.peer));
         names.map(MemberSnapshot::label).collect::<Vec<_>>().join(", ")
     };
-    let hears = who(|says| *says == PeerContact::Hears);
-    let lost = who(|says| matches!(says, PeerContact::HasLost { .. }));
-    if !hears.is_empty() {
-        parts.push(format!("reachable from {hears}"));
+    let in_contact = who(|contact| *contact == PeerContact::InContact);
+    let lost = who(|contact| matches!(contact, PeerContact::HasLost { .. }));
+    if !in_contact.is_empty() {
+        parts.push(format!("reachable from {in_contact}"));
     }
     if !lost.is_empty() {
         parts.push(format!("unreachable from {lost}"));
@@ -178,7 +178,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
 pub(super) fn access(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(snapshot, |member| {
         let MemberState::AccessDenied { refusal, reason } = &member.state else { return None };
-        let title = format!("cannot access {}: {}", member.label(), refusal.word());
+        let title = format!("cannot access {}: {}", member.label(), refusal.label());
         let finding = Finding::new("member-access", Severity::Warning, title).about([member.id]);
         Some(finding.evidence(reason.clone()).advice(refusal.advice()))
     })
@@ -212,12 +212,12 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         if !member.is_learner {
             return Some(finding.remedy(remove));
         }
-        let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
+        let reports = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
         let title = "if an interrupted repair added it, resume the repair (replace NAME with the member's name)";
         let repair =
             |name| Operation::RepairMember { member: member.id, name, peer_urls: Vec::new() };
         let resume = match commands(snapshot, &repair(Some("NAME".into()))) {
-            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]),
+            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&reports)]),
             Err(_) => Remedy::by_plan(snapshot, "resume an interrupted repair", repair(None)),
         };
         Some(finding.remedy(resume).remedy(remove))

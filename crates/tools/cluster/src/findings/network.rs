@@ -11,20 +11,23 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     if cluster.members.iter().filter(|member| !member.is_learner).count() == 1 {
         return Verdict::NotApplicable("the cluster has a single voter".into());
     }
-    let leader = cluster.leader_member().and_then(|it| Some((it, *it.consensus_delay.known()?)));
+    let leader =
+        cluster.leader_member().and_then(|member| Some((member, *member.consensus_delay.known()?)));
     let Some((leader, to_quorum)) = leader else {
         return Verdict::NotKnown("no linearizable read succeeded on a leader".into());
     };
-    let followers = cluster.members.iter().filter(|it| !it.is_learner && it.id != leader.id);
+    let followers =
+        cluster.members.iter().filter(|member| !member.is_learner && member.id != leader.id);
     // On etcd, a follower's read includes the leader's round trip to a quorum. On Quorate it may not, because the
     // follower's request counts as its confirmation.
     let to_leader = |delay: Duration| delay.saturating_sub(to_quorum).max(delay.min(to_quorum));
-    let links: Vec<(&MemberSnapshot, Duration)> =
-        followers.filter_map(|it| Some((it, to_leader(*it.consensus_delay.known()?)))).collect();
+    let links: Vec<(&MemberSnapshot, Duration)> = followers
+        .filter_map(|member| Some((member, to_leader(*member.consensus_delay.known()?))))
+        .collect();
     let mut gaps = failed_reads(cluster, |member| &member.consensus_delay);
     let slow = links.iter().copied().filter(|(_, took)| *took > thresholds.heartbeat());
-    let (unclear, slow): (Vec<_>, Vec<_>) =
-        slow.partition(|(it, took)| waits_for_disk(it, *took) || waits_for_disk(leader, *took));
+    let (unclear, slow): (Vec<_>, Vec<_>) = slow
+        .partition(|(member, took)| waits_for_disk(member, *took) || waits_for_disk(leader, *took));
     if !unclear.is_empty() {
         let names = names(unclear.into_iter().map(|(member, _)| member));
         gaps.push(Gap::new(format!("a slow disk hides the round trip to {names}"), FIX_FINDINGS));
@@ -45,7 +48,8 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
         2.. if slow.len() == links.len() => vec![leader],
         _ => slow.iter().map(|(member, _)| *member).collect(),
     };
-    let each = slow.iter().map(|(it, took)| format!("{} {} ms", it.label(), took.as_millis()));
+    let each =
+        slow.iter().map(|(member, took)| format!("{} {} ms", member.label(), took.as_millis()));
     let evidence = format!(
         "round trip to the leader, {}, estimated from linearizable reads: {}; {}",
         leader.label(),

@@ -26,11 +26,11 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let is_blind = snapshot.cluster_id.reason().is_some();
     let mut silent = Vec::new();
     let mut refusing: Vec<(Refusal, Vec<String>)> = Vec::new();
-    for stranger in &snapshot.unmatched_endpoints {
-        match &stranger.state {
-            UnmatchedState::Silent { reason } => silent.push((stranger, reason.as_str())),
+    for unmatched in &snapshot.unmatched_endpoints {
+        match &unmatched.state {
+            UnmatchedState::Silent { reason } => silent.push((unmatched, reason.as_str())),
             UnmatchedState::Refused { reason, refusal } => {
-                let line = format!("{}: {reason}", stranger.endpoint);
+                let line = format!("{}: {reason}", unmatched.endpoint);
                 match refusing.iter_mut().find(|(known, _)| known == refusal) {
                     Some((_, lines)) => lines.push(line),
                     None => refusing.push((*refusal, vec![line])),
@@ -46,7 +46,7 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         findings.push(no_response(snapshot, &silent, is_all));
     }
     for (refusal, lines) in refusing {
-        let title = format!("cannot access the cluster: {}", refusal.word());
+        let title = format!("cannot access the cluster: {}", refusal.label());
         let finding =
             Finding::new("reachable", severity(is_blind), title).subject(refusal.subject());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
@@ -250,19 +250,19 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
     let Some(cluster_id) = snapshot.cluster_id.last() else {
         return Verdict::NotKnown("no endpoint has responded".into());
     };
-    let findings = snapshot.unmatched_endpoints.iter().filter_map(|stranger| {
-        let (severity, title, evidence, advice) = match &stranger.state {
+    let findings = snapshot.unmatched_endpoints.iter().filter_map(|unmatched| {
+        let (severity, title, evidence, advice) = match &unmatched.state {
             UnmatchedState::Silent { .. } | UnmatchedState::Refused { .. } => return None,
             UnmatchedState::OtherCluster { cluster_id: other } => (
                 Severity::Critical,
-                format!("{} belongs to another cluster", stranger.endpoint),
+                format!("{} belongs to another cluster", unmatched.endpoint),
                 format!("its cluster ID is {other}; the cluster shown is {cluster_id}"),
                 "If this should be one cluster, it has split: stop that server before clients write to it, and keep \
                  its data directory. Otherwise fix --endpoints.",
             ),
             UnmatchedState::NotListed { member_id, is_serving: true } => (
                 Severity::Critical,
-                format!("the cluster has split: {} serves with a separate quorum", stranger.endpoint),
+                format!("the cluster has split: {} serves with a separate quorum", unmatched.endpoint),
                 format!("member {member_id} has this cluster's ID, but is not in the member list shown"),
                 "This follows --force-new-cluster on one member. Each side may hold writes that the other lacks. Stop \
                  the clients, and save a snapshot of each side. Then stop the side that you give up, and keep its data \
@@ -270,12 +270,12 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
             ),
             UnmatchedState::NotListed { member_id, is_serving: false } => (
                 Severity::Warning,
-                format!("{} is not in the member list", stranger.endpoint),
+                format!("{} is not in the member list", unmatched.endpoint),
                 format!("it identifies as member {member_id}"),
                 "It was probably removed. Stop it, and move its data directory aside.",
             ),
         };
-        let advertises = |urls: &[String]| urls.iter().any(|url| is_same(url, &stranger.endpoint));
+        let advertises = |urls: &[String]| urls.iter().any(|url| is_same(url, &unmatched.endpoint));
         let displaced = snapshot.members.iter().find(|member| advertises(&member.client_urls));
         let evidence = match displaced {
             Some(member) => format!("{evidence}; this is the address of {}", member.label()),
@@ -283,7 +283,7 @@ pub(super) fn one_cluster(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict
         };
         let finding = Finding::new("one-cluster", severity, title)
             .about(displaced.map(|member| member.id))
-            .subject(&*stranger.endpoint);
+            .subject(&*unmatched.endpoint);
         Some(finding.evidence(evidence).advice(advice))
     });
     Verdict::Checked(findings.collect())

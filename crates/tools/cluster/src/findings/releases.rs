@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use super::coverage::names;
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
+use crate::plan::is_quorate;
 
 struct Bug {
     /// The minor release of etcd 3, and its first patch release with the fix.
@@ -58,7 +59,7 @@ pub(super) fn release(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotKnown(reason);
     }
     // etcd and Quorate members cannot form one cluster.
-    if cluster.members.iter().any(|m| m.program.last().is_some_and(|it| it == "quorate-server")) {
+    if cluster.members.iter().any(is_quorate) {
         return Verdict::NotApplicable("etcd's bugs do not apply to Quorate".into());
     }
     let mut by_version: BTreeMap<&str, Vec<&MemberSnapshot>> = BTreeMap::new();
@@ -87,8 +88,9 @@ pub fn patch_for_next_minor(minor: u32) -> u32 {
 
 fn affected(version: &str, members: &[&MemberSnapshot]) -> Option<Finding> {
     let (minor, patch) = minor_and_patch(version)?;
-    let fix =
-        |bug: &Bug| bug.fixed_in.iter().find(|it| it.0 == minor && it.1 > patch).map(|it| it.1);
+    let fix = |bug: &Bug| {
+        bug.fixed_in.iter().find(|fixed| fixed.0 == minor && fixed.1 > patch).map(|fixed| fixed.1)
+    };
     let bugs: Vec<(&Bug, u32)> = BUGS.iter().filter_map(|bug| Some((bug, fix(bug)?))).collect();
     // A release that only fixes these bugs could leave the operator with a second round of restarts.
     let safe = bugs.iter().map(|(_, fix)| *fix).max()?.max(patch_for_next_minor(minor));

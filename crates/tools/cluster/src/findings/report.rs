@@ -19,7 +19,7 @@ pub enum Severity {
 }
 
 impl Severity {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Critical => "critical",
             Self::Warning => "warning",
@@ -154,7 +154,7 @@ pub enum ClusterState {
 }
 
 impl ClusterState {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Healthy => "healthy",
             Self::Degraded => "degraded",
@@ -270,7 +270,8 @@ impl Report {
     }
 
     fn add(&mut self, rule: &Rule, verdict: Verdict, cluster: &ClusterSnapshot) {
-        let mut gaps = rule.input.map_or_else(Vec::new, |it| coverage::by_member(cluster, it));
+        let mut gaps =
+            rule.input.map_or_else(Vec::new, |input| coverage::by_member(cluster, input));
         let mut statement = rule.passed.to_owned();
         let findings = match verdict {
             Verdict::NotApplicable(reason) => {

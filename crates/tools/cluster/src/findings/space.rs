@@ -23,7 +23,7 @@ fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) 
     let title = format!("alarm {}", alarm_name(snapshot, alarm));
     let finding = Finding::new("alarm", Severity::Critical, title)
         .about(member.map(|m| m.id))
-        .subject(format!("{} {}", alarm.kind.word(), alarm.member))
+        .subject(format!("{} {}", alarm.kind.label(), alarm.member))
         .location(Location::Alarms);
     match &alarm.kind {
         AlarmKind::Nospace => {
@@ -281,7 +281,7 @@ fn nearly_full(
     let sizes: Vec<String> = sizes.collect();
     let finding = Finding::new("quota", severity, title)
         .about(full.iter().map(|(member, ..)| member.id))
-        .subject(severity.word())
+        .subject(severity.label())
         .evidence(format!("{}; at 100 % all writes are rejected", sizes.join(", ")))
         .chart(Measure::DbSize)
         .location(Location::Keys { prefix: String::new() });

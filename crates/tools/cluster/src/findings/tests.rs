@@ -19,7 +19,7 @@ pub(super) fn report(change: impl FnOnce(&mut ClusterSnapshot)) -> Report {
 /// The findings as "severity rule" lines.
 pub(super) fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
     let report = report(change);
-    report.findings.iter().map(|f| format!("{} {}", f.severity.word(), f.rule)).collect()
+    report.findings.iter().map(|f| format!("{} {}", f.severity.label(), f.rule)).collect()
 }
 
 /// A healthy cluster has no findings and leaves no rule unchecked.
@@ -68,7 +68,7 @@ fn one_two_and_four_voters() {
             s.members.extend(more);
         });
         let found = report.findings.into_iter().filter(|finding| finding.rule == "quorum");
-        found.map(|finding| format!("{} quorum", finding.severity.word())).collect::<Vec<_>>()
+        found.map(|finding| format!("{} quorum", finding.severity.label())).collect::<Vec<_>>()
     };
     assert_eq!(with(1), ["info quorum"]);
     assert_eq!(with(2), ["warning quorum"]);
@@ -91,8 +91,8 @@ fn no_endpoint_responds() {
 fn all_endpoints_deny_access() {
     let report = report(|s| {
         *s = samples::nobody();
-        for stranger in &mut s.unmatched_endpoints {
-            stranger.state = UnmatchedState::Refused {
+        for unmatched in &mut s.unmatched_endpoints {
+            unmatched.state = UnmatchedState::Refused {
                 reason: "user name is empty".into(),
                 refusal: Refusal::LoginNeeded,
             };
@@ -110,12 +110,12 @@ fn all_endpoints_deny_access() {
 /// A member of another cluster among the endpoints.
 #[test]
 fn split_cluster() {
-    let stranger = UnmatchedEndpoint {
+    let unmatched = UnmatchedEndpoint {
         endpoint: "http://127.0.0.1:9".into(),
         state: UnmatchedState::OtherCluster { cluster_id: ClusterId(7) },
         failure: None,
     };
-    assert_eq!(found(|s| s.unmatched_endpoints = vec![stranger]), ["critical one-cluster"]);
+    assert_eq!(found(|s| s.unmatched_endpoints = vec![unmatched]), ["critical one-cluster"]);
 }
 
 /// Both alarms are critical and name their member.
@@ -341,8 +341,8 @@ fn unconfirmed_failure_never_allows_removal() {
     let states = [
         MemberState::NotPolled,
         MemberState::Silent { since },
-        MemberState::Unreachable { since, is_heard: true },
-        MemberState::Unreachable { since, is_heard: false },
+        MemberState::Unreachable { since, has_peer_contact: true },
+        MemberState::Unreachable { since, has_peer_contact: false },
     ];
     for state in states {
         let mut cluster = samples::unreachable();

@@ -21,7 +21,7 @@ const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 /// Enough for a probe to time out, and for the peers to report on that member afterwards.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// A peer needs two rounds of polling to show that it still hears a member that seems to be down.
+/// A peer needs two rounds of polling to show that it still reaches a member that seems to be down.
 const SILENCE_MIN: Duration = ONCE_INTERVAL.saturating_mul(2);
 
 /// Used if the client has no timeout, because a request hangs while the cluster has no quorum.
@@ -38,7 +38,7 @@ pub enum Attempt<T> {
 /// A failure that another attempt will not fix.
 #[derive(Debug, thiserror::Error)]
 pub enum MembershipError {
-    #[error("member {member} is running ({}), so it was not removed", state.word())]
+    #[error("member {member} is running ({}), so it was not removed", state.label())]
     Running { member: String, state: MemberState },
     #[error("member {id} was removed from the cluster")]
     Removed { id: MemberId },

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use quorate_client::{Config, Credentials};
+use quorate_host::MemberUrl;
 
 use super::Access;
 
@@ -38,13 +39,9 @@ impl Access {
 
 /// Strips any `user:password@` from an endpoint.
 pub(crate) fn without_user(endpoint: &str) -> String {
-    let (scheme, rest) = match endpoint.split_once("://") {
-        Some((scheme, rest)) => (format!("{scheme}://"), rest),
-        None => (String::new(), endpoint),
-    };
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    let host = authority.rsplit_once('@').map_or(authority, |(_, host)| host);
-    format!("{scheme}{host}{path}")
+    let MemberUrl { scheme, address, path, .. } = MemberUrl::new(endpoint);
+    let scheme = scheme.map(|scheme| format!("{scheme}://")).unwrap_or_default();
+    format!("{scheme}{address}{path}")
 }
 
 #[cfg(test)]

@@ -1,5 +1,7 @@
 //! Derives the addresses at which a member may be reachable, and matches endpoints to members.
 
+use quorate_host::MemberUrl;
+
 use super::endpoint_cache::{EndpointCache, PollTime};
 use super::observation::ListedMember;
 use super::{Address, ClusterSnapshot, Contact, MemberSnapshot, Origin};
@@ -17,13 +19,11 @@ pub(crate) fn of(client_urls: &[String], peer_urls: &[String]) -> Vec<(String, O
     for url in client_urls {
         add(url.clone(), Origin::Advertised);
     }
-    for peer in peer_urls.iter().filter_map(|url| host_and_port(url)) {
-        for client in client_urls {
-            if let (Some((scheme, _)), Some((_, port))) =
-                (client.split_once("://"), host_and_port(client))
-            {
-                add(format!("{scheme}://{}:{port}", peer.0), Origin::PeerHost);
-            }
+    for (_, host, _) in peer_urls.iter().filter_map(|url| MemberUrl::new(url).http_parts()) {
+        for (scheme, _, port) in
+            client_urls.iter().filter_map(|url| MemberUrl::new(url).http_parts())
+        {
+            add(format!("{scheme}://{host}:{port}"), Origin::PeerHost);
         }
     }
     known
@@ -56,12 +56,6 @@ fn of_listed(member: &ListedMember) -> Vec<(String, Origin)> {
     of(&member.client_urls, &member.peer_urls)
 }
 
-/// Host (an IPv6 address with its brackets) and port of an `http` or `https` URL.
-pub(crate) fn host_and_port(url: &str) -> Option<(&str, &str)> {
-    let rest = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"))?;
-    rest.split('/').next()?.rsplit_once(':')
-}
-
 /// Whether two endpoints are the same address, ignoring spelling differences.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     bare(one) == bare(other)
@@ -69,13 +63,12 @@ pub(crate) fn is_same(one: &str, other: &str) -> bool {
 
 /// Reduces a URL to host and port, and normalises the three spellings of loopback.
 fn bare(url: &str) -> String {
-    let rest = url.split_once("://").map_or(url, |(_, rest)| rest).trim_end_matches('/');
-    for loopback in ["localhost:", "[::1]:"] {
-        if let Some(port) = rest.strip_prefix(loopback) {
-            return format!("127.0.0.1:{port}");
+    match MemberUrl::new(url) {
+        MemberUrl { host: "localhost" | "[::1]", port: Some(port), path, .. } => {
+            format!("127.0.0.1:{port}{}", path.trim_end_matches('/'))
         }
+        url => format!("{}{}", url.address, url.path).trim_end_matches('/').to_ascii_lowercase(),
     }
-    rest.to_ascii_lowercase()
 }
 
 /// Whether the endpoint belongs to the member: by the ID it last reported, or by address if it never responded.

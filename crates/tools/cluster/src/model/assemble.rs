@@ -204,7 +204,7 @@ fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
             all.push(alarm.clone());
         }
     }
-    all.sort_by(|a, b| (a.member, a.kind.word()).cmp(&(b.member, b.kind.word())));
+    all.sort_by(|a, b| (a.member, a.kind.label()).cmp(&(b.member, b.kind.label())));
     Value::Known(all)
 }
 

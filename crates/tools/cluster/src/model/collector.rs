@@ -78,7 +78,6 @@ enum Command {
     Refresh,
     CompareData,
     SetInterval(Duration),
-    SetPaused(bool),
 }
 
 impl Collector {
@@ -127,11 +126,6 @@ impl Collector {
         self.send(Command::SetInterval(interval));
     }
 
-    /// Pauses or resumes polling. Does not block.
-    pub fn set_paused(&self, is_paused: bool) {
-        self.send(Command::SetPaused(is_paused));
-    }
-
     fn send(&self, command: Command) {
         // A full queue already holds plenty of commands, so dropping a repeated key press is harmless.
         let _ = self.commands.try_send(command);
@@ -154,7 +148,6 @@ struct Running {
     observations: mpsc::Receiver<Observation>,
     history: LeaderHistory,
     audit: watch::Sender<Audit>,
-    is_paused: bool,
     answers_missing: usize,
     publish_at: Option<tokio::time::Instant>,
 }
@@ -180,7 +173,6 @@ impl Running {
             observations,
             history: LeaderHistory::new(Duration::ZERO),
             audit: watch::Sender::default(),
-            is_paused: false,
             answers_missing: 0,
             publish_at: None,
             options,
@@ -215,7 +207,6 @@ impl Running {
                         self.options.interval = interval;
                         ticks = self::ticks(interval);
                     }
-                    Some(Command::SetPaused(is_paused)) => self.is_paused = is_paused,
                     None => return,
                 },
                 Some(observation) = self.observations.recv() => self.note(observation),
@@ -223,7 +214,7 @@ impl Running {
                     self.recorder.audit(&audits.borrow_and_update());
                     self.publish_at.get_or_insert_with(|| tokio::time::Instant::now() + LATE_GRACE);
                 }
-                _ = ticks.tick(), if !self.is_paused => self.begin_round(self.due()),
+                _ = ticks.tick() => self.begin_round(self.due()),
                 () = due => self.publish(),
             }
         }
@@ -305,7 +296,9 @@ impl Running {
 
     /// Polls a responding member at one address, and an unresponsive one at every known address.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
-        let is_given = |it: &EndpointCache| it.origin == Origin::Given && it.pinned_to.is_none();
+        let is_given = |endpoint: &EndpointCache| {
+            endpoint.origin == Origin::Given && endpoint.pinned_to.is_none()
+        };
         if self.endpoints.iter().any(|e| is_given(e) && !e.status.was_polled()) {
             return false;
         }
@@ -382,8 +375,8 @@ fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
         open.any(|address| is_same(&address.url, url))
     };
     match &member.endpoint {
-        Some(speaker) if answers(speaker) => {
-            all.into_iter().filter(|(url, _)| is_same(url, speaker)).collect()
+        Some(polled) if answers(polled) => {
+            all.into_iter().filter(|(url, _)| is_same(url, polled)).collect()
         }
         _ => all,
     }

@@ -271,8 +271,9 @@ impl EndpointCache {
 
 /// etcd keeps a compaction's hash in memory once the compaction has finished, and has no metric for that.
 fn stored_hash_revision(before: Option<&Scrape>, now: &Scrape) -> Result<i64, &'static str> {
-    let state =
-        |it: &Scrape| Some((it.compact_revision?, it.compactions_begun?, it.compactions_finished?));
+    let state = |scrape: &Scrape| {
+        Some((scrape.compact_revision?, scrape.compactions_begun?, scrape.compactions_finished?))
+    };
     let (revision, begun, finished) = state(now).ok_or("its metrics do not count compactions")?;
     // The first compaction may have been resumed after a restart. Its hash is then missing or wrong (etcd-io/etcd#15919).
     if finished < 2.0 {
@@ -298,7 +299,7 @@ mod tests {
             compactions_finished: Some(finished),
             ..Scrape::default()
         };
-        let steady = |it: Scrape| stored_hash_revision(Some(&it), &it).ok();
+        let steady = |scrape: Scrape| stored_hash_revision(Some(&scrape), &scrape).ok();
         assert_eq!(steady(scrape(90.0, 2.0, 2.0)), Some(90));
         assert_eq!(steady(scrape(90.0, 1.0, 1.0)), None);
         assert_eq!(steady(scrape(90.0, 3.0, 2.0)), None);

@@ -52,16 +52,16 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
             Contact::NotPolled | Contact::Answers => None,
         })
     };
-    let says = |predicate: fn(&PeerContact) -> bool| {
+    let any_peer = |predicate: fn(&PeerContact) -> bool| {
         silence
             .peers
             .iter()
-            .any(|w| matches!(w, PeerVerdict::Reported(hearing) if predicate(hearing)))
+            .any(|verdict| matches!(verdict, PeerVerdict::Reported(contact) if predicate(contact)))
     };
-    let is_heard = says(|hearing| *hearing == PeerContact::Hears);
+    let has_peer_contact = any_peer(|contact| *contact == PeerContact::InContact);
     if let Some((refusal, reason)) = failures().find_map(|(_, failure, reason)| match failure {
         // Another program's response is no sign of life. A proxy accepts connections for a dead member, too.
-        Failure::Refused(Refusal::NotEtcd) if !is_heard => None,
+        Failure::Refused(Refusal::NotEtcd) if !has_peer_contact => None,
         Failure::Refused(refusal) => Some((refusal, reason.clone())),
         _ => None,
     }) {
@@ -72,13 +72,13 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
     };
     let fails_at_own_address =
         |how| failures().any(|(address, failure, _)| failure == how && is_own(address));
-    if is_heard {
+    if has_peer_contact {
         return match silence.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
             true => MemberState::NotReady { since },
-            false => MemberState::Unreachable { since, is_heard: true },
+            false => MemberState::Unreachable { since, has_peer_contact: true },
         };
     }
-    let is_lost = says(|hearing| matches!(hearing, PeerContact::HasLost { .. }));
+    let is_lost = any_peer(|contact| matches!(contact, PeerContact::HasLost { .. }));
     let is_waiting = silence.peers.contains(&PeerVerdict::NotYet);
     if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
@@ -88,7 +88,7 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
         return MemberState::Dead { since };
     }
     if !is_lost {
-        return MemberState::Unreachable { since, is_heard: false };
+        return MemberState::Unreachable { since, has_peer_contact: false };
     }
     match failures().any(|(_, failure, _)| failure == Failure::NoAnswer) {
         true => MemberState::Hung { since },
@@ -102,7 +102,7 @@ mod tests {
 
     const PEER_VERDICTS: [PeerVerdict; 4] = [
         PeerVerdict::NotYet,
-        PeerVerdict::Reported(PeerContact::Hears),
+        PeerVerdict::Reported(PeerContact::InContact),
         PeerVerdict::Reported(PeerContact::HasLost { since: Duration::from_secs(3) }),
         PeerVerdict::Reported(PeerContact::CannotTell),
     ];
@@ -147,8 +147,8 @@ mod tests {
                 for seconds in [0, 3, 60] {
                     let both = [one.clone(), two.clone()];
                     let state = state(&both, &[*first, *second], seconds);
-                    let is_heard = [first, second].contains(&&PEER_VERDICTS[1]);
-                    assert!(!(is_heard && state.is_removable()), "{state:?}");
+                    let has_peer_contact = [first, second].contains(&&PEER_VERDICTS[1]);
+                    assert!(!(has_peer_contact && state.is_removable()), "{state:?}");
                     let refused = both.iter().any(|address| {
                         address.origin != Origin::Given
                             && matches!(
@@ -174,7 +174,7 @@ mod tests {
         let cannot_tell = [PeerVerdict::Reported(PeerContact::CannotTell)];
         assert!(matches!(
             state(&here, &cannot_tell, 60),
-            MemberState::Unreachable { is_heard: false, .. }
+            MemberState::Unreachable { has_peer_contact: false, .. }
         ));
         let since = Duration::from_secs(60);
         let theirs = FailureEvidence {
@@ -192,10 +192,10 @@ mod tests {
     #[test]
     fn state_waits_for_a_peer_report() {
         let own = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::ConnectionRefused)];
-        assert_eq!(state(&own, &[PeerVerdict::NotYet], 1).word(), "no response");
-        assert_eq!(state(&own, &[PEER_VERDICTS[2]], 1).word(), "dead");
-        assert_eq!(state(&own, &[PeerVerdict::NotYet, PEER_VERDICTS[2]], 1).word(), "dead");
-        assert_eq!(state(&own, &[PeerVerdict::NotYet], 9).word(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet], 1).label(), "no response");
+        assert_eq!(state(&own, &[PEER_VERDICTS[2]], 1).label(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet, PEER_VERDICTS[2]], 1).label(), "dead");
+        assert_eq!(state(&own, &[PeerVerdict::NotYet], 9).label(), "dead");
     }
 
     /// Only silence at the member's own address says something about the member. Any other may be due to the path.
@@ -208,7 +208,7 @@ mod tests {
         ] {
             let state =
                 state(&[address(origin, "http://10.0.0.3:2379", failure)], &[PEER_VERDICTS[1]], 9);
-            assert_eq!((state.word(), state.is_alive()), (expected, expected != "not ready"));
+            assert_eq!((state.label(), state.is_alive()), (expected, expected != "not ready"));
         }
     }
 
@@ -216,9 +216,9 @@ mod tests {
     #[test]
     fn hung_needs_a_report() {
         let silent = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::NoAnswer)];
-        assert_eq!(state(&silent, &[PEER_VERDICTS[2]], 9).word(), "hung");
-        assert_eq!(state(&silent, &[], 9).word(), "unreachable from here");
+        assert_eq!(state(&silent, &[PEER_VERDICTS[2]], 9).label(), "hung");
+        assert_eq!(state(&silent, &[], 9).label(), "unreachable from here");
         let gone = [address(Origin::Advertised, "http://10.0.0.3:2379", Failure::NoConnection)];
-        assert_eq!(state(&gone, &[PEER_VERDICTS[2]], 9).word(), "lost");
+        assert_eq!(state(&gone, &[PEER_VERDICTS[2]], 9).label(), "lost");
     }
 }

@@ -23,7 +23,7 @@ pub(super) fn member_snapshot(
     let figures = ScrapeValues(metrics.clone());
     let count = |pick| figures.figure(pick).map(|value| value as u64);
     let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, frame);
-    let trackers = frame.member_endpoints.iter().map(|(_, speaker)| &speaker.progress);
+    let trackers = frame.member_endpoints.iter().map(|(_, polled)| &polled.progress);
     MemberSnapshot {
         id: entry.id,
         name: entry.name.clone(),
@@ -70,7 +70,9 @@ pub(super) fn member_snapshot(
         certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
         latency_window: asked.fsync.span(),
         recurring: super::Recurring::of(asked),
-        metrics_url: metrics.clone().map(|it| it.url.as_ref().unwrap_or(&asked.endpoint).clone()),
+        metrics_url: metrics
+            .clone()
+            .map(|scrape| scrape.url.as_ref().unwrap_or(&asked.endpoint).clone()),
         progress: status.map(|_| asked.progress.progress(trackers)),
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),

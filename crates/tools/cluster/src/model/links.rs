@@ -7,6 +7,8 @@
 
 use std::time::Duration;
 
+use quorate_host::host_of;
+
 use super::heartbeats::conclusive_after;
 use super::reachability::Transport;
 use super::tolerance::POLL_SKEW;
@@ -152,7 +154,7 @@ impl ClusterSnapshot {
     pub(crate) fn has_stale_peer_url(&self, member: &MemberSnapshot) -> bool {
         // A partition also makes the port unreachable, but it cuts the member's own connections too.
         let is_in_contact = matches!(member.leader.known(), Some(Some(_)))
-            || member.is_heard()
+            || member.has_peer_contact()
             || self.members.iter().any(|other| {
                 other.id != member.id
                     && Connection::of(member, other) == Connection::Active
@@ -169,7 +171,7 @@ impl ClusterSnapshot {
 
     /// Whether the member's peer URLs work only on its own host, although the cluster uses other addresses.
     pub(crate) fn has_stray_loopback_url(&self, member: &MemberSnapshot) -> bool {
-        let is_remote = |url: &String| !super::is_loopback(url) && !url.contains("//0.0.0.0:");
+        let is_remote = |url: &String| !super::is_loopback(url) && host_of(url) != "0.0.0.0";
         let others = match &self.members[..] {
             [only] => only.client_urls.iter().any(is_remote),
             members => members.iter().flat_map(|member| &member.peer_urls).any(is_remote),

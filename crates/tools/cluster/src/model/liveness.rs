@@ -18,35 +18,39 @@ pub(super) struct Liveness {
     pub peer_reports: Vec<PeerReport>,
 }
 
-/// `speaker` is the endpoint that represents the member, if there is one.
+/// `polled` is the endpoint that represents the member, if there is one.
 pub(super) fn member_liveness(
     entry: &ListedMember,
-    speaker: Option<&EndpointCache>,
+    polled: Option<&EndpointCache>,
     frame: &Frame<'_>,
 ) -> Liveness {
     let moment = frame.moment;
     let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
-    let is_searching = endpoints.clone().any(|it| it.is_speculative() && !it.status.was_polled());
+    let is_searching = endpoints
+        .clone()
+        .any(|endpoint| endpoint.is_speculative() && !endpoint.status.was_polled());
     // A search that failed is worth mentioning only if nothing else could be tried.
-    let has_others = endpoints.clone().any(|it| !it.is_speculative());
-    let endpoints = endpoints.filter(|it| !(has_others && it.is_speculative()));
+    let has_others = endpoints.clone().any(|endpoint| !endpoint.is_speculative());
+    let endpoints = endpoints.filter(|endpoint| !(has_others && endpoint.is_speculative()));
     let mut addresses: Vec<Address> =
         endpoints.clone().map(|endpoint| address::evidence(endpoint, entry, moment)).collect();
     // If a balancer refuses connections, that says nothing about a member, even if the member advertises it.
-    let balancers =
-        frame.endpoints.iter().filter(|it| it.pinned_to.is_some() && !it.is_speculative());
+    let balancers = frame
+        .endpoints
+        .iter()
+        .filter(|endpoint| endpoint.pinned_to.is_some() && !endpoint.is_speculative());
     for address in &mut addresses {
-        if balancers.clone().any(|it| address::is_same(&it.endpoint, &address.url)) {
+        if balancers.clone().any(|balancer| address::is_same(&balancer.endpoint, &address.url)) {
             address.origin = Origin::Given;
         }
     }
     addresses.sort_by_key(|address| address.contact != Contact::Answers);
     let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
-    if let Some(speaker) = speaker
-        && speaker.status.failure(moment.now).is_none()
-        && !speaker.status.never_succeeded()
+    if let Some(polled) = polled
+        && polled.status.failure(moment.now).is_none()
+        && !polled.status.never_succeeded()
     {
-        let state = match fault(entry, speaker, frame) {
+        let state = match fault(entry, polled, frame) {
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Healthy,
         };
@@ -59,19 +63,20 @@ pub(super) fn member_liveness(
         .collect();
     let reports = answers.iter().filter_map(|(peer, answered)| match answered {
         PeerVerdict::Reported(PeerContact::CannotTell) | PeerVerdict::NotYet => None,
-        PeerVerdict::Reported(says) => Some(PeerReport { peer: *peer, says: *says }),
+        PeerVerdict::Reported(contact) => Some(PeerReport { peer: *peer, contact: *contact }),
     });
     let reports: Vec<PeerReport> = reports.collect();
-    let hears = |peer| reports.contains(&PeerReport { peer, says: PeerContact::Hears });
+    let is_in_contact =
+        |peer| reports.contains(&PeerReport { peer, contact: PeerContact::InContact });
     let is_connected =
         others.clone().any(|(_, endpoint)| peer_report::is_connected(endpoint, entry.id, moment));
     let has_just_reconnected = others
-        .filter(|(id, _)| hears(*id))
+        .filter(|(id, _)| is_in_contact(*id))
         .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
     let peers: Vec<PeerVerdict> = answers.into_iter().map(|(_, answered)| answered).collect();
     let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled)
         || (addresses.is_empty() && is_displaced(entry, frame));
-    let is_heard = reports.iter().any(|report| report.says == PeerContact::Hears);
+    let has_peer_contact = reports.iter().any(|report| report.contact == PeerContact::InContact);
     let state = match is_asked {
         _ if is_searching => MemberState::Silent { since },
         true => classify(&FailureEvidence {
@@ -83,8 +88,10 @@ pub(super) fn member_liveness(
             members_are_local: frame.members_are_local,
         }),
         // A member publishes its URLs when it starts for the first time.
-        false if entry.client_urls.is_empty() && !is_heard => MemberState::NeverStarted,
-        false if entry.client_urls.is_empty() => MemberState::Unreachable { since, is_heard: true },
+        false if entry.client_urls.is_empty() && !has_peer_contact => MemberState::NeverStarted,
+        false if entry.client_urls.is_empty() => {
+            MemberState::Unreachable { since, has_peer_contact: true }
+        }
         false => MemberState::NotPolled,
     };
     Liveness { state, addresses, peer_reports: reports }
@@ -95,7 +102,7 @@ fn lost_connections(entry: &ListedMember, frame: &Frame<'_>) -> Vec<PeerReport> 
     let lost = frame.member_endpoints.iter().filter_map(|(peer, endpoint)| {
         let inactive = peer_report::inactive_peers(endpoint, *peer, frame);
         let since = inactive.known()?.iter().find(|lost| lost.peer == entry.id)?.since;
-        Some(PeerReport { peer: *peer, says: PeerContact::HasLost { since } })
+        Some(PeerReport { peer: *peer, contact: PeerContact::HasLost { since } })
     });
     lost.collect()
 }
@@ -130,8 +137,8 @@ fn silence<'a>(
 }
 
 /// The problem of a responding member, if any.
-fn fault(entry: &ListedMember, speaker: &EndpointCache, frame: &Frame<'_>) -> Option<Fault> {
-    let status = speaker.status.value(frame.moment);
+fn fault(entry: &ListedMember, polled: &EndpointCache, frame: &Frame<'_>) -> Option<Fault> {
+    let status = polled.status.value(frame.moment);
     let (status, _) = status.last()?;
     if status.leader.is_none() {
         return Some(Fault::NoLeader);
@@ -139,7 +146,7 @@ fn fault(entry: &ListedMember, speaker: &EndpointCache, frame: &Frame<'_>) -> Op
     if let Some(alarm) = status.alarms.iter().find(|alarm| alarm.member == entry.id) {
         return Some(Fault::Alarm { alarm: alarm.kind.clone() });
     }
-    match speaker.read.failure(frame.moment.now) {
+    match polled.read.failure(frame.moment.now) {
         // Two failures are not faults. Learners never serve linearizable reads, and a permission error means that the
         // read index was confirmed.
         Some((error, _)) if !entry.is_learner && !error.is_denial() => {
@@ -165,7 +172,7 @@ pub(super) fn health(state: &MemberState, addresses: &[Address]) -> Health {
         MemberState::Impaired { fault } => Health::Impaired {
             reason: match fault {
                 Fault::NoLeader => "has no leader".into(),
-                Fault::Alarm { alarm } => format!("alarm {}", alarm.word()),
+                Fault::Alarm { alarm } => format!("alarm {}", alarm.label()),
                 Fault::ReadsFail { reason } => format!("linearizable read: {reason}"),
             },
         },

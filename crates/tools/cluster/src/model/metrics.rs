@@ -212,7 +212,7 @@ pub(super) fn label<'a>(labels: &'a str, name: &str) -> Option<&'a str> {
 }
 
 fn member_label(labels: &str, name: &str) -> Option<MemberId> {
-    u64::from_str_radix(label(labels, name)?, 16).ok().map(MemberId)
+    label(labels, name)?.parse().ok()
 }
 
 #[cfg(test)]

@@ -75,7 +75,7 @@ pub use totals::Totals;
 pub use value::Value;
 
 pub(crate) use access::without_user;
-pub(crate) use address::{host_and_port, is_same};
+pub(crate) use address::is_same;
 use histogram::{Histogram, HistogramWindow};
 pub(crate) use load::own_request;
 pub(crate) use metrics::Scrape;

@@ -140,7 +140,7 @@ fn is_suspect(member: &MemberSnapshot) -> bool {
     let Some(progress) = member.progress.known() else { return false };
     let stalled = progress.apply_stalled.max(progress.proposals_stalled);
     let is_undecided = (POLL_SKEW..STALL_AFTER).contains(&stalled);
-    let is_just_lost = |report: &PeerReport| matches!(report.says, PeerContact::HasLost { since } if since < STALL_AFTER);
+    let is_just_lost = |report: &PeerReport| matches!(report.contact, PeerContact::HasLost { since } if since < STALL_AFTER);
     is_undecided
         || member.consensus_delay.is_pending()
         || member.peer_reports.iter().any(is_just_lost)

@@ -54,9 +54,9 @@ impl PeerTraffic {
             disconnects: peer.disconnects,
             interrupted_at: is_interrupted
                 .then_some(at)
-                .or(before.and_then(|it| it.interrupted_at)),
+                .or(before.and_then(|before| before.interrupted_at)),
             inactive_since: (peer.is_active == Some(false))
-                .then(|| before.and_then(|it| it.inactive_since).unwrap_or(at)),
+                .then(|| before.and_then(|before| before.inactive_since).unwrap_or(at)),
             grew_at: before.filter(|_| !is_more).map_or(at, |before| before.grew_at),
             read_at: at,
             read_before: before.map(|before| before.read_at),
@@ -84,8 +84,8 @@ pub(super) fn inactive_peers(
             None => observer.metrics.answering_since.unwrap_or(read_at),
         };
         // A scrape from before the peer's restart must not count against it afterwards.
-        let speaker = frame.member_endpoints.iter().find(|(id, _)| *id == peer);
-        let returned = speaker.and_then(|(_, endpoint)| endpoint.status.answering_since);
+        let polled = frame.member_endpoints.iter().find(|(id, _)| *id == peer);
+        let returned = polled.and_then(|(_, endpoint)| endpoint.status.answering_since);
         let since = read_at.saturating_sub(began.max(returned.unwrap_or_default()));
         Some(InactivePeer { peer, since })
     };
@@ -129,7 +129,7 @@ pub(super) fn ask(
         traffic.filter(|traffic| traffic.received.is_some() || traffic.is_active.is_some())
     else {
         return match follows {
-            true if silence >= LEADER_STABLE_AFTER => PeerVerdict::Reported(PeerContact::Hears),
+            true if silence >= LEADER_STABLE_AFTER => PeerVerdict::Reported(PeerContact::InContact),
             true => PeerVerdict::NotYet,
             false => never_connected(peer, began, moment),
         };
@@ -140,7 +140,7 @@ pub(super) fn ask(
     });
     // A member that the peer cannot connect to may still connect to the peer.
     if still.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
-        return PeerVerdict::Reported(PeerContact::Hears);
+        return PeerVerdict::Reported(PeerContact::InContact);
     }
     if traffic.read_at < began {
         return if expects_traffic {
@@ -154,7 +154,7 @@ pub(super) fn ask(
     }
     // Both scrapes must postdate the failure, or traffic from just before a crash would count as a sign of life.
     if still.is_zero() && traffic.read_before.is_some_and(|before| before >= began) {
-        return PeerVerdict::Reported(PeerContact::Hears);
+        return PeerVerdict::Reported(PeerContact::InContact);
     }
     let threshold = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
     match expects_traffic {

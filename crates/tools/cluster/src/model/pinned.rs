@@ -13,6 +13,7 @@ use super::address::is_same;
 use super::endpoint_cache::EndpointCache;
 use super::observation::ProbeError;
 use super::{ClusterSnapshot, Contact, Failure, MemberId, MemberSnapshot, Origin};
+use crate::connection::{Route, connect_member};
 
 /// How long to wait after a search that did not find the member.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
@@ -23,9 +24,8 @@ const SEPARATOR: &str = " for member ";
 
 /// The URL in a connection's name, and the member that the connection is pinned to, if any.
 pub(super) fn parse_name(name: &str) -> (&str, Option<MemberId>) {
-    let pinned = name
-        .rsplit_once(SEPARATOR)
-        .and_then(|(url, id)| Some((url, Some(MemberId(u64::from_str_radix(id, 16).ok()?)))));
+    let pinned =
+        name.rsplit_once(SEPARATOR).and_then(|(url, id)| Some((url, Some(id.parse().ok()?))));
     pinned.unwrap_or((name, None))
 }
 
@@ -35,27 +35,29 @@ pub(super) fn needed(
     member: &MemberSnapshot,
     endpoints: &[EndpointCache],
 ) -> Vec<String> {
-    let existing = endpoints.iter().filter(|it| it.pinned_to == Some(member.id));
-    let answers_directly = endpoints.iter().any(|it| {
-        it.pinned_to.is_none() && it.responding_member().is_some_and(|id| id == member.id)
+    let existing = endpoints.iter().filter(|endpoint| endpoint.pinned_to == Some(member.id));
+    let answers_directly = endpoints.iter().any(|endpoint| {
+        endpoint.pinned_to.is_none()
+            && endpoint.responding_member().is_some_and(|id| id == member.id)
     });
     if answers_directly || member.client_urls.is_empty() {
         return Vec::new();
     }
-    let mut names: Vec<String> = existing.map(|it| it.name.clone()).collect();
+    let mut names: Vec<String> = existing.map(|endpoint| endpoint.name.clone()).collect();
     let has_failed = |url: &String| {
-        let mut tried = member.addresses.iter().filter(|it| is_same(&it.url, url));
+        let mut tried = member.addresses.iter().filter(|address| is_same(&address.url, url));
         // An address that another member answers at is not among this member's.
-        let is_taken =
-            |it: &EndpointCache| is_same(&it.endpoint, url) && it.last_status().is_some();
-        tried.any(|it| matches!(it.contact, Contact::Fails { .. }))
+        let is_taken = |endpoint: &EndpointCache| {
+            is_same(&endpoint.endpoint, url) && endpoint.last_status().is_some()
+        };
+        tried.any(|address| matches!(address.contact, Contact::Fails { .. }))
             || endpoints.iter().any(is_taken)
     };
     if member.state.is_reached() || !cluster.own_addresses(member).iter().all(has_failed) {
         return names;
     }
-    for endpoint in endpoints.iter().filter(|it| may_be_a_balancer(cluster, it)) {
-        let name = format!("{}{SEPARATOR}{:x}", endpoint.endpoint, member.id.0);
+    for endpoint in endpoints.iter().filter(|endpoint| may_be_a_balancer(cluster, endpoint)) {
+        let name = format!("{}{SEPARATOR}{}", endpoint.endpoint, member.id);
         if !names.contains(&name) {
             names.push(name);
         }
@@ -66,10 +68,11 @@ pub(super) fn needed(
 /// Whether a member responds at this configured endpoint, which is not one of that member's own addresses.
 fn may_be_a_balancer(cluster: &ClusterSnapshot, endpoint: &EndpointCache) -> bool {
     let responder = endpoint.responding_member().and_then(|id| cluster.member(id));
-    let is_own = |it| cluster.own_addresses(it).iter().any(|url| is_same(url, &endpoint.endpoint));
+    let is_own =
+        |member| cluster.own_addresses(member).iter().any(|url| is_same(url, &endpoint.endpoint));
     endpoint.origin == Origin::Given
         && endpoint.pinned_to.is_none()
-        && responder.is_some_and(|it| !is_own(it))
+        && responder.is_some_and(|member| !is_own(member))
 }
 
 /// The connection that all probes of one member share.
@@ -103,15 +106,19 @@ impl PinnedConnection {
             State::NotFound(until) if Instant::now() < *until => return Err(not_found()),
             State::Disconnected | State::NotFound(_) => {}
         }
-        let search = login.find_member(self.member.0, endpoint);
+        let routes = [Route::search(endpoint)];
+        let search = connect_member(login, self.member, &routes);
         let pause = match tokio::time::timeout(timeout, search).await {
             Ok(Ok(client)) => {
                 let client = Arc::new(client);
                 *state = State::Connected(Arc::clone(&client));
                 return Ok(client);
             }
-            Ok(Err(MemberError::Unconfirmed(ClientError::Connect { .. }))) => RECONNECT_PAUSE,
-            Ok(Err(_)) | Err(_) => SEARCH_PAUSE,
+            Ok(Err(errors)) => match errors[..] {
+                [MemberError::Unconfirmed(ClientError::Connect { .. })] => RECONNECT_PAUSE,
+                _ => SEARCH_PAUSE,
+            },
+            Err(_) => SEARCH_PAUSE,
         };
         *state = State::NotFound(Instant::now() + pause);
         Err(not_found())

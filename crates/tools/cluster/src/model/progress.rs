@@ -129,7 +129,9 @@ impl ProgressTracker {
             is_at_rest: self.is_at_rest,
             is_disk_stalled: self.is_disk_stalled,
             apply_stalled: behind_since.map_or(Duration::ZERO, |at| waited(at, self.polled_at)),
-            proposals_stalled: self.pending.map_or(Duration::ZERO, |it| waited(it.from, it.to)),
+            proposals_stalled: self
+                .pending
+                .map_or(Duration::ZERO, |pending| waited(pending.from, pending.to)),
         }
     }
 }

@@ -127,8 +127,9 @@ impl ClusterSnapshot {
         let is_behind = match &member.state {
             MemberState::Impaired { fault: Fault::NoLeader | Fault::ReadsFail { .. } } => true,
             MemberState::AccessDenied { .. } => {
-                let reports = || member.peer_reports.iter().map(|report| report.says);
-                reports().next().is_some() && reports().all(|says| says != PeerContact::Hears)
+                let reports = || member.peer_reports.iter().map(|report| report.contact);
+                reports().next().is_some()
+                    && reports().all(|contact| contact != PeerContact::InContact)
             }
             _ => member.is_stalled(),
         };
@@ -146,13 +147,15 @@ fn of_member(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> MemberReach 
     let is_lost_by_leader = cluster.is_serving.known() == Some(&true)
         && member.peer_reports.iter().any(|report| {
             cluster.leader.known() == Some(&Some(report.peer))
-                && matches!(report.says, PeerContact::HasLost { .. })
+                && matches!(report.contact, PeerContact::HasLost { .. })
         });
     let (state, evidence) = match member.state {
         MemberState::Healthy | MemberState::Impaired { .. } | MemberState::AccessDenied { .. } => {
             (Reach::Working, Evidence::ClientPort)
         }
-        MemberState::Unreachable { is_heard: true, .. } => (Reach::Working, Evidence::Peers),
+        MemberState::Unreachable { has_peer_contact: true, .. } => {
+            (Reach::Working, Evidence::Peers)
+        }
         MemberState::Unreachable { .. } if links::has_connected_peer(cluster, member) => {
             (Reach::Working, Evidence::Peers)
         }

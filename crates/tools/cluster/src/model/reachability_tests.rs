@@ -32,14 +32,14 @@ fn a_voter_that_does_not_keep_up_adds_no_fault_tolerance() {
 
 #[test]
 fn a_voter_that_denies_access_counts_unless_its_peers_have_lost_it() {
-    let with_report = |says| {
+    let with_report = |contact| {
         tolerance(|member| {
             let (refusal, reason) = (Refusal::CertificateExpired, String::new());
             member.state = MemberState::AccessDenied { refusal, reason };
-            member.peer_reports = vec![PeerReport { peer: member.id, says }];
+            member.peer_reports = vec![PeerReport { peer: member.id, contact }];
         })
     };
-    assert_eq!(with_report(PeerContact::Hears), Some(1));
+    assert_eq!(with_report(PeerContact::InContact), Some(1));
     assert_eq!(with_report(PeerContact::HasLost { since: STALL_AFTER }), Some(0));
 }
 

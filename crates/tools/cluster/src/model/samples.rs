@@ -182,11 +182,11 @@ pub fn mark_dead(member: &mut MemberSnapshot, age: Duration) {
         let (failure, reason) = (Failure::ConnectionRefused, "connection refused".into());
         address.contact = Contact::Fails { failure, reason, since: age };
     }
-    let says = PeerContact::HasLost { since: age };
+    let contact = PeerContact::HasLost { since: age };
     member.peer_reports = IDS
         .iter()
         .filter(|id| **id != member.id)
-        .map(|id| PeerReport { peer: *id, says })
+        .map(|id| PeerReport { peer: *id, contact })
         .collect();
     stale(&mut member.inactive_peers, age);
     stale(&mut member.role, age);
@@ -254,12 +254,12 @@ pub fn unreachable() -> ClusterSnapshot {
     mark_dead(member, age);
     let reason = "no response within 2.0 s";
     member.health = Health::Down { reason: reason.into(), since: age };
-    member.state = MemberState::Unreachable { since: age, is_heard: true };
+    member.state = MemberState::Unreachable { since: age, has_peer_contact: true };
     for address in &mut member.addresses {
         let failure = Failure::NoConnection;
         address.contact = Contact::Fails { failure, reason: reason.into(), since: age };
     }
-    member.peer_reports = vec![PeerReport { peer: IDS[0], says: PeerContact::Hears }];
+    member.peer_reports = vec![PeerReport { peer: IDS[0], contact: PeerContact::InContact }];
     snapshot
 }
 

@@ -66,7 +66,7 @@ impl Measure {
     const LOAD: [Self; 2] = [Self::Requests, Self::SentBytes];
 
     /// The name used in menus and typed commands.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Puts => "puts",
             Self::Fsync => "fsync",

@@ -86,6 +86,11 @@ impl ClusterSnapshot {
         self.members.iter().find(|member| member.id == id)
     }
 
+    /// The member's [label](MemberSnapshot::label), or the ID if it is not in the member list.
+    pub fn label_of(&self, id: MemberId) -> String {
+        self.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label)
+    }
+
     /// The leader, if it is known and in the member list.
     pub fn leader_member(&self) -> Option<&MemberSnapshot> {
         self.leader.last().copied().flatten().and_then(|id| self.member(id))
@@ -256,7 +261,7 @@ impl ClusterSnapshot {
         let refuses =
             |member: &MemberSnapshot| matches!(member.state, MemberState::AccessDenied { .. });
         let is_rejected =
-            |it: &UnmatchedEndpoint| matches!(it.state, UnmatchedState::Refused { .. });
+            |endpoint: &UnmatchedEndpoint| matches!(endpoint.state, UnmatchedState::Refused { .. });
         let mut reached = self.members.iter().filter(|member| member.state.is_reached()).peekable();
         match reached.peek() {
             Some(_) => reached.all(refuses),
@@ -328,7 +333,7 @@ pub enum Role {
 }
 
 impl Role {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::Leader => "leader",
             Self::Follower => "follower",
@@ -359,12 +364,17 @@ pub enum AlarmKind {
 }
 
 impl AlarmKind {
-    /// etcd's name for the alarm.
+    /// Alias of [`Self::label`].
     pub fn word(&self) -> &str {
+        self.label()
+    }
+
+    /// etcd's name for the alarm.
+    pub fn label(&self) -> &str {
         match self {
             Self::Nospace => "NOSPACE",
             Self::Corrupt => "CORRUPT",
-            Self::Other(word) => word,
+            Self::Other(name) => name,
         }
     }
 }

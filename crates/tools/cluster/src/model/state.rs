@@ -68,18 +68,24 @@ pub enum MemberState {
         #[serde(rename = "seconds", with = "span")]
         since: Duration,
         /// Whether a peer is in contact with it.
-        is_heard: bool,
+        #[serde(rename = "is_heard")]
+        has_peer_contact: bool,
     },
 }
 
 impl MemberState {
-    /// The display label. Healthy members show their role instead.
+    /// Alias of [`Self::label`].
     pub fn word(&self) -> &str {
+        self.label()
+    }
+
+    /// The display label. Healthy members show their role instead.
+    pub fn label(&self) -> &str {
         match self {
             Self::NotPolled => "not polled",
             Self::NeverStarted => "never started",
             Self::Healthy => "up",
-            Self::Impaired { fault } => fault.word(),
+            Self::Impaired { fault } => fault.label(),
             Self::AccessDenied { .. } => "no access",
             Self::Silent { .. } => "no response",
             Self::Dead { .. } => "dead",
@@ -98,7 +104,10 @@ impl MemberState {
     /// Whether it counts toward quorum: it responds, only the path from here fails, or it only just stopped responding.
     pub fn is_alive(&self) -> bool {
         self.is_reached()
-            || matches!(self, Self::Silent { .. } | Self::Unreachable { is_heard: true, .. })
+            || matches!(
+                self,
+                Self::Silent { .. } | Self::Unreachable { has_peer_contact: true, .. }
+            )
     }
 
     /// Whether its process is taken to be running, even if it does not count toward quorum.
@@ -151,10 +160,10 @@ pub enum Fault {
 }
 
 impl Fault {
-    pub fn word(&self) -> &str {
+    pub fn label(&self) -> &str {
         match self {
             Self::NoLeader => "no leader",
-            Self::Alarm { alarm } => alarm.word(),
+            Self::Alarm { alarm } => alarm.label(),
             Self::ReadsFail { .. } => "reads fail",
         }
     }
@@ -210,7 +219,7 @@ impl Refusal {
     }
 
     /// A short description for display.
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Self::CertificateExpired => "server certificate has expired",
             Self::CertificateUntrusted => "server certificate is not trusted",
@@ -317,7 +326,8 @@ pub enum Failure {
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PeerReport {
     pub peer: MemberId,
-    pub says: PeerContact,
+    #[serde(rename = "says")]
+    pub contact: PeerContact,
 }
 
 /// A peer that a member's metrics show no connection to.
@@ -333,7 +343,8 @@ pub struct InactivePeer {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(tag = "hearing", rename_all = "snake_case")]
 pub enum PeerContact {
-    Hears,
+    #[serde(rename = "hears")]
+    InContact,
     /// The peer should be receiving messages from it, but is not.
     HasLost {
         /// A lower bound.

@@ -28,13 +28,13 @@ pub struct Tolerance {
 
 impl MemberSnapshot {
     /// Whether a peer receives messages from it, although it does not respond here.
-    pub(crate) fn is_heard(&self) -> bool {
-        self.peer_reports.iter().any(|report| report.says == PeerContact::Hears)
+    pub(crate) fn has_peer_contact(&self) -> bool {
+        self.peer_reports.iter().any(|report| report.contact == PeerContact::InContact)
     }
 
     /// Whether it has applied nothing since an earlier round of polling saw newer entries.
     pub(crate) fn has_missed_a_round(&self) -> bool {
-        self.progress.known().is_some_and(|it| it.apply_stalled >= POLL_SKEW)
+        self.progress.known().is_some_and(|progress| progress.apply_stalled >= POLL_SKEW)
     }
 
     /// Whether it reports a stalled disk, or is a voter that applies nothing although it believes it has a leader.
@@ -43,9 +43,9 @@ impl MemberSnapshot {
     /// notices nothing. A new learner may just be waiting for its snapshot.
     pub(crate) fn is_stalled(&self) -> bool {
         let has_leader = matches!(self.role.known(), Some(Role::Leader | Role::Follower));
-        self.progress
-            .known()
-            .is_some_and(|it| it.is_disk_stalled || (has_leader && it.apply_stalled >= STALL_AFTER))
+        self.progress.known().is_some_and(|progress| {
+            progress.is_disk_stalled || (has_leader && progress.apply_stalled >= STALL_AFTER)
+        })
     }
 }
 

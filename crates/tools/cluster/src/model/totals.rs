@@ -31,8 +31,9 @@ impl Totals {
 }
 
 fn p99(histogram: Option<&Histogram>) -> Value<Duration> {
-    let seconds =
-        histogram.filter(|it| it.count() >= OBSERVATIONS_MIN).and_then(|it| it.quantile(0.99));
+    let seconds = histogram
+        .filter(|histogram| histogram.count() >= OBSERVATIONS_MIN)
+        .and_then(|histogram| histogram.quantile(0.99));
     let p99 = seconds.and_then(|seconds| Duration::try_from_secs_f64(seconds).ok());
     p99.map_or_else(|| Value::unknown("too few writes since the member started"), Value::Known)
 }

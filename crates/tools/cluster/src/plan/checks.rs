@@ -109,13 +109,14 @@ pub(super) fn majority_without(
     let after = without(cluster, member);
     let mut found =
         format!("{} of {} voters will be up, {} needed", after.up, after.voters, after.needed());
-    let remaining = voters(cluster).filter(|voter| member.is_none_or(|it| it.id != voter.id));
+    let remaining =
+        voters(cluster).filter(|voter| member.is_none_or(|member| member.id != voter.id));
     let (counted, others): (Vec<_>, Vec<_>) =
         remaining.partition(|voter| is_dependable(cluster, voter));
     for voter in others {
         let reason = match voter.state.is_reached() {
             true => "not keeping up with the log",
-            false => voter.state.word(),
+            false => voter.state.label(),
         };
         found += &format!("; not counted: {} ({reason})", voter.label());
     }
@@ -198,12 +199,12 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
             "the member is running, and may have the only copy of its data: run `quoratectl doctor`".into(),
             Verdict::Blocks,
         ),
-        MemberState::Unreachable { is_heard: true, .. } => {
-            let hears = member
+        MemberState::Unreachable { has_peer_contact: true, .. } => {
+            let in_contact = member
                 .peer_reports
                 .iter()
-                .find(|word| word.says == crate::model::PeerContact::Hears);
-            let peer = hears.and_then(|word| cluster.member(word.peer));
+                .find(|report| report.contact == crate::model::PeerContact::InContact);
+            let peer = in_contact.and_then(|report| cluster.member(report.peer));
             let who = peer.map_or_else(|| "another member".into(), MemberSnapshot::label);
             check(
                 format!("the member is still running: {who} can reach it, only this host cannot"),
@@ -222,7 +223,7 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
             Verdict::Warns,
         ),
         MemberState::Dead { .. } | MemberState::Hung { .. } => {
-            check(format!("member is confirmed down ({})", member.state.word()), Verdict::Holds)
+            check(format!("member is confirmed down ({})", member.state.label()), Verdict::Holds)
         }
         MemberState::Healthy
         | MemberState::NeverStarted

@@ -100,8 +100,8 @@ async fn fingerprint_all(
 
 async fn hash(member: &MemberClient, revision: i64) -> Result<Fingerprint, ClientError> {
     match hash_data(member, revision).await {
-        Ok(it) if it.revision == revision => {
-            Ok(Fingerprint::Hash { hash: it.hash, compact_revision: it.compact_revision })
+        Ok(found) if found.revision == revision => {
+            Ok(Fingerprint::Hash { hash: found.hash, compact_revision: found.compact_revision })
         }
         Ok(_) => Ok(Fingerprint::Compacted),
         Err(error) if error.etcd() == Some(EtcdError::Compacted) => Ok(Fingerprint::Compacted),

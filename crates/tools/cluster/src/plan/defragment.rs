@@ -77,7 +77,7 @@ pub(super) fn steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> V
         let handover = step_down(cluster, member).filter(|_| !may_lead);
         let role = match (&handover, member.role.last()) {
             (Some(_), _) => "former leader",
-            (None, role) => role.map_or("unknown role", |role| role.word()),
+            (None, role) => role.map_or("unknown role", |role| role.label()),
         };
         let mut what = format!("defragment {} ({role})", member.label());
         if let Some(free) = free_share(member) {

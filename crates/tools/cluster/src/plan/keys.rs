@@ -150,8 +150,9 @@ fn takes_writes(cluster: &ClusterSnapshot) -> Check {
     let alarm = cluster.alarms.last().and_then(|alarms| {
         alarms.iter().find(|a| matches!(a.kind, AlarmKind::Nospace | AlarmKind::Corrupt))
     });
-    let found =
-        alarm.map(|alarm| format!("alarm {} blocks writes", alarm.kind.word())).unwrap_or_default();
+    let found = alarm
+        .map(|alarm| format!("alarm {} blocks writes", alarm.kind.label()))
+        .unwrap_or_default();
     Check::new("cluster accepts writes", found, alarm.is_none(), Verdict::Blocks)
 }
 

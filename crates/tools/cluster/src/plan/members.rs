@@ -116,7 +116,7 @@ pub(super) fn remove_checks(cluster: &ClusterSnapshot, id: MemberId) -> Vec<Chec
 }
 
 pub(super) fn remove_step(cluster: &ClusterSnapshot, id: MemberId) -> Step {
-    let label = cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(id);
     Step {
         what: format!("remove member {label} ({id})"),
         command: Etcdctl::without(cluster, Some(id)).line(&["member", "remove", &id.to_string()]),
@@ -175,7 +175,7 @@ pub(super) fn update_peer_urls(
     checks.extend(stays_a_learner(cluster, id));
     let urls = peer_urls.join(",");
     let old = member.map(|member| member.peer_urls.join(",")).unwrap_or_default();
-    let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(id);
     let (id_text, flag) = (id.to_string(), format!("--peer-urls={urls}"));
     let step = Step {
         what: format!("set the peer URLs of {label} to {urls}"),
@@ -216,7 +216,7 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
 }
 
 fn transfer_step(cluster: &ClusterSnapshot, leader: Target, to: MemberId) -> Step {
-    let label = cluster.member(to).map_or_else(|| to.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(to);
     let words = ["move-leader", &to.to_string()];
     Step {
         what: format!("transfer leadership to {label} ({to})"),

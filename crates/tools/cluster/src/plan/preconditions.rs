@@ -32,7 +32,9 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
             let member = added(cluster, peer_urls);
             let mut found = vec![checks::serving(cluster), checks::known(member, "the new member")];
             let learner = member.filter(|member| member.is_learner);
-            found.extend(learner.into_iter().flat_map(|it| promote::fitness_of_added(cluster, it)));
+            found.extend(
+                learner.into_iter().flat_map(|learner| promote::fitness_of_added(cluster, learner)),
+            );
             found
         }
         Action::UpdatePeerUrls { id, .. } => {

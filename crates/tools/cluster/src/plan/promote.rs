@@ -19,7 +19,7 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let after = Quorum { voters: before.voters + 1, up: before.up + 1 };
     let member = cluster.member(id);
     let is_learner = member.is_some_and(|member| member.is_learner);
-    let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(id);
     let voter = if is_learner { "" } else { "the member is already a voter" };
     let mut checks = vec![
         serving(cluster),
@@ -47,7 +47,9 @@ pub(super) fn fitness(cluster: &ClusterSnapshot, id: MemberId) -> impl Iterator<
     });
     let learner = cluster.member(id);
     let replication = learner.and_then(|learner| replication(cluster, learner));
-    data.into_iter().chain(learner.and_then(|it| learner_has_room(cluster, it))).chain(replication)
+    data.into_iter()
+        .chain(learner.and_then(|learner| learner_has_room(cluster, learner)))
+        .chain(replication)
 }
 
 /// The conditions on a learner that the running plan has added. It started empty and copied the leader, so its data is

@@ -19,7 +19,7 @@ pub(super) fn repair(
     if let Some(learner) = member.filter(|member| member.is_learner) {
         return resume(cluster, learner, name, peer_urls);
     }
-    let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(id);
     let mut plan = replace::replace_even_if_running(cluster, id, name, peer_urls);
     plan.checks.extend(checks(cluster, member));
     // The member is alive, so it is only removed after the first step has proven that its data differs.

@@ -120,7 +120,7 @@ pub(super) fn replace_even_if_running(
         Verdict::Blocks,
     ));
     let (before, between) = (quorum(cluster), without(cluster, member));
-    let label = member.map_or_else(|| id.to_string(), MemberSnapshot::label);
+    let label = cluster.label_of(id);
     let mut steps = vec![remove_step(cluster, id)];
     let new = NewMember { cluster, replaces: Some(id), name, peer_urls };
     steps.extend(join_steps(&new));

@@ -174,11 +174,6 @@ impl Runner {
         Self { metrics_urls, ..self }
     }
 
-    /// Makes the runner poll different endpoints.
-    pub fn polling_with(self, poll_config: Config) -> Self {
-        Self { poll_config, ..self }
-    }
-
     /// Runs the plan and reports progress. Setting `stop` ends it before the next step, without interrupting a request
     /// in flight. Dropping the future does interrupt the request, and leaves its outcome unknown.
     pub async fn run(

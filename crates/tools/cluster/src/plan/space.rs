@@ -88,7 +88,10 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
 
 /// The learners that may hold wrong data. One that has never started has no data.
 pub(crate) fn started_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    cluster.members.iter().filter(|it| it.is_learner && it.state != MemberState::NeverStarted)
+    cluster
+        .members
+        .iter()
+        .filter(|member| member.is_learner && member.state != MemberState::NeverStarted)
 }
 
 /// One check per learner, because the comparison of the voters says nothing about it. An alarm that names a learner is
@@ -139,11 +142,7 @@ pub(crate) fn alarm_name(cluster: &ClusterSnapshot, alarm: &Alarm) -> String {
         None if cluster.members.is_empty() => alarm.member.to_string(),
         None => format!("removed member {}", alarm.member),
     };
-    format!("{} on {who}", alarm.kind.word())
-}
-
-fn label(cluster: &ClusterSnapshot, id: MemberId) -> String {
-    cluster.member(id).map_or_else(|| id.to_string(), MemberSnapshot::label)
+    format!("{} on {who}", alarm.kind.label())
 }
 
 /// One step per alarm. The `etcdctl` equivalent disarms all alarms at once.
@@ -173,7 +172,7 @@ pub(super) fn compare_step(
     let what = match except {
         Some(odd) => format!(
             "compare hashes: verify that {} differs from a majority that agrees",
-            label(cluster, odd)
+            cluster.label_of(odd)
         ),
         None => "compare hashes: verify that all voters agree".to_owned(),
     };

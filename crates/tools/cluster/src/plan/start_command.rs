@@ -1,6 +1,6 @@
 //! Builds the command line that starts a new member with the settings of the existing ones.
 
-use quorate_host::listen_urls;
+use quorate_host::{MemberUrl, listen_urls};
 
 use super::checks::is_quorate;
 use super::command::quote;
@@ -83,9 +83,10 @@ impl NewMember<'_> {
 
     /// A placeholder if the member advertises a load balancer, whose address it cannot listen on.
     fn listen_client_urls(&self) -> String {
-        let balanced = self.cluster.members.iter().filter(|it| self.cluster.is_behind_balancer(it));
+        let balanced =
+            self.cluster.members.iter().filter(|member| self.cluster.is_behind_balancer(member));
         let (mut balancers, urls) =
-            (balanced.filter_map(|it| it.endpoint.as_ref()), self.client_urls());
+            (balanced.filter_map(|member| member.endpoint.as_ref()), self.client_urls());
         match balancers.any(|balancer| urls.iter().any(|url| is_same(url, balancer))) {
             true => BALANCER_TARGET.to_owned(),
             false => listen_urls(&urls),
@@ -150,11 +151,10 @@ fn uses_tls(urls: &[String]) -> bool {
     urls.iter().any(|url| url.starts_with("https://"))
 }
 
-/// The scheme, host and port of a URL without a path.
+/// The scheme, host and port. The port is signed, because the offset between two ports can be negative.
 fn split(url: &str) -> Option<(&str, &str, i32)> {
-    let (scheme, rest) = url.trim_end_matches('/').split_once("://")?;
-    let (host, port) = rest.rsplit_once(':')?;
-    Some((scheme, host, port.parse::<u16>().ok()?.into()))
+    let url = MemberUrl::new(url);
+    Some((url.scheme?, url.host, url.port?.into()))
 }
 
 #[cfg(test)]

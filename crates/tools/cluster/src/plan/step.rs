@@ -105,7 +105,7 @@ pub enum Verdict {
 }
 
 impl Verdict {
-    pub fn word(self) -> &'static str {
+    pub fn label(self) -> &'static str {
         match self {
             Verdict::Holds => "ok",
             Verdict::Warns => "warning",

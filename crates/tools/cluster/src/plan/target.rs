@@ -6,6 +6,7 @@ use quorate_client::{Client, MemberClient};
 use serde::Serialize;
 
 use super::execute::StepError;
+use crate::connection::{Route, connect_member};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 
 /// How long one address may take to identify itself.
@@ -82,33 +83,28 @@ impl Target {
         &self,
         client: &Client,
         allowance: Duration,
-    ) -> Result<MemberClient, StepError> {
-        if self.routes.first() != Some(&self.endpoint) {
-            return self.connect(client).await;
-        }
-        let impatient = client.with_timeout(Some(FIRST_ADDRESS_TIMEOUT + allowance));
-        match impatient.member(self.member.0, &self.endpoint).await {
-            Ok(member) => Ok(member.with_timeout(client.config().request_timeout)),
-            Err(_) => self.connect(client).await,
-        }
+    ) -> Option<MemberClient> {
+        let first = self.routes.first().filter(|url| **url == self.endpoint);
+        let first =
+            first.map(|url| Route::direct(url).with_timeout(FIRST_ADDRESS_TIMEOUT + allowance));
+        let routes = Vec::from_iter(first.into_iter().chain(self.searches()));
+        connect_member(client, self.member, &routes).await.ok()
     }
 
     /// Connects to the first address at which this member confirms its ID.
     pub(crate) async fn connect(&self, client: &Client) -> Result<MemberClient, StepError> {
-        let mut failures = Vec::new();
-        let impatient = client.with_timeout(Some(CONFIRM_TIMEOUT));
-        for url in &self.routes {
-            match impatient.find_member(self.member.0, url).await {
-                Ok(member) => return Ok(member.with_timeout(client.config().request_timeout)),
-                Err(error) => failures.push(error.to_string()),
-            }
-        }
-        Err(StepError::Refused(format!(
-            "cannot confirm a connection to {} ({}), so the request was not sent. Run this from a host that can \
-             reach the member's advertised client URL",
-            self.label,
-            failures.join("; ")
-        )))
+        connect_member(client, self.member, &self.searches()).await.map_err(|errors| {
+            StepError::Refused(format!(
+                "cannot confirm a connection to {} ({}), so the request was not sent. Run this \
+                 from a host that can reach the member's advertised client URL",
+                self.label,
+                Vec::from_iter(errors.iter().map(ToString::to_string)).join("; ")
+            ))
+        })
+    }
+
+    fn searches(&self) -> Vec<Route<'_>> {
+        self.routes.iter().map(|url| Route::search(url).with_timeout(CONFIRM_TIMEOUT)).collect()
     }
 }
 

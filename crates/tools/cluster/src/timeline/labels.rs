@@ -12,24 +12,24 @@ pub(super) fn change(
     known: &Known,
     at: Timestamp,
 ) -> (EventSeverity, String) {
-    let (label, word) = (member.label(), member.state.word());
+    let (label, word) = (member.label(), member.state.label());
     let lasted = || short_duration(at.duration_since(known.since).unsigned_abs());
     match &member.state {
         MemberState::Healthy if known.state == MemberState::NeverStarted => {
             (EventSeverity::Good, format!("{label} started for the first time"))
         }
         MemberState::Healthy => {
-            let was = known.state.word();
+            let was = known.state.label();
             (EventSeverity::Good, format!("{label} recovered after {} (was: {was})", lasted()))
         }
-        MemberState::Unreachable { is_heard: true, .. } => (
+        MemberState::Unreachable { has_peer_contact: true, .. } => (
             EventSeverity::Info,
             format!("{label} is unreachable from here, but its peers can reach it"),
         ),
         MemberState::NotReady { .. } => (EventSeverity::Warning, format!("{label} is {word}")),
         MemberState::Impaired { .. } => (EventSeverity::Warning, format!("{label}: {word}")),
         MemberState::AccessDenied { refusal, .. } => {
-            (EventSeverity::Warning, format!("cannot access {label}: {}", refusal.word()))
+            (EventSeverity::Warning, format!("cannot access {label}: {}", refusal.label()))
         }
         _ => (EventSeverity::Critical, format!("{label} is {word}")),
     }

@@ -66,9 +66,9 @@ async fn killed_and_stopped() {
             matches!(named(snapshot, &leader).state, MemberState::Hung { .. })
         })
         .await;
-        let lost = |word: &PeerContact| matches!(word, PeerContact::HasLost { .. });
+        let lost = |contact: &PeerContact| matches!(contact, PeerContact::HasLost { .. });
         let reports = &named(&snapshot, &leader).peer_reports;
-        assert!(reports.iter().any(|word| lost(&word.says)), "{reports:?}");
+        assert!(reports.iter().any(|report| lost(&report.contact)), "{reports:?}");
         cluster.resume(at);
         wait_for(&collector, "all healthy after the resume", |snapshot| is_healthy(snapshot)).await;
     }
@@ -102,7 +102,7 @@ async fn partition_from_client_does_not_mean_dead() {
         ways_to_followers.for_each(drop);
         let snapshot = wait_for(&collector, "two unreachable members", |snapshot| {
             let out = snapshot.members.iter().filter(|member| {
-                matches!(member.state, MemberState::Unreachable { is_heard: true, .. })
+                matches!(member.state, MemberState::Unreachable { has_peer_contact: true, .. })
             });
             out.count() == 2
         })
@@ -115,7 +115,7 @@ async fn partition_from_client_does_not_mean_dead() {
         };
         let checks = removal(&snapshot).checks;
         let is_unverified =
-            |it: &Check| it.verdict == Verdict::Blocks && it.found.contains("depends on");
+            |check: &Check| check.verdict == Verdict::Blocks && check.found.contains("depends on");
         assert!(checks.iter().any(is_unverified), "{checks:#?}");
         for at in &cut {
             ways.push(Forwarder::open(ports[*at], &cluster.endpoint(*at)).await);
@@ -195,7 +195,8 @@ async fn voter_that_never_started() {
         let collector = watch(vec![cluster.endpoint(0), cluster.endpoint(1)]);
         let snapshot = wait_for(&collector, "the missing voter", |snapshot| {
             // The first snapshot can precede the response of the second member.
-            let healthy = snapshot.members.iter().filter(|it| it.state == MemberState::Healthy);
+            let healthy =
+                snapshot.members.iter().filter(|member| member.state == MemberState::Healthy);
             healthy.count() == 2
                 && snapshot.members.iter().any(|member| member.state == MemberState::NeverStarted)
         })
@@ -269,9 +270,9 @@ async fn connection_mistakes_are_diagnosed() {
         ];
         for (config, expected) in slips {
             let collector = watch_with(config);
-            let snapshot = wait_for(&collector, expected.word(), |snapshot| {
-                snapshot.unmatched_endpoints.iter().any(|stranger| {
-                    matches!(&stranger.state, UnmatchedState::Refused { refusal, .. } if *refusal == expected)
+            let snapshot = wait_for(&collector, expected.label(), |snapshot| {
+                snapshot.unmatched_endpoints.iter().any(|unmatched| {
+                    matches!(&unmatched.state, UnmatchedState::Refused { refusal, .. } if *refusal == expected)
                 })
             })
             .await;

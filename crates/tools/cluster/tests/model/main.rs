@@ -293,12 +293,12 @@ async fn two_clusters_are_not_mixed() {
     let (ours, other) = (Cluster::start(1), Cluster::start(1));
     let collector = watch(vec![ours.endpoint(0), other.endpoint(0)]);
     // The other cluster is preferred for as long as only its member list has arrived.
-    let snapshot = wait_for(&collector, "the stranger", |snapshot| {
+    let snapshot = wait_for(&collector, "the other cluster's endpoint", |snapshot| {
         let mut unmatched = snapshot.unmatched_endpoints.iter();
         is_healthy(snapshot)
-            && unmatched.any(|it| {
-                it.endpoint == other.endpoint(0)
-                    && matches!(it.state, UnmatchedState::OtherCluster { .. })
+            && unmatched.any(|endpoint| {
+                endpoint.endpoint == other.endpoint(0)
+                    && matches!(endpoint.state, UnmatchedState::OtherCluster { .. })
             })
     })
     .await;

@@ -64,8 +64,10 @@ async fn a_follower_without_the_log_is_not_relied_on() {
     let once = Collector::poll_once(Config::new(cluster.endpoints()), PROBE_TIMEOUT).await;
     assert!(is_removal_blocked(&once, healthy), "{once:#?}");
     assert!(!is_removal_blocked(&once, behind), "{once:#?}");
-    let snapshot =
-        wait_for(&collector, "no fault tolerance", |it| it.fault_tolerance() == Some(0)).await;
+    let snapshot = wait_for(&collector, "no fault tolerance", |snapshot| {
+        snapshot.fault_tolerance() == Some(0)
+    })
+    .await;
     assert!(rules(&snapshot).contains(&"quorum"), "{snapshot:#?}");
 }
 
@@ -101,14 +103,16 @@ async fn a_member_that_just_restarted_is_not_relied_on() {
         let name = &snapshot.members[restarted].name;
         drop(proxies.remove(restarted));
         cluster.kill(restarted);
-        wait_for(&collector, "a dead member", |it| named(it, name).state.is_gone()).await;
+        wait_for(&collector, "a dead member", |snapshot| named(snapshot, name).state.is_gone())
+            .await;
         cluster.start_member(restarted);
         let snapshot = wait_for(&collector, "a member that is not ready", |snapshot| {
             matches!(named(snapshot, name).state, MemberState::NotReady { .. })
         })
         .await;
         assert!(is_removal_blocked(&snapshot, healthy));
-        wait_for(&collector, "lasting contact", |it| it.reachability().votes().up == 3).await;
+        wait_for(&collector, "lasting contact", |snapshot| snapshot.reachability().votes().up == 3)
+            .await;
     }
 }
 
@@ -130,6 +134,6 @@ async fn an_abandoned_write_is_not_pending() {
         assert!(write.await.is_err(), "the write has no quorum");
         followers.iter().for_each(|at| cluster.resume(*at));
         let later = watch(cluster.endpoints());
-        wait_for(&later, "no pending proposal", |it| pending(it) == Some(0.0)).await;
+        wait_for(&later, "no pending proposal", |snapshot| pending(snapshot) == Some(0.0)).await;
     }
 }

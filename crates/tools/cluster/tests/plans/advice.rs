@@ -23,7 +23,7 @@ fn finding(snapshot: &ClusterSnapshot, rule: &str) -> Finding {
 
 /// The commands of the remedy whose title contains `title`.
 fn commands(finding: &Finding, title: &str) -> String {
-    let is_offered = |it: &&Remedy| it.title.contains(title) && !it.commands.is_empty();
+    let is_offered = |remedy: &&Remedy| remedy.title.contains(title) && !remedy.commands.is_empty();
     let remedy = finding.remedies.iter().find(is_offered);
     script(&remedy.unwrap_or_else(|| panic!("no {title}: {finding:#?}")).commands)
 }
@@ -43,7 +43,7 @@ async fn with_learner(server: &Path, n_voters: usize) -> (Cluster, Client, Membe
     let initial = add_learner(&cluster, &peer);
     cluster.join(server, "n4", &peer, &initial);
     let snapshot = settled(&client).await;
-    let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+    let learner = snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
     (cluster, client, learner)
 }
 
@@ -54,8 +54,8 @@ async fn fill(client: &Client) {
         while put(client, "same", vec![7; 50_000]).await.is_ok() {}
     }
     let is_full =
-        |it: &MemberSnapshot| it.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9);
-    until(client, |it| it.members.iter().all(is_full)).await;
+        |member: &MemberSnapshot| member.db_size.known().is_some_and(|&size| size > QUOTA / 10 * 9);
+    until(client, |snapshot| snapshot.members.iter().all(is_full)).await;
 }
 
 /// Returns the cluster with NOSPACE, a full learner and `n3` down, and the finding for the alarm.
@@ -63,12 +63,12 @@ async fn full_with_a_voter_down(server: &Path) -> (Cluster, Client, Finding) {
     let (mut cluster, client, _) = with_learner(server, 3).await;
     fill(&client).await;
     cluster.stop(2);
-    let is_down = |it: &ClusterSnapshot| {
+    let is_down = |snapshot: &ClusterSnapshot| {
         let is_settled = |m: &MemberSnapshot| match m.name.as_str() {
             "n3" => m.state.is_removable(),
             _ => m.role.known().is_some_and(|role| *role != Role::Leaderless),
         };
-        it.is_serving.known() == Some(&true) && it.members.iter().all(is_settled)
+        snapshot.is_serving.known() == Some(&true) && snapshot.members.iter().all(is_settled)
     };
     let alarm = finding(&*until(&client, is_down).await, "alarm");
     (cluster, client, alarm)
@@ -83,7 +83,7 @@ async fn writes_succeed(client: &Client) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn nospace_is_recovered_once_the_voter_is_restarted_or_removed() {
-    for (server, is_lost) in both().iter().flat_map(|it| [(it, false), (it, true)]) {
+    for (server, is_lost) in both().iter().flat_map(|server| [(server, false), (server, true)]) {
         let (mut cluster, client, alarm) = full_with_a_voter_down(server).await;
         assert!(alarm.advice.starts_with("Restart n3 "), "{alarm:#?}");
         match is_lost {
@@ -102,7 +102,8 @@ async fn nospace_is_recovered_while_the_voter_stays_down() {
     for server in both() {
         let (_cluster, client, alarm) = full_with_a_voter_down(&server).await;
         shell(&commands(&alarm, "if you cannot wait for n3"));
-        let has_room = |it: &ClusterSnapshot| finding(it, "alarm").evidence.contains("room again");
+        let has_room =
+            |snapshot: &ClusterSnapshot| finding(snapshot, "alarm").evidence.contains("room again");
         let alarm = finding(&*until(&client, has_room).await, "alarm");
         assert!(alarm.advice.contains("(n3) may still be full"), "{alarm:#?}");
         if server != quorate() {
@@ -121,8 +122,10 @@ async fn a_full_learner_is_promoted_only_once_it_has_room() {
     let (mut cluster, client, member) = with_learner(&quorate(), 1).await;
     fill(&client).await;
     done(&client, &Operation::RecoverNospace).await;
-    let is_compacted = |it: &MemberSnapshot| it.db_in_use.known().is_some_and(|&it| it < QUOTA / 2);
-    let snapshot = until(&client, |it| it.members.iter().all(is_compacted)).await;
+    let is_compacted = |member: &MemberSnapshot| {
+        member.db_in_use.known().is_some_and(|&in_use| in_use < QUOTA / 2)
+    };
+    let snapshot = until(&client, |snapshot| snapshot.members.iter().all(is_compacted)).await;
     let promote = Operation::Promote { member };
     let error = plan(&snapshot, &promote).confirm().expect_err("the learner is full");
     assert!(error.to_string().contains("defrag --data-dir"), "{error}");
@@ -134,7 +137,10 @@ async fn a_full_learner_is_promoted_only_once_it_has_room() {
     cluster.restart(1);
     let learner = finding(&*until_allowed(&client, &promote).await, "learner");
     change_membership(&commands(&learner, "promote"));
-    until(&client, |it| it.members.iter().all(|m| m.role.known() != Some(&Role::Learner))).await;
+    until(&client, |snapshot| {
+        snapshot.members.iter().all(|m| m.role.known() != Some(&Role::Learner))
+    })
+    .await;
     let promoted = Client::connect(Config::new([cluster.endpoint(1)])).await.expect("an endpoint");
     writes_succeed(&promoted).await;
 }
@@ -166,7 +172,9 @@ async fn a_learner_that_corrupt_names_is_removed_before_the_disarm() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_learner_that_fails_after_planning_is_not_promoted() {
     for server in both() {
-        for fail in [|it: &mut Cluster| it.pause(1), |it: &mut Cluster| it.kill(1)] {
+        for fail in
+            [|cluster: &mut Cluster| cluster.pause(1), |cluster: &mut Cluster| cluster.kill(1)]
+        {
             let (mut cluster, client, member) = with_learner(&server, 1).await;
             let promote = Operation::Promote { member };
             let snapshot = until_allowed(&client, &promote).await;

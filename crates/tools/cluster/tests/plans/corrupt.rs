@@ -93,7 +93,8 @@ async fn corrupt_member_is_replaced() {
         assert_eq!(shell(&plan(&snapshot, &cure(odd)).steps[0].command).lines().count(), 3);
         run_with_start(&mut cluster, &client, server, &cure(odd)).await;
         // The disarm is the last step, and each member reports the alarm until it has applied that step.
-        let snapshot = until(&client, |it| it.alarms.known().is_some_and(Vec::is_empty)).await;
+        let snapshot =
+            until(&client, |snapshot| snapshot.alarms.known().is_some_and(Vec::is_empty)).await;
         assert!(snapshot.member(odd).is_none());
         put(&client, "after", vec![1]).await.expect("writes succeed again");
     }
@@ -171,7 +172,8 @@ async fn interrupted_repair_is_resumed() {
         add_learner(&cluster, &peer);
         let client = client.at(&cluster.endpoint(0)).expect("an endpoint");
         let snapshot = poll(&client).await;
-        let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+        let learner =
+            snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
         let unnamed = plan(&snapshot, &repair(learner, None));
         assert!(unnamed.blocking().is_some_and(|check| check.found.contains("--name")));
         let resume = repair(learner, Some("n4"));
@@ -213,10 +215,14 @@ async fn a_started_learner_is_replaced_and_not_promoted() {
         damage(&cluster.dir().join("n4"), b'A');
         cluster.restart(at);
         let snapshot = settled(&client).await;
-        let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+        let learner =
+            snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
         run_with_start(&mut cluster, &client, server, &repair(learner)).await;
         let after = settled(&client).await;
-        assert!(after.member(learner).is_none() && after.members.iter().all(|it| !it.is_learner));
+        assert!(
+            after.member(learner).is_none()
+                && after.members.iter().all(|member| !member.is_learner)
+        );
         let new = client.at(&cluster.endpoint(at + 1)).expect("an endpoint");
         assert_eq!(new.kv().get("marked").await.expect("a read").kvs[0].value, INTACT_VALUE);
     }
@@ -234,7 +240,7 @@ async fn a_repair_is_not_resumed_while_the_voters_differ() {
     cluster.restart(2);
     add_learner(&cluster, &free_url());
     let snapshot = poll(&client).await;
-    let learner = snapshot.members.iter().find(|it| it.is_learner).expect("a learner").id;
+    let learner = snapshot.members.iter().find(|member| member.is_learner).expect("a learner").id;
     let error = run(&client, &repair(learner)).await.1.expect_err("the voters differ");
     assert!(error.changed_nothing() && error.to_string().contains("Repair n3"), "{error}");
 }
@@ -247,7 +253,7 @@ fn damage_while_running(member: &Path) {
     let committed = (0..600).find_map(|_| {
         std::thread::sleep(Duration::from_millis(100));
         let bytes = std::fs::read(&path).expect("the database");
-        bytes.windows(INTACT_VALUE.len()).any(|it| it == INTACT_VALUE).then_some(bytes)
+        bytes.windows(INTACT_VALUE.len()).any(|window| window == INTACT_VALUE).then_some(bytes)
     });
     let bytes = committed.expect("the value is in the file");
     let file = std::fs::OpenOptions::new().write(true).open(&path).expect("the database");
@@ -273,8 +279,11 @@ async fn the_hash_of_a_compaction_is_not_taken_for_the_current_data() {
         assert!(error.to_string().contains("Repair n3"), "{error}");
 
         // Without metrics, the audit does not know the revision of the compaction.
-        snapshot.members.iter_mut().for_each(|it| it.compact_revision = Value::unknown("404"));
+        snapshot
+            .members
+            .iter_mut()
+            .for_each(|member| member.compact_revision = Value::unknown("404"));
         let found = compare_hashes(&client, &watch::channel(snapshot.into()).1, HASH_TIMEOUT).await;
-        assert!(found.hashes.iter().any(|it| it.hash != found.hashes[0].hash), "{found:?}");
+        assert!(found.hashes.iter().any(|other| other.hash != found.hashes[0].hash), "{found:?}");
     }
 }

@@ -89,10 +89,10 @@ async fn until(client: &Client, holds: impl Fn(&ClusterSnapshot) -> bool) -> Arc
 /// Waits until every responding member has applied all that is committed now, and returns that snapshot.
 async fn caught_up(client: &Client) -> Arc<ClusterSnapshot> {
     let now = poll(client).await;
-    let committed = now.members.iter().filter_map(|it| it.commit_index.known()).max();
+    let committed = now.members.iter().filter_map(|member| member.commit_index.known()).max();
     let committed = *committed.expect("a member responds");
     until(client, |snapshot| {
-        let mut applied = snapshot.members.iter().filter_map(|it| it.applied_index.known());
+        let mut applied = snapshot.members.iter().filter_map(|member| member.applied_index.known());
         !snapshot.members.is_empty() && applied.all(|index| *index >= committed)
     })
     .await

@@ -2,6 +2,7 @@
 
 use quorate_cluster::findings::minor_and_patch;
 use quorate_cluster::model::MemberSnapshot;
+use quorate_cluster::plan::is_quorate;
 use serde::Serialize;
 use std::fmt;
 
@@ -58,10 +59,6 @@ impl Target {
             (_, false) => release(member).is_some_and(|(minor, _)| minor == self.minor()),
         }
     }
-}
-
-pub(super) fn is_quorate(member: &MemberSnapshot) -> bool {
-    member.program.last().is_some_and(|program| program == "quorate-server")
 }
 
 /// The member's minor and patch release.

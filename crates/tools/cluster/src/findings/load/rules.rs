@@ -119,8 +119,10 @@ impl LargeReads {
         });
         // The statistics cover a longer time than the rates, so they may show a client that has stopped.
         let is_current =
-            |it: &Self| load.response_bytes_per_second >= Some(it.bytes_per_second / 2.0);
-        each.find(|it| it.mean_bytes >= limits.response_bytes && it.is_repeated() && is_current(it))
+            |reads: &Self| load.response_bytes_per_second >= Some(reads.bytes_per_second / 2.0);
+        each.find(|reads| {
+            reads.mean_bytes >= limits.response_bytes && reads.is_repeated() && is_current(reads)
+        })
     }
 
     fn is_repeated(&self) -> bool {
@@ -219,9 +221,9 @@ fn find_write_storm(
 }
 
 pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    let count = cluster.audit.leases.as_ref().map(|it| &it.result);
+    let count = cluster.audit.leases.as_ref().map(|audit| &audit.result);
     let abandoned =
-        count.and_then(|it| abandoned_leases(cluster, it.as_ref().ok()?, &thresholds.load));
+        count.and_then(|count| abandoned_leases(cluster, count.as_ref().ok()?, &thresholds.load));
     match (find_lease_leak(cluster, &thresholds.load), abandoned, count) {
         (Ok(Some(finding)), ..) | (_, Some(finding), _) => Verdict::Checked(vec![finding]),
         (Ok(None), None, Some(Err(gap))) => Verdict::Partly(Vec::new(), vec![gap.clone()]),

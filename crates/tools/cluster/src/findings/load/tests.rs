@@ -25,7 +25,7 @@ fn findings(cluster: &ClusterSnapshot) -> Vec<Finding> {
 }
 
 fn found(cluster: &ClusterSnapshot) -> Vec<String> {
-    findings(cluster).iter().map(|f| format!("{} {}", f.severity.word(), f.rule)).collect()
+    findings(cluster).iter().map(|f| format!("{} {}", f.severity.label(), f.rule)).collect()
 }
 
 fn reads(per_second: f64, bytes: f64) -> impl FnOnce(&mut MemberLoad) {
@@ -128,7 +128,7 @@ fn leases_leak_if_they_pile_up_unused() {
             });
         });
         let baseline = "5000 more leases than when the leader's process started";
-        assert!(findings(&cluster).iter().all(|it| it.evidence.starts_with(baseline)));
+        assert!(findings(&cluster).iter().all(|finding| finding.evidence.starts_with(baseline)));
         found(&cluster)
     };
     assert_eq!(leases(50.0, 0.0, 0.0, 90_000), ["warning lease-leak"], "growing");

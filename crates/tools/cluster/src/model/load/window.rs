@@ -83,11 +83,10 @@ impl LoadWindow {
         for (peer, (sum, count)) in &now.round_trips {
             let earlier = before.and_then(|before| before.get(peer));
             let (earlier_sum, earlier_count) = earlier.copied().unwrap_or_default();
-            if let Ok(id) = u64::from_str_radix(peer, 16)
+            if let Ok(id) = peer.parse::<MemberId>()
                 && *count > earlier_count
             {
-                self.round_trips
-                    .insert(MemberId(id), (sum - earlier_sum) / (count - earlier_count));
+                self.round_trips.insert(id, (sum - earlier_sum) / (count - earlier_count));
             }
         }
     }
