@@ -36,9 +36,9 @@ pub fn decide(situation: &Situation) -> Decision {
         return Wait(Reason::Recovery(pod.clone()));
     }
     // Without a quorum nobody can tell whether it was removed, and the others may need its vote.
-    let is_current = |cluster_id: u64, member_id: u64| match quorum {
-        Ok(quorum) => quorum.cluster_id.0 == cluster_id && quorum.has_member(member_id),
-        Err(_) => record.cluster_id.is_none_or(|recorded| recorded.0 == cluster_id),
+    let is_current = |cluster_id, member_id| match quorum {
+        Ok(quorum) => quorum.cluster_id == cluster_id && quorum.has_member(member_id),
+        Err(_) => record.cluster_id.is_none_or(|recorded| recorded == cluster_id),
     };
     let unreported = (0..*wanted_members).find(|pod| !record.empty_volumes.contains(pod));
     match (volume, record.pending_bootstrap()) {
@@ -55,7 +55,7 @@ pub fn decide(situation: &Situation) -> Decision {
 
 #[cfg(test)]
 mod tests {
-    use quorate_cluster::model::ClusterId;
+    use quorate_cluster::model::{ClusterId, MemberId};
     use quorate_proto::etcdserverpb::Member;
 
     use super::Decision::{Found, Join, Start, Wait};
@@ -66,18 +66,18 @@ mod tests {
     use crate::pod::situation::{Quorum, Unconfirmed};
 
     const CLUSTER: ClusterId = ClusterId(0xc1);
-    const OWN: Volume = Volume::Data { cluster_id: 0xc1, member_id: 1 };
-    const REMOVED: Volume = Volume::Data { cluster_id: 0xc1, member_id: 9 };
-    const FOREIGN: Volume = Volume::Data { cluster_id: 0xc2, member_id: 1 };
+    const OWN: Volume = Volume::Data { cluster_id: CLUSTER, member_id: MemberId(1) };
+    const REMOVED: Volume = Volume::Data { cluster_id: CLUSTER, member_id: MemberId(9) };
+    const FOREIGN: Volume = Volume::Data { cluster_id: ClusterId(0xc2), member_id: MemberId(1) };
     const QUORUM: bool = true;
-    const SILENCE: bool = false;
+    const NO_QUORUM: bool = false;
 
     #[test]
     fn table_of_cases() {
         let blank = Record::default();
         let bootstrap = Some(Bootstrap::Found);
         let new = Record { bootstrap, empty_volumes: [0, 1, 2].into(), ..blank.clone() };
-        let one_silent = Record { empty_volumes: [0, 1].into(), ..new.clone() };
+        let unreported = Record { empty_volumes: [0, 1].into(), ..new.clone() };
         let from_file = Record { bootstrap: Some(Bootstrap::WaitForFile), ..new.clone() };
         let reinstalled = Record { has_had_data: true, ..new.clone() };
         let founded = Record { cluster_id: Some(CLUSTER), ..new.clone() };
@@ -85,33 +85,33 @@ mod tests {
         let damaged = || Volume::Unreadable("crc".into());
         let cases = [
             ("restart", 0, OWN, &founded, QUORUM, Start),
-            ("restart of all pods", 0, OWN, &founded, SILENCE, Start),
-            ("kept volume", 0, OWN, &reinstalled, SILENCE, Start),
-            ("deleted record", 0, OWN, &blank, SILENCE, Start),
+            ("restart of all pods", 0, OWN, &founded, NO_QUORUM, Start),
+            ("kept volume", 0, OWN, &reinstalled, NO_QUORUM, Start),
+            ("deleted record", 0, OWN, &blank, NO_QUORUM, Start),
             ("surplus, but still a voter", 3, OWN, &founded, QUORUM, Start),
             ("removed", 0, REMOVED, &founded, QUORUM, Join),
-            ("perhaps removed", 0, REMOVED, &founded, SILENCE, Start),
+            ("perhaps removed", 0, REMOVED, &founded, NO_QUORUM, Start),
             ("removed to scale down", 3, REMOVED, &founded, QUORUM, Wait(Surplus)),
             ("from before a recovery", 0, FOREIGN, &founded, QUORUM, Join),
-            ("the same, in an outage", 0, FOREIGN, &founded, SILENCE, Wait(NoQuorum)),
+            ("the same, in an outage", 0, FOREIGN, &founded, NO_QUORUM, Wait(NoQuorum)),
             ("wiped", 0, Empty, &founded, QUORUM, Join),
             ("wiped, with a reset record", 0, Empty, &new, QUORUM, Join),
-            ("majority wiped", 0, Empty, &founded, SILENCE, Wait(NoQuorum)),
-            ("wiped while uninstalled", 0, Empty, &reinstalled, SILENCE, Wait(NoQuorum)),
-            ("wiped, with a deleted record", 0, Empty, &blank, SILENCE, Wait(NoQuorum)),
+            ("majority wiped", 0, Empty, &founded, NO_QUORUM, Wait(NoQuorum)),
+            ("wiped while uninstalled", 0, Empty, &reinstalled, NO_QUORUM, Wait(NoQuorum)),
+            ("wiped, with a deleted record", 0, Empty, &blank, NO_QUORUM, Wait(NoQuorum)),
             ("lost log", 0, Remains, &founded, QUORUM, Join),
-            ("lost log, in a new release", 0, Remains, &new, SILENCE, Wait(NoQuorum)),
+            ("lost log, in a new release", 0, Remains, &new, NO_QUORUM, Wait(NoQuorum)),
             ("damaged", 0, damaged(), &founded, QUORUM, Wait(Unreadable("crc".into()))),
-            ("first pod", 0, Empty, &new, SILENCE, Found),
-            ("second pod", 1, Empty, &new, SILENCE, Wait(Founding(0))),
-            ("a volume is unknown", 0, Empty, &one_silent, SILENCE, Wait(Founding(2))),
-            ("migration", 0, Empty, &from_file, SILENCE, Wait(SnapshotFile)),
-            ("recovery", 0, OWN, &recovering, SILENCE, Wait(Recovery("r-1".into()))),
+            ("first pod", 0, Empty, &new, NO_QUORUM, Found),
+            ("second pod", 1, Empty, &new, NO_QUORUM, Wait(Founding(0))),
+            ("a volume is unknown", 0, Empty, &unreported, NO_QUORUM, Wait(Founding(2))),
+            ("migration", 0, Empty, &from_file, NO_QUORUM, Wait(SnapshotFile)),
+            ("recovery", 0, OWN, &recovering, NO_QUORUM, Wait(Recovery("r-1".into()))),
         ];
         for (case, ordinal, volume, record, has_quorum, expected) in cases {
             let members = (1..=3).map(|id| Member { id, ..Member::default() }).collect();
             let quorum = has_quorum.then_some(Quorum { cluster_id: CLUSTER, members });
-            let (record, quorum) = (record.clone(), quorum.ok_or(Unconfirmed::Silence));
+            let (record, quorum) = (record.clone(), quorum.ok_or(Unconfirmed::NoResponse));
             let situation = Situation { ordinal, wanted_members: 3, volume, record, quorum };
             assert_eq!(decide(&situation), expected, "{case}");
         }

@@ -71,7 +71,7 @@ impl Delay {
             }
             Reason::SnapshotFile => Self::problem("waiting for a snapshot (restore.waitForFile)")
                 .advise(format!("Run `{recover} --from-file FILE`.")),
-            Reason::NoQuorum if matches!(situation.quorum, Err(Unconfirmed::LoginRejected)) => {
+            Reason::NoQuorum if matches!(situation.quorum, Err(Unconfirmed::AuthFailed)) => {
                 Self::problem("the cluster rejects the login").advise(
                     "Put root's password into a Secret with the key `password`, set auth.enabled \
                      and auth.existingSecret, and delete this pod.",

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_etcd_files::datadir::DataDir;
 use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::wal;
@@ -36,8 +37,8 @@ pub enum Volume {
     /// Data on which no member can start, because it has no log or was moved aside.
     Remains,
     Data {
-        cluster_id: u64,
-        member_id: u64,
+        cluster_id: ClusterId,
+        member_id: MemberId,
     },
     Unreadable(String),
 }
@@ -103,7 +104,7 @@ impl Pod {
         for other in members.iter().filter(|member| !member.peer_ur_ls.contains(&own)) {
             // Members are matched by their URLs, and one that has not started has no name yet.
             let urls = other.peer_ur_ls.iter();
-            initial_cluster.extend(urls.map(|url| format!("{:x}={url}", other.id)));
+            initial_cluster.extend(urls.map(|url| format!("{}={url}", MemberId(other.id))));
         }
         let identity = [
             ("name", self.name()),
@@ -155,7 +156,8 @@ fn read_volume(data_dir: &DataDir) -> Result<Volume, Box<dyn std::error::Error>>
     let mut log = wal::Reader::open(&disk, &wal_dir)?;
     while let Some((record, _)) = log.next_record()? {
         if let wal::Record::Metadata(ids) = record {
-            return Ok(Volume::Data { cluster_id: ids.cluster_id(), member_id: ids.node_id() });
+            let (cluster_id, member_id) = (ClusterId(ids.cluster_id()), MemberId(ids.node_id()));
+            return Ok(Volume::Data { cluster_id, member_id });
         }
     }
     Err("the log does not name its member".into())

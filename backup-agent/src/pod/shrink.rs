@@ -72,8 +72,8 @@ fn next_plan(
     let next =
         surplus.iter().min_by_key(|member| (member.state.is_alive(), member.id == leader.id));
     let Some(next) = next else { return Ok(None) };
-    if let Some(unfit) = remaining.iter().find(|kept| kept.is_learner || !kept.state.is_alive()) {
-        return Err(format!("{} would remain, and is not a healthy voter", unfit.label()));
+    if let Some(member) = remaining.iter().find(|kept| kept.is_learner || !kept.state.is_alive()) {
+        return Err(format!("{} would remain, and is not a healthy voter", member.label()));
     }
     Ok(Some(match remaining.first() {
         Some(successor) if next.id == leader.id => move_leader(cluster, successor.id),

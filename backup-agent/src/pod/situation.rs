@@ -5,7 +5,7 @@ use futures::stream::FuturesUnordered;
 use jiff::Timestamp;
 use quorate_client::{Client, ClientError, EtcdError, Obstacle};
 use quorate_cluster::membership::Membership;
-use quorate_cluster::model::ClusterId;
+use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_proto::etcdserverpb::Member;
 
 use super::{Kubernetes, Pod, Record, Release, Volume};
@@ -28,16 +28,16 @@ pub struct Quorum {
 /// Why no quorum was confirmed, from the least informative cause to the most.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Unconfirmed {
-    Silence,
+    NoResponse,
     CertificateRejected,
-    LoginRejected,
+    AuthFailed,
 }
 
 impl From<&ClientError> for Unconfirmed {
     fn from(error: &ClientError) -> Self {
         use Obstacle::{CertificateExpired, CertificateName, CertificateUntrusted};
         match (error, error.etcd()) {
-            (_, Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty)) => Self::LoginRejected,
+            (_, Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty)) => Self::AuthFailed,
             (ClientError::Timeout { last: Some(last), .. }, _) => Self::from(&**last),
             (
                 ClientError::Connect {
@@ -46,14 +46,14 @@ impl From<&ClientError> for Unconfirmed {
                 },
                 _,
             ) => Self::CertificateRejected,
-            _ => Self::Silence,
+            _ => Self::NoResponse,
         }
     }
 }
 
 impl Quorum {
-    pub fn has_member(&self, id: u64) -> bool {
-        self.members.iter().any(|member| member.id == id)
+    pub fn has_member(&self, id: MemberId) -> bool {
+        self.members.iter().any(|member| member.id == id.0)
     }
 
     /// The member that has this pod's address, whether or not the pod has its data.
@@ -116,7 +116,7 @@ impl<'a> Observer<'a> {
         self.preferred = None;
         let ask = |(index, client)| async move { (index, list_members(client, expected).await) };
         let mut responses: FuturesUnordered<_> = self.clients.iter().enumerate().map(ask).collect();
-        let mut cause = Unconfirmed::Silence;
+        let mut cause = Unconfirmed::NoResponse;
         while let Some((index, response)) = responses.next().await {
             match response {
                 Ok(quorum) => {
@@ -135,6 +135,6 @@ async fn list_members(client: &Client, expected: Option<ClusterId>) -> Result<Qu
     let cluster_id = ClusterId(list.header.unwrap_or_default().cluster_id);
     match expected.is_none_or(|expected| expected == cluster_id) {
         true => Ok(Quorum { cluster_id, members: list.members }),
-        false => Err(Unconfirmed::Silence),
+        false => Err(Unconfirmed::NoResponse),
     }
 }

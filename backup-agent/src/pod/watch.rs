@@ -126,7 +126,7 @@ impl Sidecar<'_> {
     }
 }
 
-/// Makes the client's own login the cluster's administrator. Returns whether that was needed.
+/// Makes the client's user the cluster's administrator. Returns whether that was needed.
 async fn enable_auth(client: &Client) -> Result<bool, ClientError> {
     let Some(Credentials::Password { user, password }) = &client.config().credentials else {
         return Ok(false);

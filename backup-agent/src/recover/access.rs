@@ -1,10 +1,18 @@
-//! TLS settings and credentials for connecting to members.
+//! Connects to members, with the TLS settings and credentials that they need.
+
+use std::time::Duration;
 
 use quorate_client::{Client, ClientError, Config, Credentials, Tls};
 use quorate_cluster::connection::with_detected_tls;
+use quorate_host::MemberUrl;
 use quorate_installation::Installation;
+use tokio::net::TcpStream;
+use tokio::time::timeout;
 
 use crate::error::{AgentError, Result};
+
+/// Kept short, because every check waits this long for each lost host, which extends the outage.
+pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default)]
 pub struct Access {
@@ -36,4 +44,10 @@ impl Access {
 /// Completes "cannot ...".
 pub fn cannot(action: &str) -> impl FnOnce(ClientError) -> AgentError {
     move |error| AgentError::Cluster { what: format!("cannot {action}: {error}") }
+}
+
+pub async fn accepts_connections(url: &str) -> bool {
+    let url = MemberUrl::new(url);
+    !url.is_unix()
+        && matches!(timeout(CONNECT_TIMEOUT, TcpStream::connect(url.address)).await, Ok(Ok(_)))
 }

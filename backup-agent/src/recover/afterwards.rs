@@ -2,10 +2,11 @@
 
 use quorate_installation::LocalClient;
 
-use super::host::{MemberSetup, kept_path, word};
+use super::host::kept_path;
 use super::k3s::reset_procedure;
+use super::member::MemberSetup;
 use super::steps::prepared_snapshot;
-use super::text::list;
+use super::text::{list, quote};
 use super::{InPlace, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
@@ -43,7 +44,7 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
                 [] => format!("Restart {name}"),
                 _ => format!("Remove {} from {}, and restart {name}", list(&stale), file.display()),
             };
-            let unit = word(unit.trim_end_matches(".service"));
+            let unit = quote(unit.trim_end_matches(".service"));
             let restart = format!("sudo systemctl daemon-reload && sudo systemctl restart {unit}");
             lines.push(format!("{task}:\n{}", host.command(&restart)));
         }
@@ -52,7 +53,7 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
     if !hosts.hosts.iter().any(|host| host.has_backup_service) {
         lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
     }
-    let edits = hosts.reconfiguration(&workspace.request, 0)?;
+    let edits = workspace.edits(hosts, 0)?;
     lines.extend(edits.container.as_ref().map(|_| RECREATED.to_owned()));
     if !edits.by_hand.is_empty() {
         lines.push(format!(

@@ -6,10 +6,10 @@ use quorate_cluster::membership::is_majority;
 use quorate_installation::LocalClient;
 use serde::{Deserialize, Serialize};
 
-use super::edit::{Change, Reconfiguration};
-use super::host::{ControlPlane, Destination, MemberSetup};
-use super::{Inventory, MemberTarget, RecoverRequest};
-use crate::error::Result;
+use super::host::{ControlPlane, Destination};
+use super::inventory::count_voters;
+use super::member::MemberSetup;
+use super::{Inventory, MemberTarget};
 use crate::format::manifest::MemberFacts;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,16 +76,6 @@ impl HostPlan {
     }
 }
 
-impl MemberTarget {
-    pub fn of(member: &MemberSetup) -> Self {
-        Self {
-            name: member.name().to_owned(),
-            peer_urls: member.installation.peer_urls.clone(),
-            client_url: member.client_url().cloned(),
-        }
-    }
-}
-
 impl InPlace {
     /// In the order of the request's members.
     pub fn members(&self) -> impl Iterator<Item = (&HostPlan, &MemberSetup)> {
@@ -109,20 +99,6 @@ impl InPlace {
         self.hosts.iter().filter_map(|host| Some((host, host.control_plane.as_ref()?)))
     }
 
-    /// The edits of the member at `index`.
-    pub fn reconfiguration(
-        &self,
-        request: &RecoverRequest,
-        index: usize,
-    ) -> Result<Reconfiguration> {
-        let (_, member) = self.member(index);
-        if member.is_embedded() {
-            return Ok(Reconfiguration::default());
-        }
-        let cluster = request.initial_cluster(index + 1);
-        Reconfiguration::plan(member, &Change::for_member(member, cluster, request.quota_bytes))
-    }
-
     /// The old members whose addresses are on none of the hosts.
     pub fn unreached(&self) -> Vec<&MemberFacts> {
         let is_reached = |old: &MemberFacts| {
@@ -134,7 +110,6 @@ impl InPlace {
 
     /// Whether these old members are a majority of the old voters.
     pub fn is_majority<'a>(&self, members: impl IntoIterator<Item = &'a MemberFacts>) -> bool {
-        let n_voters = self.old_members.iter().filter(|member| !member.is_learner).count();
-        is_majority(members.into_iter().filter(|member| !member.is_learner).count(), n_voters)
+        is_majority(count_voters(members), count_voters(&self.old_members))
     }
 }

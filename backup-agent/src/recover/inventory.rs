@@ -1,11 +1,11 @@
 //! What a recovery starts from: the survivor's data directory, read without changing it, or a backup's manifest.
 
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize};
+use quorate_cluster::model::MemberId;
+use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 use crate::format::manifest::{Manifest, MemberFacts};
 
-/// The contents of the recovery source.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Inventory {
@@ -13,7 +13,6 @@ pub enum Inventory {
     Backup(Box<BackupFacts>),
 }
 
-/// The server that wrote a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ServerKind {
@@ -21,36 +20,33 @@ pub enum ServerKind {
     Quorate,
 }
 
-/// What a survivor's data directory holds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SurvivorFacts {
     pub server: ServerKind,
-    /// Cluster id, hexadecimal.
+    /// Hexadecimal. Only the WAL records it, so it is empty if that is lost.
     pub cluster_id: String,
-    /// Member id, hexadecimal.
-    pub member_id: String,
+    /// `None` if the WAL is lost, which journals and replies hold as an empty string.
+    #[serde(serialize_with = "write_id", deserialize_with = "read_id")]
+    pub member_id: Option<MemberId>,
     /// Members according to the database and the WAL.
     pub members: Vec<MemberFacts>,
     /// Newest revision in the database, before the log is replayed.
     pub database_revision: Option<i64>,
     /// The number of log entries not yet applied to the database, including the uncommitted tail. A copy of the database alone lacks them.
     pub n_pending: Option<u64>,
-    /// Index of the last entry known to be committed.
     pub commit_index: u64,
-    /// Index of the last entry.
     pub last_index: u64,
     /// Entries after the commit index, up to the display limit.
     pub tail: Vec<TailEntry>,
     /// Size of the database.
     pub size_bytes: u64,
-    /// Term of the last entry.
     pub last_term: u64,
     /// Upper bound of the unapplied entries that create a revision.
     pub n_writes: u64,
     /// When the WAL was last modified.
     pub written_at: Option<Timestamp>,
-    /// Members that a CORRUPT alarm names, hexadecimal.
-    pub corrupt_members: Vec<String>,
+    /// Members that a CORRUPT alarm names.
+    pub corrupt_members: Vec<MemberId>,
     /// The database or the log holds a NOSPACE alarm.
     pub has_nospace_alarm: bool,
     /// Describes synced log entries that the disk has lost. The rest is recovered.
@@ -60,13 +56,11 @@ pub struct SurvivorFacts {
 /// One entry that is not known to be committed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TailEntry {
-    /// Log index.
     pub index: u64,
     /// What it would do, for example `put "/registry/x"`.
     pub what: String,
 }
 
-/// What is known of a backup.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BackupFacts {
     pub manifest: Manifest,
@@ -76,7 +70,6 @@ pub struct BackupFacts {
     pub age_seconds: i64,
 }
 
-/// The deltas after a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RecordedFacts {
     /// The last revision in the deltas.
@@ -145,13 +138,13 @@ impl Inventory {
         }
     }
 
-    /// The member that the data came from.
     pub fn source_member(&self) -> Option<&MemberFacts> {
-        let id = match self {
-            Self::Survivor(survivor) => &survivor.member_id,
-            Self::Backup(backup) => &backup.manifest.source.member_id,
-        };
-        self.members().iter().find(|member| member.id == *id)
+        match self {
+            Self::Survivor(survivor) => survivor.own(),
+            Self::Backup(backup) => {
+                self.members().iter().find(|member| member.id == backup.manifest.source.member_id)
+            }
+        }
     }
 }
 
@@ -163,7 +156,11 @@ impl SurvivorFacts {
 
     /// The member's own record.
     pub fn own(&self) -> Option<&MemberFacts> {
-        self.members.iter().find(|member| member.id == self.member_id)
+        self.members.iter().find(|member| self.is_own(member))
+    }
+
+    pub fn is_own(&self, member: &MemberFacts) -> bool {
+        self.member_id == Some(MemberId(member.numeric_id()))
     }
 
     /// The highest revision that replaying the log may reach.
@@ -175,4 +172,21 @@ impl SurvivorFacts {
     pub fn n_tail(&self) -> u64 {
         self.last_index.saturating_sub(self.commit_index)
     }
+}
+
+/// Empty for an unknown ID.
+pub fn id_text(id: Option<impl ToString>) -> String {
+    id.map(|id| id.to_string()).unwrap_or_default()
+}
+
+fn write_id<S: Serializer>(id: &Option<MemberId>, serializer: S) -> Result<S::Ok, S::Error> {
+    serializer.serialize_str(&id_text(*id))
+}
+
+fn read_id<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<MemberId>, D::Error> {
+    Ok(String::deserialize(deserializer)?.parse().ok())
+}
+
+pub fn count_voters<'a>(members: impl IntoIterator<Item = &'a MemberFacts>) -> usize {
+    members.into_iter().filter(|member| !member.is_learner).count()
 }

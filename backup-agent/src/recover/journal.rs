@@ -1,6 +1,7 @@
 //! The recovery journal: one JSON line per event, synced before the next action. An interrupted recovery resumes after the last
 //! verified step.
 
+use std::fmt;
 use std::fs::{File, OpenOptions};
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
@@ -9,14 +10,57 @@ use jiff::Timestamp;
 use quorate_files::OwnerOnly;
 use serde::{Deserialize, Serialize};
 
-use super::request::{MemberTarget, RecoverRequest};
-use super::step_id::StepId;
+use super::member::MemberTarget;
+use super::request::RecoverRequest;
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::system::durable::sync_parent;
 
 /// Version 2 is written only for an in-place recovery, which a release that knows only version 1 must not resume.
 const FORMAT_VERSION: u32 = 2;
+
+/// The steps' names are stored, so they never change.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum StepId {
+    Fetch,
+    ReadFile,
+    Fence,
+    StopKubernetes,
+    Stop,
+    Rescue,
+    Compare,
+    PrepareSnapshot,
+    Edit,
+    SetAside,
+    Restore,
+    AddLearner,
+    StartFirst,
+    Confirm,
+    StartKubernetes,
+    OldMembers,
+    Keep,
+    Backup,
+    /// Not a step: marks the end of an in-place recovery.
+    Finish,
+    /// Not a step: marks the rollback of an in-place recovery.
+    Rollback,
+    /// `join-NAME` or `remove-ID`.
+    #[serde(untagged)]
+    OfMember(String),
+}
+
+impl StepId {
+    pub fn join(name: &str) -> Self {
+        Self::OfMember(format!("join-{name}"))
+    }
+}
+
+impl fmt::Display for StepId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.serialize(f)
+    }
+}
 
 /// How far a recovery has come.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -51,7 +95,6 @@ enum Line {
     Event { at: Timestamp, step: StepId, progress: Progress, detail: String },
 }
 
-/// A step's state according to the journal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StepRecord {
     id: StepId,
@@ -61,7 +104,6 @@ pub struct StepRecord {
     /// When the last event was recorded.
     pub ended_at: Timestamp,
     pub n_tries: u32,
-    /// The last event's message.
     pub detail: String,
 }
 
@@ -194,20 +236,13 @@ impl Journal {
 
     /// Opens an existing journal. A last line truncated by a crash is ignored.
     pub fn load(path: &Path) -> Result<Self> {
-        Self::read(path)?.ok_or_else(|| AgentError::Integrity {
-            what: format!("journal {} is empty", path.display()),
-            hint: "Start over with another --work-dir.".into(),
-        })
+        Self::read(path)?.ok_or_else(|| damaged(path, "is empty"))
     }
 
     /// Returns `None` if the journal is empty.
     fn read(path: &Path) -> Result<Option<Self>> {
         let file = OpenOptions::new().read(true).append(true).open(path);
         let file = file.map_err(AgentError::io("open", path))?;
-        let damaged = |what: String| AgentError::Integrity {
-            what: format!("journal {} {what}", path.display()),
-            hint: "Start over with another --work-dir.".into(),
-        };
         let mut request = None;
         let mut steps = Vec::new();
         for line in BufReader::new(&file).lines() {
@@ -218,7 +253,7 @@ impl Journal {
             match serde_json::from_str(&line) {
                 Ok(Line::Header { format_version, request: asked, at }) => {
                     if format_version > FORMAT_VERSION {
-                        return Err(damaged(format!("has format version {format_version}")));
+                        return Err(damaged(path, &format!("has format version {format_version}")));
                     }
                     request = Some((*asked, at));
                 }
@@ -230,7 +265,7 @@ impl Journal {
             }
         }
         if request.is_none() && !steps.is_empty() {
-            return Err(damaged("has no header".into()));
+            return Err(damaged(path, "has no header"));
         }
         let path = path.to_owned();
         Ok(request.map(|(request, started_at)| Self { path, file, request, started_at, steps }))
@@ -279,6 +314,11 @@ impl Journal {
         self.file.write_all(&bytes).map_err(AgentError::io("write", &self.path))?;
         self.file.sync_data().map_err(AgentError::io("sync", &self.path))
     }
+}
+
+fn damaged(path: &Path, what: &str) -> AgentError {
+    let what = format!("journal {} {what}", path.display());
+    AgentError::Integrity { what, hint: "Start over with another --work-dir.".into() }
 }
 
 fn note(steps: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timestamp, detail: &str) {

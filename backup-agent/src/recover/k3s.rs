@@ -5,10 +5,10 @@
 use std::cmp::Reverse;
 use std::path::{Path, PathBuf};
 
-use quorate_host::is_loopback;
+use quorate_host::{MemberUrl, is_loopback};
 use quorate_installation::{Control, Installation, Product, ProductSettings, host_root};
 
-use super::host::word;
+use super::text::quote;
 
 /// Unit flags that the reset omits: they join a cluster, hold a secret, or have no effect on it.
 const OMITTED: [&str; 5] = ["server", "cluster-init", "token", "agent-token", "vpn-auth"];
@@ -21,7 +21,7 @@ pub fn reset_procedure(installation: &Installation, snapshot: &Path, id: &str) -
         return Vec::new();
     };
     let settings = ProductSettings::read(&host_root(), *product, unit);
-    let (program, unit) = (settings.program, word(unit.trim_end_matches(".service")));
+    let (program, unit) = (settings.program, quote(unit.trim_end_matches(".service")));
     let (stop, port) = match product {
         Product::K3s => {
             (format!("systemctl stop {unit}"), settings.get("https-listen-port").unwrap_or("6443"))
@@ -36,9 +36,9 @@ pub fn reset_procedure(installation: &Installation, snapshot: &Path, id: &str) -
         steps.push(format!(
             "On this host, install the old cluster's token. The unit must not set another one:\n\
              install -D -m 600 OLD_TOKEN_FILE {}",
-            word(&token)
+            quote(&token)
         ));
-        reset += &format!(" --token-file={}", word(&token));
+        reset += &format!(" --token-file={}", quote(&token));
     }
     let (host, database) = (address(installation, &settings), data_dir.join("server/db"));
     steps.extend([
@@ -52,33 +52,33 @@ pub fn reset_procedure(installation: &Installation, snapshot: &Path, id: &str) -
         format!(
             "Only then, on each of those in turn, and never on this host:\n\
              mv {} {} && systemctl daemon-reload && systemctl start {unit}",
-            word(&database),
-            word(database.with_extension(format!("before-{id}")))
+            quote(&database),
+            quote(database.with_extension(format!("before-{id}")))
         ),
     ]);
     steps
 }
 
-/// The reset is refused while a server URL is set. The empty `--server=` overrides the variable
+/// The reset is rejected while a server URL is set. The empty `--server=` overrides the variable
 /// and the config files, so nothing has to be edited.
 fn reset_command(settings: &ProductSettings, snapshot: &Path) -> String {
     let kept = settings.flags.iter().filter(|(name, _)| {
         !OMITTED.contains(&name.as_str())
             && !OMITTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     });
-    let kept = kept.map(|(name, value)| word(format!("--{name}={value}")) + " ");
+    let kept = kept.map(|(name, value)| quote(format!("--{name}={value}")) + " ");
     format!(
         "{} server {}--server= --etcd-s3=false --cluster-reset --cluster-reset-restore-path={}",
         settings.program,
         String::from_iter(kept),
-        word(snapshot)
+        quote(snapshot)
     )
 }
 
 /// How the other servers reach this host. The server's certificate covers its node IPs and name.
 fn address(installation: &Installation, settings: &ProductSettings) -> String {
     let advertised = installation.advertised_client_urls.iter().find(|url| !is_loopback(url));
-    let advertised = advertised.and_then(|url| Some(url.split_once("://")?.1.rsplit_once(':')?.0));
+    let advertised = advertised.and_then(|url| Some(MemberUrl::new(url).http_parts()?.1));
     match (advertised, settings.get("node-ip").and_then(|ips| ips.split(',').next())) {
         (None, Some(ip)) if ip.contains(':') => format!("[{ip}]"),
         (advertised, ip) => advertised.or(ip).unwrap_or(&installation.name).to_owned(),

@@ -36,8 +36,7 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
 /// The loss that nothing on this side can show.
 pub fn possible_loss(workspace: &Workspace) -> Option<String> {
     let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
-    let has_others =
-        survivor.members.iter().any(|old| !old.is_learner && old.id != survivor.member_id);
+    let has_others = survivor.members.iter().any(|old| !old.is_learner && !survivor.is_own(old));
     let until = survivor.written_at.map_or_else(|| "an unknown time".to_owned(), time);
     has_others.then(|| {
         format!(

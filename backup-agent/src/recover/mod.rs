@@ -9,7 +9,7 @@
 //!   `request`, from which the `plan` and its `summary` are derived.
 //! - `steps` has one list for each mode. The `journal` records their progress, so that an interrupted
 //!   recovery resumes, and a `rollback` undoes them.
-//! - In place, the steps stop, `edit` and start the members through `host`.
+//! - In place, the steps stop, `edit` and start each `member` through `host`.
 //! - In a release of the Helm chart, `pods` finds the pod that recovers in place.
 //! - `rejoin` adds one host to a running cluster, with the same parts.
 //!
@@ -18,13 +18,15 @@
 mod access;
 mod afterwards;
 mod edit;
+mod hook_processes;
 pub mod host;
 mod in_place;
 mod inventory;
 mod journal;
 mod k3s;
-mod left_running;
 mod losses;
+mod member;
+mod operator;
 mod options;
 mod plan;
 mod planner;
@@ -36,7 +38,6 @@ mod report;
 mod request;
 mod rollback;
 mod sources;
-mod step_id;
 mod steps;
 mod summary;
 mod survivor;
@@ -46,12 +47,14 @@ mod workspace;
 use in_place::{HostPlan, InPlace};
 use inventory::{BackupFacts, Inventory, ServerKind, SurvivorFacts};
 use journal::{Journal, Phase, Progress};
-use request::{MemberTarget, Mode, RecoverRequest, SourceRequest};
+use member::MemberTarget;
+use request::{Mode, RecoverRequest, SourceRequest};
 use survivor::Exported;
 use workspace::Workspace;
 
 pub use access::Access;
-pub use options::{Operator, Options, Store};
+pub use operator::{Operator, Store};
+pub use options::Options;
 pub use plan::Plan;
 pub use planner::{Task, data_dir_of, may_use_service_store, prepare};
 pub use recovery::{Outcome, Recovery};

@@ -1,17 +1,11 @@
-//! What the operator asks for, and how a recovery asks for more.
+//! What the operator asks for.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
-use async_trait::async_trait;
-
+use super::Tail;
 use super::host::Destination;
-use super::sources::Comparison;
-use super::{Access, Tail};
 use crate::catalogue::BackupSelector;
 use crate::error::{AgentError, Result};
-use crate::format::encryption::Keys;
-use crate::store::SnapshotStore;
 
 /// The flags of `recover`, whose help describes them.
 #[derive(Clone, Debug)]
@@ -46,25 +40,6 @@ pub struct Options {
     pub yes: bool,
     pub undo: bool,
     pub no_store: bool,
-}
-
-pub type Store = Option<Arc<dyn SnapshotStore>>;
-
-/// The person who runs the recovery, and the settings that they have given.
-#[async_trait(?Send)]
-pub trait Operator {
-    /// Whether questions may be asked.
-    fn is_present(&self) -> bool;
-    fn ask(&self, question: &str, default: Option<&str>) -> Result<String>;
-    /// Asks for the credentials that [`Self::access`] returns from then on.
-    fn ask_for_login(&self) -> Result<()>;
-    /// Returns an index into the sources.
-    fn pick_source(&self, compared: &Comparison) -> Result<usize>;
-    fn access(&self, urls: Vec<String>) -> Result<Access>;
-    fn keys(&self) -> Result<Keys>;
-    /// Opens the store at `url`, or else the configured one. A missing directory would count as an
-    /// empty store, although its volume may only be unmounted, so `must_exist` rejects it.
-    async fn open_store(&self, url: Option<&str>, must_exist: bool) -> Result<Store>;
 }
 
 impl Options {

@@ -5,6 +5,7 @@ use std::fmt;
 use serde::Serialize;
 
 use super::afterwards::{leftovers, next_steps};
+use super::inventory::id_text;
 use super::losses::{known_losses, side_effects};
 use super::sources::Comparison;
 use super::steps::{PlannedStep, steps_of};
@@ -22,7 +23,6 @@ pub struct Plan {
     /// The changes to manifests, units and config files, as diffs.
     pub edits: Vec<String>,
     pub steps: Vec<PlannedStep>,
-    /// What the operator does afterwards.
     pub afterwards: Vec<String>,
     /// The part of `afterwards` that cannot wait.
     #[serde(skip)]
@@ -39,7 +39,7 @@ impl Plan {
         if let Some(in_place) = &request.in_place {
             found.extend(in_place.findings.iter().cloned());
             for (index, (_, member)) in in_place.members().enumerate() {
-                let diff = in_place.reconfiguration(request, index)?.diff(member);
+                let diff = workspace.edits(in_place, index)?.diff(member);
                 edits.extend((!diff.is_empty()).then(|| format!("on {}:", member.name())));
                 edits.extend(diff.into_iter().map(|line| format!("  {line}")));
             }
@@ -81,7 +81,7 @@ fn found(workspace: &Workspace) -> Vec<String> {
     match inventory {
         Inventory::Survivor(survivor) => {
             let name = survivor.own().map_or("", |own| &own.name);
-            lines.push(format!("survivor {name} (member {})", survivor.member_id));
+            lines.push(format!("survivor {name} (member {})", id_text(survivor.member_id)));
             lines.push(format!(
                 "database up to revision {}, {} log entries not yet applied",
                 survivor.database_revision.unwrap_or_default(),

@@ -2,16 +2,15 @@
 
 use std::path::PathBuf;
 
+use quorate_cluster::model::ClusterId;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
-use quorate_host::is_loopback;
 use serde::{Deserialize, Serialize};
 
-use super::{Exported, InPlace, ServerKind, Tail};
-use crate::error::{AgentError, Result};
+use super::{Exported, InPlace, MemberTarget, ServerKind, Tail};
+use crate::error::Result;
 use crate::format::manifest::Manifest;
 use crate::snapshot::file_error;
 
-/// Where the data comes from.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum SourceRequest {
@@ -19,74 +18,22 @@ pub enum SourceRequest {
     DataDir {
         /// Never modified.
         path: PathBuf,
-        /// The WAL directory, if it is separate.
         wal_dir: Option<PathBuf>,
         server: ServerKind,
         /// What to do with entries not known to be committed.
         tail: Tail,
     },
-    /// A backup in the store.
     Backup {
         id: String,
         cluster_id: String,
         /// Also restore its deltas, up to this revision.
         until_revision: Option<i64>,
     },
-    /// A snapshot file.
     File {
         path: PathBuf,
         /// What the file held, so that resuming and undoing work without it.
         manifest: Box<Manifest>,
     },
-}
-
-/// A member of the new cluster.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct MemberTarget {
-    pub name: String,
-    pub peer_urls: Vec<String>,
-    /// Required by every step that connects to the member.
-    pub client_url: Option<String>,
-}
-
-impl MemberTarget {
-    /// Ignores the order.
-    pub fn has_peer_urls(&self, urls: &[String]) -> bool {
-        self.peer_urls.len() == urls.len() && urls.iter().all(|url| self.peer_urls.contains(url))
-    }
-
-    pub fn shares_peer_url(&self, urls: &[String]) -> bool {
-        urls.iter().any(|url| self.peer_urls.contains(url))
-    }
-
-    /// True if other hosts cannot reach it, as with a package's default settings.
-    pub fn is_local_only(&self) -> bool {
-        self.peer_urls.iter().all(|url| is_loopback(url))
-    }
-
-    /// The error for a member that [is local only](Self::is_local_only).
-    pub fn unreachable(&self) -> AgentError {
-        AgentError::refused(
-            format!("other hosts cannot reach {} at {}", self.name, self.peer_urls.join(",")),
-            "Set its listen and advertise URLs, for peers and for clients, to the host's address.",
-        )
-    }
-
-    pub fn is_same_member(&self, other: &Self) -> bool {
-        self.name == other.name && self.has_peer_urls(&other.peer_urls)
-    }
-
-    /// The error for an attempt to change a member that is already part of the new cluster.
-    pub(super) fn has_joined(name: &str, peer_urls: &[String]) -> AgentError {
-        let pairs: Vec<_> = peer_urls.iter().map(|url| format!("{name}={url}")).collect();
-        AgentError::refused(
-            format!("cannot change {name} or leave it out: it is already part of the new cluster"),
-            format!(
-                "Keep {} in --initial-cluster and replace the member after the recovery, or start over with --undo.",
-                pairs.join(",")
-            ),
-        )
-    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -178,8 +125,9 @@ impl RecoverRequest {
     }
 
     /// The ID of the cluster that this recovery creates.
-    pub fn cluster_id(&self) -> Result<u64> {
-        Ok(InitialCluster::new(&self.first_cluster(), &self.token).map_err(file_error)?.cluster_id)
+    pub fn cluster_id(&self) -> Result<ClusterId> {
+        let cluster = InitialCluster::new(&self.first_cluster(), &self.token);
+        Ok(ClusterId(cluster.map_err(file_error)?.cluster_id))
     }
 
     /// `name=url,…` of the first `n` members.

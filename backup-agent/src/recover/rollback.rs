@@ -2,7 +2,7 @@
 
 use super::host::{Action, undone_path};
 use super::preflight::responds;
-use super::steps::{StepId, note_undone, reject_running, steps_of, undo};
+use super::steps::{StepId, record_rollback, reject_running, steps_of, undo};
 use super::survivor::read_live;
 use super::workspace::{JOURNAL, Workspace};
 use super::{InPlace, Journal, MemberTarget, Mode, Phase, Progress, Recovery};
@@ -37,7 +37,7 @@ impl Recovery {
         let mut lines = vec![verdict.to_owned()];
         let has_begun = |step| journal.record(step).is_some();
         match workspace.store.as_deref() {
-            Some(store) if has_begun(&StepId::Restore) => note_undone(workspace, store).await,
+            Some(store) if has_begun(&StepId::Restore) => record_rollback(workspace, store).await,
             None if has_begun(&StepId::Keep) || has_begun(&StepId::Backup) => lines.push(
                 "The store still lists the rolled-back cluster as current, which affects `latest` and \
                  `check`. Run this command again with --store."
@@ -88,7 +88,7 @@ async fn reject_later_members(
     if journal.progress(&StepId::StartFirst).is_none_or(|progress| progress == Progress::Undone) {
         return Ok(());
     }
-    let (request, new) = (&workspace.request, format!("{:x}", workspace.request.cluster_id()?));
+    let (request, new) = (&workspace.request, workspace.request.cluster_id()?.to_string());
     let reason = match read_live(&in_place.first().data_dir()) {
         Ok((facts, _)) if facts.cluster_id.is_empty() || facts.lost.is_some() => {
             "its log is damaged".into()

@@ -88,7 +88,7 @@ fn changes(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>> {
     }
     let kubernetes =
         hosts.control_planes().next().map(|_| "restart the Kubernetes control plane".into());
-    let edits = hosts.reconfiguration(&workspace.request, 0)?.summary();
+    let edits = workspace.edits(hosts, 0)?.summary();
     let kept = kept_path(&hosts.id, first);
     let stop = format!("stop {label}, and keep its data in {}", kept.display());
     let restore = "restore it as a one-member cluster, and start it".to_owned();

@@ -4,6 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use jiff::Timestamp;
+use quorate_cluster::model::{ClusterId, MemberId};
 use quorate_etcd_files::bbolt::Database;
 use quorate_etcd_files::datadir::{DataDir, Survivor, TailPolicy};
 use quorate_etcd_files::rescue::{Findings, describe, may_write, request_of};
@@ -13,8 +14,8 @@ use quorate_proto::etcdserverpb::alarm_request::AlarmAction;
 use quorate_storage::{SalvagedMember, StoppedError, StoppedMember};
 use serde::{Deserialize, Serialize};
 
-use super::inventory::{ServerKind, SurvivorFacts, TailEntry};
-use super::preflight::Administrators;
+use super::inventory::{ServerKind, SurvivorFacts, TailEntry, id_text};
+use super::member::Administrators;
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::snapshot::{file_error, member_facts, stored_alarms};
@@ -35,7 +36,6 @@ pub enum Tail {
     CommittedOnly,
 }
 
-/// What an export holds.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Exported {
     pub revision: i64,
@@ -110,7 +110,6 @@ pub fn read_live(data_dir: &DataDir) -> Result<(SurvivorFacts, Administrators)> 
     read.map_err(|error| survivor_error(data_dir.root(), error))
 }
 
-/// An error about a survivor's directory, with what to do about it.
 fn survivor_error(root: &Path, error: StoppedError) -> AgentError {
     if error.is_in_use() {
         return AgentError::refused(
@@ -160,11 +159,10 @@ fn facts(member: &SalvagedMember) -> quorate_etcd_files::Result<SurvivorFacts> {
     let membership = survivor.membership_with_pending(TailPolicy::KeepTail).unwrap_or_default();
     let mut members: Vec<_> = membership.members.into_values().map(member_facts).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let hex = |id: Option<u64>| id.map(|id| format!("{id:x}")).unwrap_or_default();
     Ok(SurvivorFacts {
         server: if member.is_quorate { ServerKind::Quorate } else { ServerKind::Etcd },
-        cluster_id: hex(replay.metadata.cluster_id),
-        member_id: hex(replay.metadata.node_id),
+        cluster_id: id_text(replay.metadata.cluster_id.map(ClusterId)),
+        member_id: replay.metadata.node_id.map(MemberId),
         members,
         database_revision: Some(snapfile::current_revision(survivor.database())?),
         n_pending: Some(last_index - survivor.consistent_index()),
@@ -199,10 +197,10 @@ fn written_at(wal: &Path) -> Option<Timestamp> {
     Timestamp::try_from(times.max()?).ok()
 }
 
-fn corrupt_members(database: &Database) -> quorate_etcd_files::Result<Vec<String>> {
+fn corrupt_members(database: &Database) -> quorate_etcd_files::Result<Vec<MemberId>> {
     let alarms = stored_alarms(database)?.into_iter();
     let corrupt = alarms.filter(|alarm| alarm.alarm() == AlarmType::Corrupt);
-    Ok(corrupt.map(|alarm| format!("{:x}", alarm.member_id)).collect())
+    Ok(corrupt.map(|alarm| MemberId(alarm.member_id)).collect())
 }
 
 /// Checks the log too, because the alarm is often among a member's last writes and has not reached the database yet.

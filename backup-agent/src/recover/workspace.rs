@@ -2,20 +2,19 @@
 
 use std::cell::{OnceCell, RefCell};
 use std::path::PathBuf;
-use std::sync::Arc;
 use std::time::Duration;
 
 use quorate_client::Client;
 
+use super::edit::Reconfiguration;
+use super::hook_processes::HookProcesses;
 use super::host::{Host, Hosts, Managed};
-use super::left_running::LeftRunning;
 use super::sources::Inspected;
-use super::{Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest};
+use super::{Access, HostPlan, InPlace, Inventory, MemberTarget, RecoverRequest, Store};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
 use crate::snapshot::{SnapshotContent, SnapshotHistory, inspect};
-use crate::store::SnapshotStore;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
 use crate::timeline::timeline_of_survivor;
@@ -30,13 +29,12 @@ pub struct Workspace {
     pub inventory: Inventory,
     /// Holds the journal and intermediate files.
     pub directory: PathBuf,
-    pub store: Option<Arc<dyn SnapshotStore>>,
-    /// Keys of encrypted backups.
+    pub store: Store,
     pub keys: Keys,
     pub access: Access,
     pub hosts: Hosts,
     /// Members that start hooks have started on this host.
-    pub left_running: RefCell<LeftRunning>,
+    pub hook_processes: RefCell<HookProcesses>,
     /// What the planner has found in the survivor's export, if it ran in this process.
     pub planned: Option<Inspected>,
     /// The snapshot's verified content, so that a large file is read only once during an outage.
@@ -84,12 +82,23 @@ impl Workspace {
         Managed { host: self.host(host), id: &in_place.id, member }
     }
 
-    /// Starts a wait that is limited to `wait_seconds`.
+    /// The edits of the member at `index`.
+    pub fn edits(&self, in_place: &InPlace, index: usize) -> Result<Reconfiguration> {
+        let (_, member) = in_place.member(index);
+        if member.is_embedded() {
+            return Ok(Reconfiguration::default());
+        }
+        member.reconfiguration(self.request.initial_cluster(index + 1), self.request.quota_bytes)
+    }
+
     pub fn waiting(&self, what: String) -> Waiting {
         Waiting::new(what, Duration::from_secs(self.request.wait_seconds), print_line)
     }
 
-    /// A client of one member.
+    pub async fn first_client(&self) -> Result<Client> {
+        self.client(self.request.first()).await
+    }
+
     pub async fn client(&self, member: &MemberTarget) -> Result<Client> {
         let Some(url) = &member.client_url else {
             return Err(AgentError::refused(

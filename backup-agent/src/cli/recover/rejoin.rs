@@ -73,7 +73,7 @@ impl RejoinCommand {
             }
             Some((rejoin, access)) if self.undo => {
                 eprintln!("This abandons the rejoin.");
-                terminal.confirm(&format!("{:x}", rejoin.cluster_id))?;
+                terminal.confirm(&rejoin.cluster_id().to_string())?;
                 Box::pin(rejoin.undo(access, wait)).await?;
             }
             Some((rejoin, access)) => {
@@ -85,7 +85,7 @@ impl RejoinCommand {
                     Output::Json => eprint!("{text}"),
                 }
                 if !self.dry_run {
-                    terminal.confirm(&format!("{:x}", rejoin.cluster_id))?;
+                    terminal.confirm(&rejoin.cluster_id().to_string())?;
                     printed.n_voters =
                         Some(Box::pin(rejoin.run(access, wait, self.verbose)).await?);
                     printed.afterwards = rejoin.afterwards();
@@ -109,7 +109,7 @@ impl RejoinCommand {
             [("Found", &printed.found), ("Edits", &printed.edits), ("Steps", &printed.steps)];
         let details =
             sections.iter().filter(|_| self.verbose).map(|(title, lines)| section(title, lines));
-        let (name, id) = (rejoin.member.name(), format!("{:x}", rejoin.cluster_id));
+        let (name, id) = (rejoin.member.name(), rejoin.cluster_id());
         let verdict = format!("{name} can join cluster {id:.8} at {}.", rejoin.endpoint);
         let rows = [("Set aside", &findings.lost[..]), ("Changes", &rejoin.changes()?)];
         Ok(details.collect::<String>() + &plan_text(&verdict, &rows, &warnings(&findings.warnings)))

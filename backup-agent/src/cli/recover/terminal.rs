@@ -20,12 +20,12 @@ pub struct Terminal<'a> {
     access: &'a AccessFlags,
     store: Option<&'a OptionalStoreFlags>,
     is_confirmed: bool,
-    typed_login: RefCell<Option<Credentials>>,
+    typed_credentials: RefCell<Option<Credentials>>,
 }
 
 impl<'a> Terminal<'a> {
     pub fn new(access: &'a AccessFlags, store: Option<&'a OptionalStoreFlags>, yes: bool) -> Self {
-        Self { access, store, is_confirmed: yes, typed_login: RefCell::default() }
+        Self { access, store, is_confirmed: yes, typed_credentials: RefCell::default() }
     }
 
     /// Asks for the cluster's ID. A typo does not cancel the plan: the question is repeated.
@@ -60,9 +60,9 @@ impl Operator for Terminal<'_> {
         ask(question, default)
     }
 
-    fn ask_for_login(&self) -> Result<()> {
+    fn ask_for_credentials(&self) -> Result<()> {
         let user = ask("User with the root role", Some("root"))?;
-        self.typed_login
+        self.typed_credentials
             .replace(Some(Credentials::Password { user, password: ask_secret("Password")? }));
         Ok(())
     }
@@ -83,7 +83,7 @@ impl Operator for Terminal<'_> {
 
     fn access(&self, urls: Vec<String>) -> Result<Access> {
         let Config { tls, credentials, .. } = self.access.config(urls)?;
-        Ok(Access { tls, credentials: self.typed_login.borrow().clone().or(credentials) })
+        Ok(Access { tls, credentials: self.typed_credentials.borrow().clone().or(credentials) })
     }
 
     fn keys(&self) -> Result<Keys> {

@@ -7,11 +7,11 @@ use quorate_input::split_list;
 use quorate_installation::syntax::variable_name;
 use serde::{Deserialize, Serialize};
 
-use crate::recover::host::MemberSetup;
+use crate::recover::member::MemberSetup;
 use crate::restore::data_dir::QUOTA_DEFAULT;
 
 /// Makes a member leave its cluster at every start.
-const FORCE: &str = "force-new-cluster";
+pub(super) const FORCE: &str = "force-new-cluster";
 /// These conflict with `--initial-cluster`.
 const DISCOVERY: [&str; 4] =
     ["discovery", "discovery-srv", "discovery-token", "discovery-endpoints"];

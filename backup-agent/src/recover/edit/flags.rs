@@ -2,11 +2,8 @@
 
 use std::ops::Range;
 
-use super::change::Change;
-use crate::recover::host::ContainerSpec;
-
-/// A Boolean flag never takes the next word as its value.
-const SWITCH: &str = "force-new-cluster";
+use super::change::{Change, FORCE};
+use crate::recover::member::ContainerSpec;
 
 /// The words that set a flag, and its value. The last occurrence wins.
 pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usize>, &'a str)> {
@@ -15,7 +12,8 @@ pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usiz
         match rest.strip_prefix('=') {
             Some(value) => Some((at..at + 1, value)),
             None if !rest.is_empty() => None,
-            None if name == SWITCH => Some((at..at + 1, "true")),
+            // A Boolean flag never takes the next word as its value.
+            None if name == FORCE => Some((at..at + 1, "true")),
             None => Some((at..at + 2, words.get(at + 1)?.as_ref())),
         }
     })

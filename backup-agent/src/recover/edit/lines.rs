@@ -1,6 +1,5 @@
 //! Keeps a file's line endings.
 
-/// The line ending that a text uses.
 pub(super) fn newline(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }
 }

@@ -11,9 +11,9 @@ use crate::error::{AgentError, Result};
 
 const LISTS: [&str; 2] = ["command", "args"];
 
-pub struct Pod(Value);
+pub struct PodManifest(Value);
 
-impl Pod {
+impl PodManifest {
     pub fn parse(path: &Path, text: &str) -> Result<Self> {
         yaml::parse(text).map(Self).map_err(|reason| {
             AgentError::refused(
@@ -52,7 +52,7 @@ fn command(container: &Value) -> Vec<String> {
 }
 
 pub fn edit_manifest(text: &str, changes: &[Change]) -> Result<String, String> {
-    let mut pod = Pod(yaml::parse(text)?);
+    let mut pod = PodManifest(yaml::parse(text)?);
     flags::reject_script(&pod.command())?;
     let main = pod.main();
     let container =

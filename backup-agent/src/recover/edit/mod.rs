@@ -14,6 +14,6 @@ mod yaml;
 
 pub use change::Change;
 pub use flags::edit_container;
-pub use manifest::{Pod, edit_manifest};
+pub use manifest::{PodManifest, edit_manifest};
 pub use reconfiguration::{Draft, FileEdit, Reconfiguration};
 pub use unit::edit_unit;

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use super::change::Change;
 use super::{script, yaml};
 use crate::error::{AgentError, Result};
-use crate::recover::host::{ContainerSpec, MemberSetup};
+use crate::recover::member::{ContainerSpec, MemberSetup};
 use crate::system::config_file;
 
 pub(super) type Texts = BTreeMap<PathBuf, String>;
@@ -51,8 +51,12 @@ impl Draft {
 }
 
 impl Reconfiguration {
-    /// Settings that cannot be edited safely are left to the operator.
-    pub fn plan(member: &MemberSetup, changes: &[Change]) -> Result<Self> {
+    /// `edit` changes flags and variables. What cannot be edited safely is left to the operator.
+    pub fn plan(
+        member: &MemberSetup,
+        changes: &[Change],
+        edit: impl FnOnce(&mut Draft) -> Result<(), String>,
+    ) -> Result<Self> {
         // Accept only characters that need no quoting in any of the file formats.
         let is_plain = |c: char| c.is_ascii_alphanumeric() || "_-+=:,./@[]".contains(c);
         let mut values = changes.iter().filter_map(|change| change.value.as_ref());
@@ -70,7 +74,7 @@ impl Reconfiguration {
             None if own.start_script.is_some() || own.has_unknown_settings => {
                 Err("a script starts it".to_owned())
             }
-            None => member.supervisor().edit(changes, &mut draft),
+            None => edit(&mut draft),
         };
         if let Err(reason) = edited {
             tracing::debug!(reason, "the settings of {} are not edited", member.name());

@@ -3,7 +3,7 @@
 use quorate_installation::{Control, SettingSource};
 
 use super::*;
-use crate::recover::host::MemberSetup;
+use crate::recover::member::MemberSetup;
 
 const CLUSTER: &str = "m1=https://a:2380,m2=https://[fd00::2]:2380";
 const PEER_URL: &str = "https://10.0.0.1:2380";
@@ -20,8 +20,7 @@ fn plan(
     settings.push(("initial-advertise-peer-urls", PEER_URL, source));
     let mut member = MemberSetup::example(control, &settings);
     member.files.insert(path.into(), text.to_owned());
-    let changes = Change::for_member(&member, CLUSTER.to_owned(), None);
-    Reconfiguration::plan(&member, &changes).expect("a plan")
+    member.reconfiguration(CLUSTER.to_owned(), None).expect("a plan")
 }
 
 fn pod(text: &str) -> String {
@@ -58,7 +57,7 @@ fn a_manifest_keeps_its_comments_annotations_and_line_endings() {
 fn a_manifest_with_another_layout_keeps_its_meaning() {
     let edited = pod(r#"{"spec": {"containers": [{"command": ["etcd"], "args": ["--data-dir=/d"],
             "env": [{"name": "ETCD_INITIAL_CLUSTER_STATE", "value": "new"}]}]}}"#);
-    let command = Pod::parse("/m".as_ref(), &edited).expect("a manifest").command();
+    let command = PodManifest::parse("/m".as_ref(), &edited).expect("a manifest").command();
     let expected =
         format!("etcd --data-dir=/d --initial-cluster={CLUSTER} --initial-cluster-state=existing");
     assert_eq!(command.join(" "), expected);
@@ -118,8 +117,8 @@ fn a_config_file_takes_precedence() {
 #[test]
 fn a_name_cannot_inject_a_line() {
     let member = MemberSetup::example(Control::Systemd { unit: "etcd".into() }, &[]);
-    let changes = Change::for_member(&member, "m1\nUser=root=http://a:1".to_owned(), None);
-    assert_eq!(Reconfiguration::plan(&member, &changes).expect_err("refused").exit_code(), 7);
+    let edits = member.reconfiguration("m1\nUser=root=http://a:1".to_owned(), None);
+    assert_eq!(edits.expect_err("refused").exit_code(), 7);
 }
 
 #[test]
@@ -131,8 +130,7 @@ fn a_script_is_left_to_the_operator() {
     member.installation.start_script = Some(path.into());
     let script = "export ETCD_INITIAL_CLUSTER_STATE=new\netcd --data-dir etcd \\\n  --initial-cluster \"$ALL\"\n";
     member.files.insert(path.into(), script.to_owned());
-    let changes = Change::for_member(&member, CLUSTER.to_owned(), None);
-    let plan = Reconfiguration::plan(&member, &changes).expect("a plan");
+    let plan = member.reconfiguration(CLUSTER.to_owned(), None).expect("a plan");
     assert_eq!(plan.summary(), None);
     assert_eq!(
         plan.instructions(&member).join("\n"),

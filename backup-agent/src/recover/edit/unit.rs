@@ -10,7 +10,7 @@ use super::change::Change;
 use super::flags;
 use super::lines::append_line;
 use super::reconfiguration::{Draft, Texts};
-use crate::recover::host::MemberSetup;
+use crate::recover::member::MemberSetup;
 
 const DROP_IN_HEADER: &str = "# Written by quorate-backup-agent.\n[Service]\n";
 

@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use quorate_installation::Server;
 
-use super::MemberSetup;
-use super::supervisor::{Commands, Observed, Supervisor, word};
+use super::supervisor::{Commands, Observed, Supervisor};
 use crate::error::Result;
+use crate::recover::member::MemberSetup;
 use crate::recover::survivor::is_in_use;
+use crate::recover::text::quote;
 use crate::system::progress::print_line;
 
 pub struct ByHand<'a>(pub &'a MemberSetup);
@@ -25,7 +26,7 @@ impl Supervisor for ByHand<'_> {
         let launcher = self.0.launcher.clone().unwrap_or_else(|| format!("nohup {on_path}"));
         let has_file = own.settings.contains_key("config-file");
         let names = own.settings.keys().filter(|name| !has_file || *name == "config-file");
-        let flags = names.map(|name| word(format!("--{name}={}", own.settings[name].value)));
+        let flags = names.map(|name| quote(format!("--{name}={}", own.settings[name].value)));
         let is_alive = |pid: &u32| Path::new("/proc").join(pid.to_string()).exists();
         let pid = own.pid.filter(is_alive).map_or("PID".to_owned(), |pid| pid.to_string());
         Commands {
@@ -39,7 +40,7 @@ impl Supervisor for ByHand<'_> {
         // Its flags may have relative paths, and its binary need not be on the PATH.
         let link = |name| {
             let target = std::fs::read_link(format!("/proc/{}/{name}", self.0.installation.pid?));
-            Some(word(target.ok()?.to_string_lossy().trim_end_matches(" (deleted)")))
+            Some(quote(target.ok()?.to_string_lossy().trim_end_matches(" (deleted)")))
         };
         let launcher =
             link("cwd").zip(link("exe")).map(|(dir, exe)| format!("cd {dir} && nohup {exe}"));

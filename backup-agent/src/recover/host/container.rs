@@ -3,13 +3,14 @@
 //! A container's command and environment cannot be changed. To edit them, it is renamed and kept,
 //! and a new one takes its name.
 
-use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{ContainerSpec, MemberSetup, state};
+use super::state;
+use super::supervisor::{Commands, Observed, Supervisor};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Draft, edit_container};
-use crate::system::config_file;
+use crate::recover::member::{ContainerSpec, MemberSetup};
+use crate::recover::text::quote;
 use crate::system::durable::write_atomic;
-use crate::system::program;
+use crate::system::{config_file, program};
 
 /// Part of the name of a container that has been replaced.
 pub const OLD_INFIX: &str = "-before-recovery-";
@@ -29,7 +30,7 @@ impl Supervisor for Container<'_> {
     }
 
     fn commands(&self) -> Commands {
-        let (runtime, name) = (self.runtime, word(self.name));
+        let (runtime, name) = (self.runtime, quote(self.name));
         Commands {
             stop: format!("{runtime} update --restart=no {name} && {runtime} stop {name}"),
             start: format!("{runtime} start {name}"),

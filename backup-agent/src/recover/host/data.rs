@@ -8,8 +8,8 @@ use std::path::PathBuf;
 
 use quorate_etcd_files::datadir::DataDir;
 
-use super::setup::MemberSetup;
 use crate::error::{AgentError, Result};
+use crate::recover::member::MemberSetup;
 use crate::recover::survivor::read_log_end;
 use crate::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use crate::system::durable::{create_private_dir, write_atomic};
@@ -113,7 +113,7 @@ fn move_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
     moves.try_for_each(|(from, to)| rename(&from, &to))
 }
 
-/// Checks that the old data still exists, so that [`put_back`] can restore it. The operator may have deleted it, as the report advises.
+/// Checks that the old data still exists, so that [`move_back`] can restore it. The operator may have deleted it, as the report advises.
 pub fn check_kept(id: &str, member: &MemberSetup, had_data: bool) -> Result<String> {
     let kept = kept_path(id, member);
     let moved = moves(member, &format!("{BEFORE}-{id}")).into_iter().map(|(_, to)| to);
@@ -136,7 +136,7 @@ pub fn check_kept(id: &str, member: &MemberSetup, had_data: bool) -> Result<Stri
 }
 
 /// Reverses [`set_aside`]. The member must be stopped.
-pub fn put_back(id: &str, member: &MemberSetup) -> Result<String> {
+pub fn move_back(id: &str, member: &MemberSetup) -> Result<String> {
     let (kept, label) = (kept_path(id, member), format!("undone-{id}"));
     let undone = undone_path(id, member);
     if is_set_aside(id, member) {
@@ -249,7 +249,7 @@ mod tests {
             assert_eq!(Attributes::of(&data_dir.member()).expect("attributes").mode, 0o750);
 
             for _ in 0..2 {
-                put_back("1", &member).expect("moved back");
+                move_back("1", &member).expect("moved back");
                 assert_eq!(content(&data_dir), ["old", "old"]);
             }
             let undone = DataDir::new(&aside(&member, "undone-1"), None);

@@ -6,9 +6,10 @@ use std::path::Path;
 use quorate_installation::Product;
 
 use super::static_pod;
-use super::supervisor::{Commands, Observed, Supervisor, word};
+use super::supervisor::{Commands, Observed, Supervisor};
 use super::systemd::{Unit, systemctl};
 use crate::error::Result;
+use crate::recover::text::quote;
 
 pub struct Embedded<'a> {
     pub service: Unit<'a>,
@@ -22,7 +23,7 @@ impl Supervisor for Embedded<'_> {
     }
 
     fn commands(&self) -> Commands {
-        let stop = format!("systemctl stop {}", word(self.service.unit));
+        let stop = format!("systemctl stop {}", quote(self.service.unit));
         Commands { stop, ..self.service.commands() }
     }
 

@@ -97,9 +97,9 @@ impl ControlPlane {
             let config = Config { tls: Some(tls), ..Config::default() };
             let request = http_get(&config, &url, "/readyz", PROBE_TIMEOUT);
             match tokio::runtime::Handle::current().block_on(request) {
-                Ok(answer) if answer.status == 200 => return Ok(None),
-                Ok(answer) => {
-                    problem = Some(format!("{url}/readyz returns HTTP {}", answer.status))
+                Ok(response) if response.status == 200 => return Ok(None),
+                Ok(response) => {
+                    problem = Some(format!("{url}/readyz returns HTTP {}", response.status))
                 }
                 Err(error) => return Ok(Some(error.to_string())),
             }

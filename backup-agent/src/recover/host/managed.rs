@@ -1,9 +1,10 @@
 //! A member or a control plane, on whichever host it runs.
 
 use super::kubernetes::ControlPlaneAction::{Probe, StartApiServer, StartControllers, Stop};
-use super::{Action, ControlPlane, Host, MemberSetup, Operation};
+use super::{Action, ControlPlane, Host, Operation};
 use crate::error::Result;
 use crate::recover::edit::Reconfiguration;
+use crate::recover::member::MemberSetup;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
 
@@ -49,7 +50,7 @@ impl ControlPlane {
         Ok("the control plane is stopped".into())
     }
 
-    /// Starts the API server, then the controllers. With `waiting`, the API must answer after each. A
+    /// Starts the API server, then the controllers. With `waiting`, the API must respond after each. A
     /// rollback does not wait, because the old cluster may have no quorum.
     pub async fn start(&self, host: &Host, mut waiting: Option<Waiting>) -> Result<String> {
         let run =

@@ -8,12 +8,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
 use super::kubernetes::{ControlPlane, ControlPlaneAction};
-use super::{MemberSetup, data, settings, state, supervisor, survey};
+use super::{check_scratch_space, control, data, settings, state, survey};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, Reconfiguration};
-use crate::recover::preflight::check_scratch_space;
-use crate::recover::survivor::Tail;
-use crate::recover::survivor::{export_survivor, read_log_end};
+use crate::recover::member::MemberSetup;
+use crate::recover::survivor::{Tail, export_survivor, read_log_end};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum Operation {
@@ -91,23 +90,23 @@ impl Operation {
 impl Action {
     fn perform(self, id: &str, member: &MemberSetup) -> Result<Value> {
         Ok(json!(match self {
-            Self::Stop => supervisor::stop(id, member)?,
+            Self::Stop => control::stop(id, member)?,
             Self::SetAside(log_end) => {
                 if !data::is_set_aside(id, member) {
-                    supervisor::stop(id, member)?;
+                    control::stop(id, member)?;
                 }
                 data::set_aside(id, member, log_end)?
             }
             Self::Configure(changes) => settings::configure(id, member, &changes)?,
             Self::IsEdited(changes) => return Ok(json!(settings::is_edited(member, &changes)?)),
-            Self::Start => supervisor::release(member, true)?,
+            Self::Start => control::release(member, true)?,
             Self::CheckKept { had_data } => data::check_kept(id, member, had_data)?,
             Self::Revert(changes) => {
-                supervisor::stop(id, member)?;
+                control::stop(id, member)?;
                 settings::revert(id, member, &changes)?;
-                data::put_back(id, member)?
+                data::move_back(id, member)?
             }
-            Self::Release => supervisor::release(member, member.was_started)?,
+            Self::Release => control::release(member, member.was_started)?,
         }))
     }
 }

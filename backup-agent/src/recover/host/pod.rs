@@ -10,12 +10,12 @@ use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tokio::runtime::Handle;
 
-use super::MemberSetup;
 use super::supervisor::{Commands, Observed, Supervisor};
 use crate::error::{AgentError, Result};
 use crate::pod::{CONFIG_FILE, Kubernetes, Pod, Record, Volume};
+use crate::recover::access::accepts_connections;
 use crate::recover::edit::{Change, Draft};
-use crate::recover::preflight::accepts_connections;
+use crate::recover::member::MemberSetup;
 use crate::system::progress::print_line;
 use crate::system::waiting::Waiting;
 
@@ -90,14 +90,14 @@ impl Supervisor for ChartPod<'_> {
 }
 
 /// Operations run on a blocking thread, so they may wait for the runtime.
-fn with_api<T>(act: impl AsyncFnOnce(&Pod, &Kubernetes) -> Result<T>) -> Result<T> {
+fn with_api<T>(action: impl AsyncFnOnce(&Pod, &Kubernetes) -> Result<T>) -> Result<T> {
     let pod = Pod::current()?;
-    Handle::current().block_on(act(&pod, &Kubernetes::in_cluster(&pod.release)?))
+    Handle::current().block_on(action(&pod, &Kubernetes::in_cluster(&pod.release)?))
 }
 
 pub fn cluster_on_volume(pod: &Pod) -> Option<ClusterId> {
     let Volume::Data { cluster_id, .. } = pod.volume() else { return None };
-    Some(ClusterId(cluster_id))
+    Some(cluster_id)
 }
 
 async fn wait_for_others(pod: &Pod, api: &Kubernetes) -> Result<()> {

@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use super::{MemberSetup, detect_members, state};
+use super::{detect_members, state};
 use crate::error::{AgentError, Result};
 use crate::recover::edit::{Change, FileEdit, Reconfiguration};
+use crate::recover::member::MemberSetup;
 use crate::system::config_file;
 use crate::system::durable::{create_private_dir, write_atomic};
 

@@ -134,8 +134,8 @@ impl Ssh {
         let file = output.map(create_private_file).transpose()?;
         let mut stderr = child.stderr.take().expect("stderr is piped").take(LINE_BYTES_MAX);
         let mut errors = Vec::new();
-        let talk = async {
-            let reply = talk(&mut child, operation, file).await;
+        let send = async {
+            let reply = request(&mut child, operation, file).await;
             if reply.is_err() {
                 // It has usually exited already.
                 let _ = child.start_kill();
@@ -147,7 +147,7 @@ impl Ssh {
             let _ = stderr.read_to_end(&mut errors).await;
             std::future::pending().await
         };
-        let (reply, _) = tokio::select! { biased; never = drain => never, ended = talk => ended };
+        let (reply, _) = tokio::select! { biased; never = drain => never, ended = send => ended };
         reply.map_err(|error| match (error.kind(), output) {
             (io::ErrorKind::StorageFull, Some(path)) => AgentError::io("write", path)(error),
             _ => self.failed(&format!("{error}. {}", last_lines(&errors))),
@@ -262,7 +262,7 @@ impl Drop for Ssh {
 }
 
 /// Sends the request and receives the reply. Standard input stays open until then; see `serve`.
-async fn talk(
+async fn request(
     child: &mut Child,
     operation: &Operation,
     output: Option<std::fs::File>,

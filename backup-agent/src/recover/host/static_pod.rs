@@ -6,10 +6,12 @@ use std::time::{Duration, Instant};
 
 use rustix::process::{Pid, Signal, kill_process};
 
-use super::supervisor::{Commands, Observed, Supervisor, word};
-use super::{MemberSetup, systemd};
+use super::supervisor::{Commands, Observed, Supervisor};
+use super::systemd;
 use crate::error::{AgentError, Result};
-use crate::recover::edit::{Change, Draft, Pod, edit_manifest};
+use crate::recover::edit::{Change, Draft, PodManifest, edit_manifest};
+use crate::recover::member::MemberSetup;
+use crate::recover::text::quote;
 use crate::system::config_file;
 
 pub const KUBELET: &str = "kubelet.service";
@@ -87,7 +89,7 @@ impl Supervisor for StaticPod<'_> {
 }
 
 pub fn commands_for(manifest: &Path) -> Commands {
-    let (active, parked) = (word(manifest), word(parked(manifest)));
+    let (active, parked) = (quote(manifest), quote(parked(manifest)));
     Commands {
         stop: format!("mv {active} {parked}"),
         start: format!("mv {parked} {active}"),
@@ -106,10 +108,10 @@ pub fn location(manifest: &Path) -> PathBuf {
     if !manifest.exists() && parked.exists() { parked } else { manifest.to_owned() }
 }
 
-pub fn read(manifest: &Path) -> Result<Pod> {
+pub fn read(manifest: &Path) -> Result<PodManifest> {
     let path = location(manifest);
     let text = fs::read_to_string(&path).map_err(AgentError::io("read", &path))?;
-    Pod::parse(&path, &text)
+    PodManifest::parse(&path, &text)
 }
 
 /// Returns when the pods' processes are gone.

@@ -10,12 +10,12 @@ use serde::{Deserialize, Serialize};
 
 use super::container::OLD_INFIX;
 use super::kubernetes::ControlPlane;
-use super::setup::MemberSetup;
 use super::{pod, state, systemd};
 use crate::error::{AgentError, Result};
 use crate::pod::Pod;
 use crate::recover::inventory::SurvivorFacts;
-use crate::recover::preflight::{Administrators, Certificates};
+use crate::recover::member::certificates::Certificates;
+use crate::recover::member::{Administrators, MemberSetup};
 use crate::recover::survivor::{is_in_use, read_live};
 use crate::system::durable::free_bytes;
 use crate::system::mount_point::is_mount_point;

@@ -2,25 +2,21 @@
 
 use std::path::{Path, PathBuf};
 
-use super::MemberSetup;
-use super::supervisor::{Commands, Observed, Supervisor, word};
+use super::supervisor::{Commands, Observed, Supervisor};
 use crate::error::Result;
 use crate::recover::edit::{Change, Draft, edit_unit};
-use crate::system::config_file;
-use crate::system::program;
+use crate::recover::member::MemberSetup;
+use crate::recover::text::quote;
+use crate::system::{config_file, program};
 
 /// The drop-in that keeps the unit stopped. Drop-ins are applied in name order, so the `zz-` prefix puts it last.
 const HOLD: &str = "zz-quorate-stopped.conf";
+/// The drop-in for settings that are not defined in a file that may be edited.
 const SETTINGS: &str = "zz-quorate-recovery.conf";
 
 fn drop_in(unit: &str, name: &str) -> PathBuf {
     let suffix = if unit.ends_with(".service") { "" } else { ".service" };
     Path::new("/etc/systemd/system").join(format!("{unit}{suffix}.d")).join(name)
-}
-
-/// The drop-in for settings that are not defined in a file that may be edited.
-fn settings_drop_in(unit: &str) -> PathBuf {
-    drop_in(unit, SETTINGS)
 }
 
 pub fn systemctl(arguments: &[&str], unit: &str) -> Result<String> {
@@ -47,7 +43,7 @@ impl Supervisor for Unit<'_> {
     }
 
     fn commands(&self) -> Commands {
-        let (unit, hold) = (word(self.unit), drop_in(self.unit, HOLD));
+        let (unit, hold) = (quote(self.unit), drop_in(self.unit, HOLD));
         Commands {
             stop: format!("systemctl stop {unit}   # {} keeps it stopped", hold.display()),
             start: format!("systemctl start {unit}"),
@@ -56,7 +52,7 @@ impl Supervisor for Unit<'_> {
     }
 
     fn observe(&self) -> Result<Observed> {
-        let file = Some(settings_drop_in(self.unit));
+        let file = Some(drop_in(self.unit, SETTINGS));
         Ok(Observed { was_started: is_started(self.unit)?, file, ..Observed::default() })
     }
 
@@ -88,6 +84,6 @@ impl Supervisor for Unit<'_> {
     }
 
     fn edit(&self, changes: &[Change], draft: &mut Draft) -> Result<(), String> {
-        edit_unit(self.member, &settings_drop_in(self.unit), changes, draft)
+        edit_unit(self.member, &drop_in(self.unit, SETTINGS), changes, draft)
     }
 }

@@ -3,19 +3,18 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use super::context::Planner;
 use super::hosts::{SurveyedHost, WithData};
-use super::mode::Planner;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::recover::host::{Data, MemberSetup};
-use crate::recover::preflight::{
-    check_certificates, check_data_space, check_scratch_space, not_lost, probe,
-};
+use crate::recover::host::{Data, check_data_space, check_scratch_space};
+use crate::recover::member::MemberSetup;
+use crate::recover::preflight::{check_certificates, not_lost, probe};
 use crate::recover::{Access, InPlace};
 use crate::system::progress::print_line;
 
 /// This check runs first, because the hints of the others would mislead on a healthy cluster.
-pub async fn reject_working(access: &Access, survivors: &[WithData<'_>]) -> Result<()> {
+pub async fn reject_healthy_cluster(access: &Access, survivors: &[WithData<'_>]) -> Result<()> {
     for WithData { member, facts, .. } in survivors.iter().filter(|own| own.member.is_running) {
         if probe(access, member.setup.client_url().map_or("", String::as_str)).await.has_quorum {
             let error = not_lost(member.setup.name());
@@ -56,19 +55,19 @@ pub fn reject_accidental_cluster(catalogue: &Catalogue, survivors: &[WithData<'_
 }
 
 /// Checks the credentials against the users in the survivor's data, and asks until they are valid.
-pub fn check_login(
+pub fn check_credentials(
     planner: &Planner<'_>,
     local: &MemberSetup,
     source: Option<&Data>,
 ) -> Result<Access> {
     loop {
-        let access = planner.access_to(local)?;
+        let access = planner.operator.access_to(local)?;
         let Some(Data::Readable(_, users)) = source else { return Ok(access) };
         match users.check(&access) {
             Err(error) if planner.operator.is_present() => print_line(&error.to_string()),
             checked => return checked.map(|()| access),
         }
-        planner.operator.ask_for_login()?;
+        planner.operator.ask_for_credentials()?;
     }
 }
 

@@ -21,7 +21,6 @@ pub struct SurveyedHost {
     pub survey: Survey,
 }
 
-/// A member with readable data.
 #[derive(Clone, Copy)]
 pub struct WithData<'a> {
     pub host: &'a SurveyedHost,

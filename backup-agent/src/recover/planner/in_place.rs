@@ -4,12 +4,14 @@
 use jiff::Timestamp;
 use quorate_cluster::membership::is_majority;
 
-use super::checks::{check_hosts, check_login, reject_accidental_cluster, reject_working};
+use super::checks::{
+    check_credentials, check_hosts, reject_accidental_cluster, reject_healthy_cluster,
+};
+use super::context::Planner;
 use super::hosts::{
     SurveyedHost, WithData, candidates, control_plane_of, describe_member, disregard_other_cluster,
     local_member, survey_hosts, survivors, warnings, with_data,
 };
-use super::mode::Planner;
 use super::target::new_request;
 use crate::advice::{self, on_host_or_in_pod};
 use crate::catalogue::Catalogue;
@@ -17,7 +19,9 @@ use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::host::Hosts;
 use crate::recover::in_place::{HostPlan, InPlace, new_id};
-use crate::recover::options::{Store, absolute};
+use crate::recover::inventory::count_voters;
+use crate::recover::operator::Store;
+use crate::recover::options::absolute;
 use crate::recover::preflight::check_lost;
 use crate::recover::rollback::undone_writes;
 use crate::recover::sources::{Choice, History, Source, choose};
@@ -47,7 +51,7 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     let survivors = survivors(&surveyed, options.names_backup())?;
     // The choice of the pod has ruled out a quorum, and each probe prolongs the outage.
     if !local.is_pod() {
-        reject_working(&planner.access_to(local)?, &survivors).await?;
+        reject_healthy_cluster(&planner.operator.access_to(local)?, &survivors).await?;
     }
 
     let found = candidates(&connections, &surveyed, &survivors);
@@ -81,11 +85,11 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
         inventory: choice.inventory.clone(),
         source_member,
     };
-    check_lost(&planner.access_to(local)?, &in_place, options.others_are_off).await?;
+    check_lost(&planner.operator.access_to(local)?, &in_place, options.others_are_off).await?;
     let source = survivors
         .iter()
         .find(|own| Some(own.member.setup.name()) == in_place.source_member.as_deref());
-    let access = check_login(planner, local, source.map(|own| &own.member.data))?;
+    let access = check_credentials(planner, local, source.map(|own| &own.member.data))?;
     check_hosts(planner, &access, &surveyed, &in_place)?;
 
     let members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
@@ -226,10 +230,8 @@ fn host_warnings(
             "{name} has the data of a separate one-member cluster, which is only moved aside"
         ));
     }
-    let voters =
-        survivors.iter().take(1).flat_map(|own| &own.facts.members).filter(|old| !old.is_learner);
+    let n_voters = count_voters(survivors.iter().take(1).flat_map(|own| &own.facts.members));
     let is_intact = choice.examined.iter().all(|examined| examined.exported.damage.is_empty());
-    let n_voters = voters.count();
     if is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters) {
         lines.push("a majority still has its data. If you can start and connect it, no recovery is needed.".into());
     }

@@ -6,8 +6,8 @@ use futures::future::OptionFuture;
 use quorate_etcd_files::datadir::{DataDir, has_only_unfinished};
 use quorate_installation::Installation;
 
+use super::context::Planner;
 use super::members::members;
-use super::mode::Planner;
 use super::target::{is_same_source, new_request};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};

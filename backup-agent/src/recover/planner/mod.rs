@@ -2,6 +2,7 @@
 //! starts a new recovery or resumes the one in the work directory.
 
 mod checks;
+mod context;
 mod hosts;
 mod in_place;
 mod manual;
@@ -11,6 +12,7 @@ mod pod;
 mod resume;
 mod target;
 
+pub use context::Task;
 pub use hosts::{control_plane_of, describe_member, local_member, warnings};
 pub use manual::data_dir_of;
-pub use mode::{Task, may_use_service_store, prepare, require_root};
+pub use mode::{may_use_service_store, prepare, require_root};

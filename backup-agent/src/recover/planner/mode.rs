@@ -1,33 +1,21 @@
-//! Decides whether a recovery works in place, and what the planners of both modes share.
+//! Decides whether a recovery works in place, and calls the planner for that mode.
 
-use std::cell::{OnceCell, RefCell};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_installation::Control;
 
+use super::context::{Planner, Task};
 use super::{manual, pod, resume};
 use crate::error::{AgentError, Result};
 use crate::pod::Pod;
-use crate::recover::host::{Hosts, MemberSetup, detect_members, state_dir};
-use crate::recover::options::{Operator, Options, Store, absolute};
-use crate::recover::workspace::{JOURNAL, WORK_DIR, Workspace};
-use crate::recover::{Access, Inventory, Journal, Phase, RecoverRequest, Recovery, SourceRequest};
+use crate::recover::host::{detect_members, state_dir};
+use crate::recover::operator::Operator;
+use crate::recover::options::{Options, absolute};
+use crate::recover::workspace::{JOURNAL, WORK_DIR};
+use crate::recover::{Journal, Phase, RecoverRequest, SourceRequest};
 use crate::system::progress::print_line;
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
-
-pub enum Task {
-    /// To run or, with `--undo`, to roll back.
-    Recovery(Box<Recovery>),
-    /// Says why there is nothing to do.
-    Nothing(String),
-}
-
-pub struct Planner<'a> {
-    pub options: &'a Options,
-    pub operator: &'a dyn Operator,
-    pub work_dir: PathBuf,
-}
 
 /// Reads, checks and asks, but changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
@@ -125,53 +113,4 @@ pub fn require_root(command: &str) -> Result<()> {
         "stopping and reconfiguring this host's member requires root",
         format!("Run `sudo quorate-backup-agent {command}`."),
     ))
-}
-
-impl Planner<'_> {
-    pub fn access_to(&self, member: &MemberSetup) -> Result<Access> {
-        let given = self.operator.access(Vec::from_iter(member.client_url().cloned()))?;
-        Ok(given.with_detected(&member.installation))
-    }
-
-    /// The configured store, or else the one that the operator typed for an earlier run.
-    pub async fn store(&self, resumed: Option<&RecoverRequest>, must_exist: bool) -> Result<Store> {
-        if self.options.no_store {
-            return Ok(None);
-        }
-        let configured = self.operator.open_store(None, must_exist).await?;
-        let Some(resumed) = resumed.filter(|_| configured.is_none()) else { return Ok(configured) };
-        if resumed.has_store && resumed.typed_store.is_none() {
-            print_line(
-                "Warning: this recovery began with a store. Without --store, that is not updated.",
-            );
-        }
-        self.operator.open_store(resumed.typed_store.as_deref(), must_exist).await
-    }
-
-    /// Where the planner's export waits until it is moved into the work directory. An earlier
-    /// recovery's directory is renamed first.
-    pub fn scratch_dir(&self) -> &Path {
-        let is_ready = self.work_dir.is_dir() && !self.work_dir.join(JOURNAL).exists();
-        self.work_dir.parent().filter(|_| !is_ready).unwrap_or(&self.work_dir)
-    }
-
-    pub fn workspace(
-        &self,
-        request: RecoverRequest,
-        inventory: Inventory,
-        (store, access, hosts): (Store, Access, Hosts),
-    ) -> Result<Workspace> {
-        Ok(Workspace {
-            request,
-            inventory,
-            directory: self.work_dir.clone(),
-            store,
-            keys: self.operator.keys()?,
-            access,
-            hosts,
-            left_running: RefCell::default(),
-            planned: None,
-            content: OnceCell::new(),
-        })
-    }
 }

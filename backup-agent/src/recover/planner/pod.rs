@@ -1,8 +1,8 @@
-//! Plans or resumes the in-place recovery in a pod of the Helm chart. The release's record says
+//! Plans or resumes the in-place recovery in a pod of the Helm chart. The release's record decides
 //! which cluster is meant, and its pods take the place of the old members.
 
+use super::context::{Planner, Task};
 use super::in_place::plan;
-use super::mode::{Planner, Task};
 use super::resume;
 use crate::catalogue::BackupSelector;
 use crate::error::{AgentError, Result};
@@ -22,7 +22,7 @@ pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) 
     check_direction(unfinished, given.undo, pod)?;
     let mut options = Options { leave_out: Vec::new(), ..given.clone() };
     if unfinished.is_none() && !matches!(given.from_backup, Some(BackupSelector::Id(_))) {
-        let recorded = record.cluster_id.map(|id| format!("{:x}", id.0));
+        let recorded = record.cluster_id.map(|id| id.to_string());
         options.cluster_id = options.cluster_id.or(recorded);
     }
     let planner = Planner { options: &options, ..planner };

@@ -1,12 +1,13 @@
 //! Decides what an in-place command does with the recovery in the work directory.
 
+use super::context::{Planner, Task};
 use super::in_place::plan;
-use super::mode::{Planner, Task};
 use super::target::is_same_source;
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::recover::host::{Destination, Hosts};
-use crate::recover::options::{Options, Store, absolute};
+use crate::recover::operator::Store;
+use crate::recover::options::{Options, absolute};
 use crate::recover::preflight::probe;
 use crate::recover::steps::check_old_members;
 use crate::recover::{InPlace, Journal, MemberTarget, Phase, RecoverRequest, Recovery, Workspace};
@@ -81,7 +82,7 @@ fn hosts_of(request: &RecoverRequest) -> &InPlace {
 fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Result<Workspace> {
     let in_place = hosts_of(&request);
     let (access, hosts) =
-        (planner.access_to(in_place.first())?, Hosts::new(in_place.ssh_config.clone()));
+        (planner.operator.access_to(in_place.first())?, Hosts::new(in_place.ssh_config.clone()));
     let inventory = in_place.inventory.clone();
     planner.workspace(request, inventory, (store, access, hosts))
 }
@@ -89,8 +90,7 @@ fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Re
 /// `None` if the recovered cluster has no quorum, so that it needs a new recovery.
 async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     let request = &workspace.request;
-    let found =
-        probe(&workspace.access, request.first().client_url.as_deref().unwrap_or_default()).await;
+    let found = probe(&workspace.access, request.first().endpoint()).await;
     if !found.has_quorum || found.cluster_id != request.cluster_id().ok() {
         return Ok(None);
     }

@@ -18,7 +18,7 @@ pub fn new_request(
     (members, data_dir): (Vec<MemberTarget>, PathBuf),
     (catalogue, on_hosts): (Option<&Catalogue>, i64),
 ) -> Result<RecoverRequest> {
-    let Choice { source, inventory, .. } = choice;
+    let Choice { source, inventory, compared, .. } = choice;
     let exported = choice.examined.as_ref().map(|examined| examined.exported.clone());
     let is_whole = exported.iter().all(|exported| exported.missing.is_empty());
     let usual_bump = match inventory {
@@ -43,7 +43,7 @@ pub fn new_request(
         token: options.token.clone().unwrap_or_else(random_token),
         bump_revision: Some(options.bump_revision.unwrap_or(usual_bump)).filter(|bump| *bump > 0),
         quota_bytes: options.quota_bytes.or(quota_for(inventory.size_bytes())),
-        known_revision: choice.compared.as_ref().map_or(0, |compared| compared.beyond(source)),
+        known_revision: compared.as_ref().map_or(0, |compared| compared.revision_beyond(source)),
         server_binary: options.server_binary.clone().unwrap_or_else(|| usual_binary.into()),
         start_hook: options.start_hook.clone(),
         wait_seconds: options.wait_seconds,

@@ -95,7 +95,7 @@ impl Findings {
         // The plan describes the chosen pod's own damage.
         let others = self.surveys.iter().filter(|survey| survey.pod != chosen.pod);
         let damaged = others.filter_map(|PodSurvey { pod, damage, source, .. }| {
-            let distrust = source.iter().find(|source| !source.trust.is_sound());
+            let distrust = source.iter().find(|source| !source.trust.is_usable());
             let cause = damage.clone().or(distrust.map(|source| source.trust.to_string()))?;
             Some(format!("the data of {pod} is not used: {cause}"))
         });

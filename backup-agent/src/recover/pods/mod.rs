@@ -2,7 +2,7 @@
 //!
 //! The plugin collects a `survey` from every pod, and hands them to one pod for the `choice`. It
 //! then runs `recover` in the chosen pod, after the `upload` of any snapshot file. `unfinished`
-//! says whether that pod's journal still applies.
+//! decides whether that pod's journal still applies.
 
 mod choice;
 mod survey;

@@ -33,7 +33,7 @@ pub async fn survey(pod: &Pod) -> Result<PodSurvey> {
     let mut survey = PodSurvey {
         pod: pod.name(),
         has_quorum: pods_have_quorum(pod).await?,
-        recorded: record.cluster_id.map(|id| format!("{:x}", id.0)),
+        recorded: record.cluster_id.map(|id| id.to_string()),
         ..PodSurvey::default()
     };
     if let Ok(journal) = Journal::load(&state_dir().join(WORK_DIR).join(JOURNAL)) {

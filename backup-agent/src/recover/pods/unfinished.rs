@@ -29,7 +29,7 @@ impl Unfinished {
         let (request, phase) = (journal.request(), journal.phase());
         let is_open = matches!(phase, Phase::Restoring | Phase::Serving | Phase::RollingBack);
         let Some(in_place) = request.in_place.as_ref().filter(|_| is_open) else { return Ok(None) };
-        if record.cluster_id == Some(ClusterId(request.cluster_id()?)) {
+        if record.cluster_id == Some(request.cluster_id()?) {
             let is_starting = phase == Phase::Restoring
                 && read_live(&pod.data_dir()).is_ok_and(|(facts, _)| facts.members.len() == 1);
             let is_alive =
@@ -39,7 +39,7 @@ impl Unfinished {
         if record.recovering == Some(pod.name()) {
             return Ok(Some(Self::Holding));
         }
-        let is_source = |id: ClusterId| format!("{:x}", id.0) == in_place.inventory.cluster_id();
+        let is_source = |id: ClusterId| id.to_string() == in_place.inventory.cluster_id();
         let hides_data = phase != Phase::Serving
             && record.cluster_id.is_none_or(is_source)
             && !cluster_on_volume(pod).is_some_and(is_source)

@@ -6,23 +6,22 @@ use futures::future::{join, join_all};
 use quorate_client::proto::etcdserverpb::RangeRequest;
 use quorate_client::{Client, ClientError, EtcdError};
 use quorate_cluster::connection::EtcdctlVariables;
+use quorate_cluster::model::ClusterId;
 use quorate_host::is_loopback;
-use tokio::net::TcpStream;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::pod::{Kubernetes, Pod};
+use crate::recover::access::{CONNECT_TIMEOUT, accepts_connections};
 use crate::recover::{Access, InPlace, MemberTarget};
 use crate::restore::loopback_server::is_auth_error;
 
-/// Kept short, because every check waits this long for each lost host, which extends the outage.
-const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Probe {
     /// `None` if the member does not return its status.
-    pub cluster_id: Option<u64>,
+    pub cluster_id: Option<ClusterId>,
     pub has_quorum: bool,
     /// 0 if the member does not return its status.
     pub revision: i64,
@@ -47,19 +46,8 @@ pub async fn probe(access: &Access, url: &str) -> Probe {
         RangeRequest { key: "health".into(), count_only: true, ..RangeRequest::default() };
     let has_quorum = may_have_leader
         && client.kv().range(request).await.err().is_none_or(|error| is_rejection(&error));
-    let (cluster_id, revision) = header.map(|header| (header.cluster_id, header.revision)).unzip();
-    Probe { cluster_id, has_quorum, revision: revision.unwrap_or_default() }
-}
-
-/// True if the URL's port accepts connections.
-pub async fn accepts_connections(url: &str) -> bool {
-    let (scheme, rest) = url.split_once("://").unwrap_or(("", url));
-    let address = rest.split('/').next().unwrap_or(rest);
-    !scheme.starts_with("unix")
-        && matches!(
-            tokio::time::timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await,
-            Ok(Ok(_))
-        )
+    let cluster_id = header.map(|header| ClusterId(header.cluster_id));
+    Probe { cluster_id, has_quorum, revision: header.unwrap_or_default().revision }
 }
 
 /// Whether anything listens on one of the member's ports.

@@ -2,19 +2,20 @@
 
 use futures::future::join_all;
 use quorate_cluster::membership::{Membership, is_majority};
-use quorate_cluster::model::{MemberId, MemberState};
+use quorate_cluster::model::{ClusterId, MemberId, MemberState};
 use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::host::MemberSurvey;
+use crate::recover::inventory::count_voters;
 use crate::recover::preflight::probe;
 use crate::recover::steps::member_list;
 use crate::recover::{Access, MemberTarget};
 
 /// A cluster that has just confirmed its member list with a quorum.
 pub struct LiveCluster {
-    pub id: u64,
+    pub id: ClusterId,
     pub endpoint: String,
     pub members: Vec<MemberFacts>,
 }
@@ -42,7 +43,7 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
     if let [one, other, ..] = &found[..] {
         return Err(AgentError::refused(
             format!(
-                "two clusters have a quorum: {:x} at {} and {:x} at {}",
+                "two clusters have a quorum: {} at {} and {} at {}",
                 one.id, one.endpoint, other.id, other.endpoint
             ),
             "Pass --endpoints with a client URL of the one to join. The recovery's report names it.",
@@ -158,8 +159,7 @@ fn reject_obstacles(
         ));
     }
     // This host's member is stopped before it is removed, so the others must be a quorum without it.
-    let (n_left, n_voters) =
-        (remaining.len(), all.iter().filter(|member| !member.is_learner).count());
+    let (n_left, n_voters) = (remaining.len(), count_voters(all));
     if is_majority(n_left, n_voters) {
         return Ok(());
     }

@@ -13,14 +13,13 @@ use super::cluster::{LiveCluster, find_cluster, known_members, split_members};
 use super::steps::Rejoin;
 use crate::error::{AgentError, Result};
 use crate::recover::access::{Access, cannot};
-use crate::recover::host::{Host, MemberSetup, MemberSurvey, Operation, STATE_DIR, Survey};
+use crate::recover::host::{Host, MemberSurvey, Operation, STATE_DIR, Survey, check_data_space};
 use crate::recover::in_place::new_id;
+use crate::recover::inventory::count_voters;
 use crate::recover::planner::{
     control_plane_of, describe_member, local_member, require_root, warnings,
 };
-use crate::recover::preflight::{
-    check_certificates, check_data_space, check_peer_connection, probe,
-};
+use crate::recover::preflight::{check_certificates, check_peer_connection, probe};
 use crate::recover::{MemberTarget, Operator, SurvivorFacts};
 use crate::restore::data_dir::quota_for;
 use crate::system::durable::create_private_dir;
@@ -60,15 +59,11 @@ pub struct Prepared {
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepared> {
     require_root("rejoin")?;
     let (_lock, mut findings) = ((!options.dry_run).then(lock).transpose()?, Findings::default());
-    let access_to = |member: &MemberSetup| -> Result<Access> {
-        let given = operator.access(Vec::from_iter(member.client_url().cloned()))?;
-        Ok(given.with_detected(&member.installation))
-    };
     let is_same = |saved: &Rejoin| {
         options.endpoints.is_empty() || options.endpoints.contains(&saved.endpoint)
     };
     if let Some(saved) = Rejoin::saved().filter(is_same) {
-        let access = access_to(&saved.member)?;
+        let access = operator.access_to(&saved.member)?;
         if options.undo || !saved.is_stale(&access).await {
             print_line(&format!("Found the unfinished rejoin of {}.", saved.id));
             return Ok(Prepared { rejoin: Some((saved, access)), findings, _lock });
@@ -89,16 +84,16 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Prepa
              set to a healthy server.",
         ));
     }
-    let access = access_to(&member.setup)?;
+    let access = operator.access_to(&member.setup)?;
     let cluster = ask_for_cluster(options, operator, &access, member).await?;
     let names: Vec<_> = cluster.members.iter().map(|member| member.name.as_str()).collect();
     let (id, endpoint, names) = (cluster.id, &cluster.endpoint, names.join(", "));
     findings.found = vec![
-        format!("cluster {id:x} at {endpoint} has a quorum, and the members {names}"),
+        format!("cluster {id} at {endpoint} has a quorum, and the members {names}"),
         describe_member(None, member),
     ];
     findings.warnings = warnings(None, &survey);
-    findings.n_voters = cluster.members.iter().filter(|member| !member.is_learner).count();
+    findings.n_voters = count_voters(&cluster.members);
     let rejoin = Box::pin(plan(options, &access, &survey, cluster, &mut findings)).await?;
     Ok(Prepared { rejoin: rejoin.map(|rejoin| (rejoin, access)), findings, _lock })
 }
@@ -133,7 +128,7 @@ async fn plan(
 ) -> Result<Option<Rejoin>> {
     let member = local_member(survey, false)?;
     let own = MemberTarget::of(&member.setup);
-    let state = probe(access, own.client_url.as_deref().unwrap_or_default()).await;
+    let state = probe(access, own.endpoint()).await;
     if state.has_quorum && state.cluster_id == Some(cluster.id) {
         return Ok(None);
     }
@@ -163,7 +158,7 @@ async fn plan(
         id: new_id(),
         member: member.setup.clone(),
         control_plane: control_plane_of(survey, &[]),
-        cluster_id: cluster.id,
+        cluster_id: cluster.id.0,
         remaining,
         removed,
         endpoint: cluster.endpoint,
@@ -205,8 +200,8 @@ async fn compare_remaining(
 fn losses(member: &MemberSurvey, cluster: &LiveCluster, has_quorum: bool) -> Vec<String> {
     let is_foreign = |facts: &&SurvivorFacts| {
         // A member that was started without its data may bootstrap a cluster with the old ID.
-        let is_listed = cluster.members.iter().any(|listed| listed.id == facts.member_id);
-        (facts.cluster_id != format!("{:x}", cluster.id) || !is_listed) && facts.revision_max() > 1
+        let is_listed = cluster.members.iter().any(|listed| facts.is_own(listed));
+        (facts.cluster_id != cluster.id.to_string() || !is_listed) && facts.revision_max() > 1
     };
     let Some(facts) = member.facts().filter(is_foreign) else { return Vec::new() };
     let (old, revision) = (&facts.cluster_id, facts.revision_max());

@@ -5,17 +5,17 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use quorate_cluster::membership::Membership;
-use quorate_cluster::model::MemberId;
+use quorate_cluster::model::{ClusterId, MemberId};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::describe;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::afterwards::leftovers_of;
-use crate::recover::edit::{Change, Reconfiguration};
-use crate::recover::host::{
-    Action, ControlPlane, Host, Managed, MemberSetup, STATE_DIR, held_by, kept_path,
-};
+use crate::recover::edit::Reconfiguration;
+use crate::recover::host::{Action, ControlPlane, Host, Managed, STATE_DIR, held_by, kept_path};
+use crate::recover::inventory::count_voters;
+use crate::recover::member::MemberSetup;
 use crate::recover::preflight::probe;
 use crate::recover::steps::{Step, StepId, execute, member_list, retry};
 use crate::recover::{Access, MemberTarget};
@@ -29,7 +29,8 @@ pub struct Rejoin {
     pub id: String,
     pub member: MemberSetup,
     pub control_plane: Option<ControlPlane>,
-    pub cluster_id: u64,
+    /// Saved as a number, whereas a [`ClusterId`] is serialised as a string.
+    pub(super) cluster_id: u64,
     /// The voters that stay.
     pub remaining: Vec<MemberFacts>,
     pub removed: Vec<MemberFacts>,
@@ -54,6 +55,10 @@ fn plan_file() -> PathBuf {
 impl Rejoin {
     pub(super) fn saved() -> Option<Self> {
         serde_json::from_slice(&std::fs::read(plan_file()).ok()?).ok()
+    }
+
+    pub fn cluster_id(&self) -> ClusterId {
+        ClusterId(self.cluster_id)
     }
 
     /// Whether the cluster has been replaced since, or the member became a voter and lost its data.
@@ -108,8 +113,7 @@ impl Rejoin {
         let mut steps = if self.added(access).await?.is_none() { run.leave() } else { Vec::new() };
         steps.extend(run.join());
         execute(steps, None, is_verbose).await?;
-        let n_voters =
-            self.members(access).await?.iter().filter(|member| !member.is_learner).count();
+        let n_voters = count_voters(&self.members(access).await?);
         std::fs::remove_file(plan_file()).map_err(AgentError::io("remove", &plan_file()))?;
         Ok(n_voters)
     }
@@ -159,18 +163,14 @@ impl Rejoin {
         let all = others.chain([(&own.name, &own.peer_urls)]);
         let pairs =
             all.flat_map(|(name, urls)| urls.iter().map(move |url| format!("{name}={url}")));
-        let cluster = pairs.collect::<Vec<_>>().join(",");
-        Reconfiguration::plan(
-            &self.member,
-            &Change::for_member(&self.member, cluster, self.quota_bytes),
-        )
+        self.member.reconfiguration(pairs.collect::<Vec<_>>().join(","), self.quota_bytes)
     }
 
     async fn members(&self, access: &Access) -> Result<Vec<MemberFacts>> {
         match member_list(&access.connect([&self.endpoint]).await?).await? {
-            (id, members) if id == self.cluster_id => Ok(members),
+            (id, members) if id == self.cluster_id() => Ok(members),
             _ => Err(AgentError::refused(
-                format!("{} has left cluster {:x}", self.endpoint, self.cluster_id),
+                format!("{} has left cluster {}", self.endpoint, self.cluster_id()),
                 "Run `quorate-backup-agent rejoin` again, to make a new plan.",
             )),
         }
@@ -217,7 +217,7 @@ impl<'a> Run<'a> {
         let (name, peers) = (member.name(), member.installation.peer_urls.join(","));
         let start =
             format!("make the edits, and start it: {}", member.supervisor().commands().start);
-        let add = async move { Ok(format!("member {:x}", self.add().await?.0)) };
+        let add = async move { Ok(format!("member {}", self.add().await?)) };
         let mut steps = vec![
             Step::new(StepId::AddLearner, format!("add {name} at {peers} as a learner"), "", add),
             Step::new(StepId::StartFirst, start, "", self.start()).brief("started it as a learner"),

@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use jiff::Timestamp;
+use quorate_cluster::model::MemberId;
 
 use super::examine::{Examined, Survivor};
 use super::history::History;
@@ -87,7 +88,7 @@ pub async fn choose(
     warnings.extend(unreadable.iter().map(Unreadable::to_string));
     let compared = Comparison::of(sources, unreadable);
     let source = select(options, &compared, pick)?.clone();
-    if !source.trust.is_sound() {
+    if !source.trust.is_usable() {
         warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
     }
 
@@ -136,7 +137,7 @@ fn identify_cluster(survivors: &mut [Survivor], history: Option<History<'_>>) ->
 async fn examine_best(
     tail: Tail,
     Candidates { survivors, unreadable, .. }: &mut Candidates,
-    corrupt: &[String],
+    corrupt: &[MemberId],
     history: Option<History<'_>>,
     scratch: &Path,
 ) -> Result<()> {
@@ -192,7 +193,7 @@ fn of_timeline(
     history.reject_replaced(timeline, survivor)?;
     let name = selector(timeline);
     if !is_matched {
-        history.reject_guess(stored_revision(history.catalogue, timeline), survivor)?;
+        history.reject_unknown_timeline(stored_revision(history.catalogue, timeline), survivor)?;
         warnings.push(format!("the survivor's timeline is not known. It is compared with {name}."));
     } else if n_timelines > 1 {
         warnings.push(format!(

@@ -3,12 +3,13 @@
 
 use std::path::{Path, PathBuf};
 
+use quorate_cluster::model::MemberId;
+
 use super::history::History;
 use super::source::{Origin, Source, Trust, stored_revision};
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::selector;
-use crate::recover::host::{Host, Operation};
-use crate::recover::preflight::check_scratch_space;
+use crate::recover::host::{Host, Operation, check_scratch_space};
 use crate::recover::{Exported, SurvivorFacts, Tail};
 use crate::resolve::{Request, Target, materialize};
 use crate::snapshot::{SnapshotContent, SnapshotHistory, inspect};
@@ -50,11 +51,11 @@ impl Examined {
 impl Survivor {
     /// Without an export, the revision is a range, because not every log entry creates one.
     /// `corrupt` has the member IDs that any survivor's CORRUPT alarm names.
-    pub fn source(&self, corrupt: &[String]) -> Source {
+    pub fn source(&self, corrupt: &[MemberId]) -> Source {
         let (facts, examined) = (&self.facts, self.examined.as_ref());
         let exact = examined.map(|examined| examined.exported.revision);
         let trust = match examined {
-            _ if corrupt.contains(&facts.member_id) => Trust::Contradicted,
+            _ if facts.member_id.is_some_and(|id| corrupt.contains(&id)) => Trust::Contradicted,
             Some(examined) if examined.objection.is_some() => Trust::Contradicted,
             Some(examined) if !examined.exported.missing.is_empty() => Trust::Salvaged,
             _ if facts.lost.is_some() => Trust::Cut,

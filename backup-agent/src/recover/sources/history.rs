@@ -116,7 +116,7 @@ impl History<'_> {
 
     /// For a survivor whose timeline is unknown. A higher revision means newer data only within one
     /// history.
-    pub fn reject_guess(self, stored: i64, survivor: &Source) -> Result<()> {
+    pub fn reject_unknown_timeline(self, stored: i64, survivor: &Source) -> Result<()> {
         let timelines = self.catalogue.timelines_of(&survivor.cluster_id).into_iter();
         let histories: BTreeSet<_> = timelines.map(|name| self.catalogue.series(name)).collect();
         if histories.len() == 1 || stored <= survivor.revision_max {

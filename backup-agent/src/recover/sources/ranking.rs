@@ -24,7 +24,6 @@ pub struct Comparison {
     pub unreadable: Vec<Unreadable>,
 }
 
-/// A directory that cannot be read.
 #[derive(Clone, Debug, Serialize)]
 pub struct Unreadable {
     pub path: PathBuf,
@@ -39,13 +38,13 @@ impl fmt::Display for Unreadable {
 
 impl Comparison {
     pub fn of(mut sources: Vec<Source>, unreadable: Vec<Unreadable>) -> Self {
-        let is_sound = |source: &&Source| source.trust.is_sound();
+        let is_usable = |source: &&Source| source.trust.is_usable();
         // For equal logs, prefer an undamaged one, then the first on the command line.
-        let survivors = sources.iter().filter(is_sound).filter(|source| source.log_end.is_some());
+        let survivors = sources.iter().filter(is_usable).filter(|source| source.log_end.is_some());
         let survivor = survivors.rev().max_by_key(|source| {
             (source.log_end, source.trust != Trust::Salvaged, source.trust != Trust::Cut)
         });
-        let stored = sources.iter().filter(is_sound).filter(|source| source.log_end.is_none());
+        let stored = sources.iter().filter(is_usable).filter(|source| source.log_end.is_none());
         // For equal revisions, prefer a backup without deltas, then the newer one.
         let stored = stored.max_by_key(|source| {
             (source.revision, matches!(source.origin, Origin::Backup { .. }), source.as_of)
@@ -76,7 +75,7 @@ impl Comparison {
         };
         let best = best.cloned();
         sources.sort_by_key(|source| {
-            let is_doubtful = !source.trust.is_sound();
+            let is_doubtful = !source.trust.is_usable();
             let reach = Reverse((source.revision_max, source.as_of));
             (Some(source) != best.as_ref(), is_doubtful, reach)
         });
@@ -84,19 +83,19 @@ impl Comparison {
     }
 
     /// The highest revision that other sources may have beyond `chosen`, or 0.
-    pub fn beyond(&self, chosen: &Source) -> i64 {
+    pub fn revision_beyond(&self, chosen: &Source) -> i64 {
         let others = self.sources.iter().filter(|other| {
             // A log that is not more up to date has no additional committed entries.
             let is_within = other.log_end.is_some() && other.log_end <= chosen.log_end;
             // A contradicted survivor may still have writes that no other source has.
-            (other.trust.is_sound() || other.log_end.is_some()) && !is_within
+            (other.trust.is_usable() || other.log_end.is_some()) && !is_within
         });
         others.map(|other| other.revision_max).max().unwrap_or_default()
     }
 
     /// What would be lost with this source, in a few words.
     pub fn loss(&self, source: &Source, now: Timestamp) -> String {
-        let missing = self.beyond(source) - source.revision_max;
+        let missing = self.revision_beyond(source) - source.revision_max;
         let since = match (source.log_end, source.as_of) {
             _ if source.trust == Trust::Salvaged => return "what is damaged".to_owned(),
             _ if source.trust == Trust::Cut && missing <= 0 => {
@@ -167,8 +166,8 @@ mod tests {
             "writes since 60m ago, up to 25 revisions"
         );
         // The log with the later term may have entries that the longer log lacks.
-        assert_eq!(compared.beyond(&long), 860);
-        assert_eq!(compared.beyond(&late), 855);
+        assert_eq!(compared.revision_beyond(&long), 860);
+        assert_eq!(compared.revision_beyond(&late), 855);
     }
 
     /// Newer deltas beat a stale survivor, and a disputed backup is the last resort.

@@ -14,10 +14,8 @@ use crate::resolve::{Target, resolve, windows};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Origin {
-    /// A survivor's data directory.
     DataDir {
         path: PathBuf,
-        /// The WAL directory, if it is separate.
         wal_dir: Option<PathBuf>,
     },
     Backup {
@@ -59,12 +57,11 @@ pub enum Trust {
 
 impl Trust {
     /// Whether a source may be recommended.
-    pub fn is_sound(self) -> bool {
+    pub fn is_usable(self) -> bool {
         !matches!(self, Self::Contradicted | Self::Damaged)
     }
 }
 
-/// A candidate source for the recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
     pub origin: Origin,
@@ -160,7 +157,8 @@ pub fn in_store(catalogue: &Catalogue, timeline: &str) -> Vec<Source> {
 
 /// The highest revision that can be restored from a timeline, or 0.
 pub fn stored_revision(catalogue: &Catalogue, timeline: &str) -> i64 {
-    let usable = in_store(catalogue, timeline).into_iter().filter(|source| source.trust.is_sound());
+    let usable =
+        in_store(catalogue, timeline).into_iter().filter(|source| source.trust.is_usable());
     usable.map(|source| source.revision).max().unwrap_or_default()
 }
 

@@ -10,7 +10,9 @@ use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::MemberFacts;
-use crate::recover::preflight::{Administrators, check_lost, responds, returned_members};
+use crate::recover::inventory::count_voters;
+use crate::recover::member::Administrators;
+use crate::recover::preflight::{check_lost, responds, returned_members};
 use crate::recover::sources::stored_revision;
 use crate::recover::{InPlace, Inventory, Workspace};
 use crate::snapshot::file_error;
@@ -40,10 +42,8 @@ async fn reject_responding(members: &[MemberFacts]) -> Result<String> {
     if alive.is_empty() {
         return Ok(format!("none of {} members responds", members.len()));
     }
-    let n_voters = members.iter().filter(|member| !member.is_learner).count();
-    let n_alive = alive.iter().filter(|member| !member.is_learner).count();
     let names: Vec<_> = alive.iter().map(|member| member.name.as_str()).collect();
-    let hint = if is_majority(n_alive, n_voters) {
+    let hint = if is_majority(count_voters(alive), count_voters(members)) {
         "A majority responds: the cluster is not lost. Repair the failed members instead: remove \
          each, then add it again as a learner."
     } else {
@@ -82,7 +82,7 @@ pub fn old_members<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<
 
 pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
     let (names, has_quorum) = returned(workspace, in_place).await?;
-    let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
+    let endpoint = workspace.request.first().endpoint();
     let remedy = format!("run `sudo quorate-backup-agent rejoin --endpoints {endpoint}`");
     if has_quorum {
         return Err(AgentError::host(

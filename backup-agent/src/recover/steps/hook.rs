@@ -3,13 +3,13 @@
 use std::process::Stdio;
 use std::time::Duration;
 
-use quorate_host::listen_urls;
+use quorate_host::{host_of, listen_urls};
 use tokio::process::Command;
 
 use super::serving::{self, is_running};
 use super::{Step, join};
 use crate::error::{AgentError, Result};
-use crate::recover::left_running::LeftRunning;
+use crate::recover::hook_processes::HookProcesses;
 use crate::recover::{RecoverRequest, Workspace};
 use crate::system::progress::print_line;
 
@@ -81,7 +81,8 @@ async fn start(workspace: &Workspace, index: usize) -> Result<Option<String>> {
         let (name, command) = (&member.name, start_command(request, index));
         print_line(&format!("  Start {name} now. Keep its other flags, especially those for TLS:"));
         print_line(&format!("    {command}"));
-        if command.contains("://0.0.0.0:") {
+        let listeners = listen_urls(&[&member.peer_urls[..], member.client_url.as_slice()].concat());
+        if listeners.split(',').any(|url| host_of(url) == "0.0.0.0") {
             print_line("  To listen on one interface only, replace 0.0.0.0 with its address.");
         }
         if index > 0 {
@@ -91,10 +92,10 @@ async fn start(workspace: &Workspace, index: usize) -> Result<Option<String>> {
         }
         return Ok(None);
     };
-    LeftRunning::adopt();
+    HookProcesses::adopt();
     let ended =
         tokio::time::timeout(HOOK_TIMEOUT, hook_command(request, index, hook).status()).await;
-    workspace.left_running.borrow_mut().scan_children(&member.name);
+    workspace.hook_processes.borrow_mut().scan_children(&member.name);
     let what = match ended {
         Ok(Ok(status)) if status.success() => return Ok(None),
         Ok(Ok(status)) => format!("failed with {status}"),
@@ -112,7 +113,7 @@ fn hook_command(request: &RecoverRequest, index: usize, hook: &str) -> Command {
         .args(["-c", hook])
         .env("QUORATE_RECOVER_NAME", &member.name)
         .env("QUORATE_RECOVER_PEER_URLS", member.peer_urls.join(","))
-        .env("QUORATE_RECOVER_CLIENT_URLS", member.client_url.as_deref().unwrap_or_default())
+        .env("QUORATE_RECOVER_CLIENT_URLS", member.endpoint())
         .env("QUORATE_RECOVER_LISTEN_PEER_URLS", listen_urls(&member.peer_urls))
         .env("QUORATE_RECOVER_LISTEN_CLIENT_URLS", listen_urls(member.client_url.as_slice()))
         .env("QUORATE_RECOVER_INITIAL_CLUSTER", request.initial_cluster(index + 1))

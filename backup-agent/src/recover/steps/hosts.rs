@@ -9,8 +9,9 @@ use super::fence::reject_old_quorum;
 use super::{Step, StepId, join, serving, source};
 use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
+use crate::recover::access::accepts_connections;
 use crate::recover::host::{Action, Managed, Operation, kept_path};
-use crate::recover::preflight::{accepts_connections, probe};
+use crate::recover::preflight::probe;
 use crate::recover::{InPlace, Workspace};
 use crate::system::durable::write_atomic;
 use crate::system::progress::print_line;
@@ -115,7 +116,7 @@ pub fn start_first<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<
         // This is the last chance to prevent two clusters from accepting writes.
         reject_old_quorum(workspace, in_place).await?;
         let first = workspace.member(in_place, 0);
-        first.change(Action::Configure(in_place.reconfiguration(&workspace.request, 0)?)).await?;
+        first.change(Action::Configure(workspace.edits(in_place, 0)?)).await?;
         first.change(Action::Start).await?;
         Ok(Some(first.member.supervisor().commands().log))
     });
@@ -130,7 +131,7 @@ pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -
         // `rejoin` may have started it, so its data must not be moved aside.
         if !has_started {
             move_data(workspace, in_place, index).await?;
-            let edits = in_place.reconfiguration(&workspace.request, index)?;
+            let edits = workspace.edits(in_place, index)?;
             own.wait_for_edits(&edits, workspace.waiting("your edits".into())).await?;
             own.change(Action::Configure(edits)).await?;
         }
@@ -148,7 +149,7 @@ async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> R
 }
 
 async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
-    let edits = in_place.reconfiguration(&workspace.request, index)?;
+    let edits = workspace.edits(in_place, index)?;
     workspace.member(in_place, index).change(Action::Revert(edits)).await
 }
 
@@ -168,12 +169,10 @@ async fn wait_for_quorum(workspace: &Workspace) -> Result<()> {
     let request = &workspace.request;
     let timeout = RESTART_TIMEOUT.min(Duration::from_secs(request.wait_seconds));
     let mut waiting = Waiting::new("the recovered cluster", timeout, print_line);
-    let first = request.first().client_url.as_deref().unwrap_or_default();
-    while !probe(&workspace.access, first).await.has_quorum {
+    while !probe(&workspace.access, request.first().endpoint()).await.has_quorum {
         let mut condition = "it has no quorum".to_owned();
         for member in request.members.iter().chain(&request.dropped) {
-            let url = member.client_url.as_deref().unwrap_or_default();
-            if !accepts_connections(url).await {
+            if !accepts_connections(member.endpoint()).await {
                 condition.push_str(&format!("; {} does not respond", member.name));
             }
         }

@@ -4,13 +4,14 @@
 use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::membership::{Attempt, Membership, MembershipError};
-use quorate_cluster::model::MemberId;
+use quorate_cluster::model::{ClusterId, MemberId};
 
 use super::serving::{is_running, wait_for, with_log};
 use super::{Step, StepId};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::MemberFacts;
 use crate::recover::access::cannot;
+use crate::recover::inventory::count_voters;
 use crate::recover::preflight::responds;
 use crate::recover::text::list;
 use crate::recover::{MemberTarget, Mode, Workspace};
@@ -43,16 +44,16 @@ pub async fn retry<T>(
 }
 
 /// The cluster's ID and members. Since etcd 3.5, a quorum confirms them.
-pub async fn member_list(client: &Client) -> Result<(u64, Vec<MemberFacts>)> {
+pub async fn member_list(client: &Client) -> Result<(ClusterId, Vec<MemberFacts>)> {
     let list = client.cluster().member_list().await.map_err(cannot("list the members"))?;
     let members = list.members.into_iter().map(|member| MemberFacts {
-        id: format!("{:x}", member.id),
+        id: MemberId(member.id).to_string(),
         name: member.name,
         peer_urls: member.peer_ur_ls,
         client_urls: member.client_ur_ls,
         is_learner: member.is_learner,
     });
-    Ok((list.header.unwrap_or_default().cluster_id, members.collect()))
+    Ok((ClusterId(list.header.unwrap_or_default().cluster_id), members.collect()))
 }
 
 /// `start` learns whether the member has run in the new cluster, and returns its log command.
@@ -64,7 +65,7 @@ pub fn join<'a>(
 ) -> Step<'a> {
     let member = &workspace.request.members[index];
     let (name, peers) = (&member.name, member.peer_urls.join(","));
-    let endpoint = workspace.request.first().client_url.as_deref().unwrap_or_default();
+    let endpoint = workspace.request.first().endpoint();
     let etcdctl = format!("etcdctl --endpoints {endpoint} member");
     let step = Step::new(
         StepId::join(name),
@@ -84,7 +85,7 @@ async fn add(
     start: impl AsyncFnOnce(bool) -> Result<Option<String>>,
 ) -> Result<String> {
     remove_dropped(workspace).await?;
-    let client = workspace.client(workspace.request.first()).await?;
+    let client = workspace.first_client().await?;
     let (membership, name) = (Membership::new(client.clone()), &member.name);
     // A member publishes its name once it runs.
     let has_started = async || {
@@ -97,7 +98,7 @@ async fn add(
         retry(waiting, async || Ok(membership.ensure_learner(&member.peer_urls).await?)).await?;
     let goal = with_log("catch up", start(has_started().await?).await?);
     retry(workspace.waiting(format!("{name} to {goal}")), async || {
-        workspace.left_running.borrow_mut().check(name)?;
+        workspace.hook_processes.borrow_mut().check(name)?;
         if !has_started().await? {
             is_running(workspace, member).await?;
         }
@@ -114,7 +115,7 @@ async fn add(
             && header.revision >= revision
     })
     .await?;
-    Ok(format!("member {:x} is a voter and has applied {applied} entries", id.0))
+    Ok(format!("member {id} is a voter and has applied {applied} entries"))
 }
 
 /// Fails if a member that is not planned any more must stay in the cluster. It may have been promoted
@@ -139,7 +140,7 @@ pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
 /// etcd allows only one learner, so an abandoned one would block every other join.
 async fn remove_dropped(workspace: &Workspace) -> Result<()> {
     for member in dropped_members(workspace).await? {
-        let membership = Membership::new(workspace.client(workspace.request.first()).await?);
+        let membership = Membership::new(workspace.first_client().await?);
         let (id, urls) = (MemberId(member.numeric_id()), member.peer_urls.join(","));
         let waiting = workspace.waiting(format!("the removal of the member at {urls}"));
         retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
@@ -154,7 +155,7 @@ async fn dropped_members(workspace: &Workspace) -> Result<Vec<MemberFacts>> {
     if request.dropped.is_empty() {
         return Ok(Vec::new());
     }
-    let (_, mut members) = member_list(&workspace.client(request.first()).await?).await?;
+    let (_, mut members) = member_list(&workspace.first_client().await?).await?;
     let is_among = |targets: &[MemberTarget], member: &MemberFacts| {
         targets.iter().any(|target| target.has_peer_urls(&member.peer_urls))
     };
@@ -170,10 +171,8 @@ pub fn confirm(workspace: &Workspace) -> Step<'_> {
         "every member has the same HashKV at one revision, the list is complete",
         async {
             remove_dropped(workspace).await?;
-            let (_, members) =
-                member_list(&workspace.client(workspace.request.first()).await?).await?;
-            let n_voters = members.iter().filter(|member| !member.is_learner).count();
-            let n_planned = workspace.request.members.len();
+            let (_, members) = member_list(&workspace.first_client().await?).await?;
+            let (n_voters, n_planned) = (count_voters(&members), workspace.request.members.len());
             if n_voters != n_planned {
                 let what =
                     format!("the cluster has {n_voters} voters, but {n_planned} were planned");
@@ -190,7 +189,7 @@ pub fn confirm(workspace: &Workspace) -> Step<'_> {
 pub fn wait_for_pods<'a>(workspace: &'a Workspace, pods: &'a [MemberTarget]) -> Step<'a> {
     let check = "every pod is a voter, and has the same HashKV at one revision";
     Step::new(StepId::Confirm, "wait for the other pods to join", check, async move {
-        let client = workspace.client(workspace.request.first()).await?;
+        let client = workspace.first_client().await?;
         let mut waiting = workspace.waiting("the other pods".into());
         let mut missing: Vec<_> = pods.iter().map(|pod| pod.name.as_str()).collect();
         loop {
@@ -224,7 +223,7 @@ async fn compare_hashes(workspace: &Workspace) -> Result<String> {
         let name = &member.name;
         wait_for(workspace, member, "catch up", has_it).await?;
         match workspace.client(member).await?.maintenance().hash_kv(revision).await {
-            Ok(answer) => hashes.push((name, answer.hash, answer.compact_revision)),
+            Ok(response) => hashes.push((name, response.hash, response.compact_revision)),
             // A bumped revision is marked as compacted, and etcd up to 3.5 cannot hash it.
             Err(error) if error.etcd() == Some(EtcdError::Compacted) => {
                 return Ok(format!(

@@ -41,9 +41,9 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
 
 async fn on_all(
     in_place: &InPlace,
-    act: impl AsyncFn(&HostPlan, &ControlPlane) -> Result<String>,
+    action: impl AsyncFn(&HostPlan, &ControlPlane) -> Result<String>,
 ) -> Result<String> {
-    let done = join_all(in_place.control_planes().map(|(host, own)| act(host, own))).await;
+    let done = join_all(in_place.control_planes().map(|(host, own)| action(host, own))).await;
     done.into_iter().try_fold(String::new(), |_, done| done)
 }
 

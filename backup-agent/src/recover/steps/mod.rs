@@ -13,7 +13,7 @@ mod source;
 mod step;
 mod store;
 
-pub use super::step_id::StepId;
+pub use super::journal::StepId;
 pub use execute::{execute, undo};
 pub use fence::check_old_members;
 pub use hook::reject_running;
@@ -21,4 +21,4 @@ pub use join::{check_dropped, member_list, retry};
 pub use lists::steps_of;
 pub use restore::prepared_snapshot;
 pub use step::{PlannedStep, Step};
-pub use store::note_undone;
+pub use store::record_rollback;

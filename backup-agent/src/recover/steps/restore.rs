@@ -8,10 +8,11 @@ use quorate_etcd_files::disk::{Disk, OsDisk};
 use quorate_etcd_files::snapfile::append_digest;
 use quorate_etcd_files::wal::{Reader, Replay};
 
-use super::store::note_successor;
+use super::store::record_successor;
 use super::{Step, StepId};
 use crate::error::{AgentError, Result};
-use crate::recover::host::{STATE_DIR, StagedRestore, word};
+use crate::recover::host::{STATE_DIR, StagedRestore};
+use crate::recover::text::quote;
 use crate::recover::{InPlace, RecoverRequest, Workspace};
 use crate::restore::data_dir::{RestoredMember, Target, restore};
 use crate::snapshot::file_error;
@@ -45,7 +46,7 @@ fn step<'a>(
     let command = format!(
         "etcdutl snapshot restore WORK/snapshot.db --data-dir {} --name {} --initial-cluster {} \
          --initial-cluster-token {} --initial-advertise-peer-urls {}{}",
-        word(&request.data_dir),
+        quote(&request.data_dir),
         first.name,
         request.initial_cluster(1),
         request.token,
@@ -62,7 +63,7 @@ fn step<'a>(
                 format!("revision {revision}, HashKV {hash_kv}")
             }
         };
-        note_successor(workspace, &format!("{:x}", request.cluster_id()?)).await;
+        record_successor(workspace, &request.cluster_id()?.to_string()).await;
         Ok(found)
     });
     step.equivalent([command])
@@ -89,7 +90,7 @@ fn is_ours(request: &RecoverRequest, data_dir: &DataDir) -> Result<bool> {
     }
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let replay = Reader::open(&disk, &data_dir.wal()).and_then(|mut log| Replay::read(&mut log));
-    Ok(replay.map_err(file_error)?.metadata.cluster_id() == request.cluster_id()?)
+    Ok(replay.map_err(file_error)?.metadata.cluster_id() == request.cluster_id()?.0)
 }
 
 async fn rename_aside(request: &RecoverRequest) -> Result<String> {

@@ -133,7 +133,7 @@ fn reject_old_data(
     status: &StatusResponse,
 ) -> Result<()> {
     let (request, new) = (&workspace.request, workspace.request.cluster_id()?);
-    if status.header.is_none_or(|header| header.cluster_id == new) {
+    if status.header.is_none_or(|header| header.cluster_id == new.0) {
         return Ok(());
     }
     let hint = match request.mode() {
@@ -173,7 +173,7 @@ pub async fn wait_for(
                 return Err(auth_refused(&member.name, &error));
             }
             Err(error) => {
-                workspace.left_running.borrow_mut().check(&member.name)?;
+                workspace.hook_processes.borrow_mut().check(&member.name)?;
                 error.to_string()
             }
         };

@@ -8,7 +8,9 @@ use crate::backup::import::ExternalSnapshot;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::timeline_name::selector;
-use crate::recover::host::{Host, MemberSetup, Operation, word};
+use crate::recover::host::{Host, Operation};
+use crate::recover::member::MemberSetup;
+use crate::recover::text::quote;
 use crate::recover::{BackupFacts, Exported, HostPlan, Inventory, SourceRequest, Tail, Workspace};
 use crate::resolve::{Request, Target, materialize};
 use crate::snapshot::{SnapshotContent, compare};
@@ -128,7 +130,7 @@ pub fn rescue<'a>(
         "the snapshot is intact and has everything that this plan promises",
         export(workspace, host, operation),
     );
-    let command = format!("quoratectl snapshot export{with_tail} {} WORK/snapshot.db", word(path));
+    let command = format!("quoratectl snapshot export{with_tail} {} WORK/snapshot.db", quote(path));
     let step = step.equivalent([command]).brief("saved {}");
     Some(
         step.recheck(reject_growth(workspace, path))

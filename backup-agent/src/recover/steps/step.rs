@@ -4,7 +4,7 @@ use futures::future::{FutureExt, LocalBoxFuture};
 use serde::Serialize;
 
 use crate::error::Result;
-use crate::recover::step_id::StepId;
+use crate::recover::journal::StepId;
 
 /// A step as the plan shows it.
 #[derive(Clone, Debug, Serialize)]
@@ -15,7 +15,6 @@ pub struct PlannedStep {
     pub check: String,
     /// The equivalent manual commands.
     pub equivalent: Vec<String>,
-    /// How the step is rolled back.
     pub undo: String,
 }
 

@@ -9,6 +9,7 @@ use crate::format::import_facts::is_imported;
 use crate::format::manifest::Source;
 use crate::format::packing::Packing;
 use crate::format::timeline_name::cluster_of;
+use crate::recover::inventory::id_text;
 use crate::recover::sources::{History, stored_revision, use_the_store};
 use crate::recover::{Inventory, SurvivorFacts, Workspace};
 use crate::store::SnapshotStore;
@@ -59,7 +60,7 @@ pub fn backup(workspace: &Workspace) -> Option<Step<'_>> {
         "take a first backup of the recovered cluster",
         "it is in the store, and no member contradicts it",
         async move {
-            let client = workspace.client(workspace.request.first()).await?;
+            let client = workspace.first_client().await?;
             let manifest = take(&client, store, &options(workspace, ReadBack::Head)).await?;
             match manifest.is_valid_backup() {
                 true => Ok(format!("backup {}", manifest.id)),
@@ -126,7 +127,7 @@ impl<'a> Rescued<'a> {
         let content = workspace.content().await?;
         let source = Source {
             endpoint: "rescued from a data directory".into(),
-            member_id: survivor.member_id.clone(),
+            member_id: id_text(survivor.member_id),
             member_name: survivor.own().map(|own| own.name.clone()).unwrap_or_default(),
             is_leader: false,
             server_version: String::new(),
@@ -158,7 +159,7 @@ fn options(workspace: &Workspace, read_back: ReadBack) -> BackupOptions {
 }
 
 /// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
-pub async fn note_successor(workspace: &Workspace, new: &str) {
+pub async fn record_successor(workspace: &Workspace, new: &str) {
     let cluster_id = workspace.inventory.cluster_id();
     let Some(store) = workspace.store.as_deref().filter(|_| !is_imported(cluster_id)) else {
         return;
@@ -178,9 +179,9 @@ pub async fn note_successor(workspace: &Workspace, new: &str) {
 }
 
 /// Records a rollback: the old cluster is current again, although the new one has newer backups.
-pub async fn note_undone(workspace: &Workspace, store: &dyn SnapshotStore) {
+pub async fn record_rollback(workspace: &Workspace, store: &dyn SnapshotStore) {
     let noted = async {
-        let new = format!("{:x}", workspace.request.cluster_id()?);
+        let new = workspace.request.cluster_id()?.to_string();
         let catalogue = Catalogue::read(store).await?;
         for timeline in catalogue.timelines_of(cluster_of(workspace.inventory.cluster_id())) {
             let mut notes = catalogue.notes(timeline).clone();

@@ -5,9 +5,9 @@ use std::path::Path;
 
 use quorate_cluster::text::bytes;
 
+use super::MemberSurvey;
 use crate::advice::{self, on_host_or_in_pod};
 use crate::error::{AgentError, Result};
-use crate::recover::host::MemberSurvey;
 use crate::system::durable::free_bytes;
 
 /// Two preallocated WAL segments.

@@ -25,7 +25,6 @@ const COPIED: [(&str, &str); 15] = [
     ("/Path", "--entrypoint"),
 ];
 
-/// What `create` needs to make an equivalent container.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ContainerSpec {
     pub options: Vec<String>,

@@ -12,9 +12,8 @@ use rustix::process::{Pid, WaitOptions, waitpid};
 use crate::error::{AgentError, Result};
 use crate::restore::loopback_server::log_tail;
 
-/// The processes that start hooks left running.
 #[derive(Debug, Default)]
-pub struct LeftRunning {
+pub struct HookProcesses {
     alive: Vec<HookProcess>,
     failed: Vec<(HookProcess, String)>,
 }
@@ -26,7 +25,7 @@ struct HookProcess {
     log: Option<PathBuf>,
 }
 
-impl LeftRunning {
+impl HookProcesses {
     /// Makes this process adopt the orphans of its children.
     pub fn adopt() {
         #[cfg(target_os = "linux")]
@@ -39,8 +38,8 @@ impl LeftRunning {
     pub fn scan_children(&mut self, member: &str) {
         for pid in children() {
             let log = log_of(pid);
-            match self.alive.iter_mut().find(|left| left.pid == pid) {
-                Some(left) => left.log = log.or(left.log.take()),
+            match self.alive.iter_mut().find(|process| process.pid == pid) {
+                Some(process) => process.log = log.or(process.log.take()),
                 None => self.alive.push(HookProcess { member: member.to_owned(), pid, log }),
             }
         }
@@ -50,26 +49,24 @@ impl LeftRunning {
     pub fn check(&mut self, member: &str) -> Result<()> {
         self.scan_children(member);
         let failed = &mut self.failed;
-        self.alive.retain(|left| match waitpid(Some(left.pid), WaitOptions::NOHANG) {
+        self.alive.retain(|process| match waitpid(Some(process.pid), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => {
                 if status.exit_status() != Some(0) {
                     let how = match status.exit_status() {
                         Some(code) => format!("exit code {code}"),
                         None => format!("signal {}", status.terminating_signal().unwrap_or(0)),
                     };
-                    failed.push((left.clone(), how));
+                    failed.push((process.clone(), how));
                 }
                 false
             }
             Ok(None) => true,
             Err(_) => false,
         });
-        let failed = self.failed.iter().rfind(|(left, _)| left.member == member);
-        let (Some((left, how)), false) = (failed, self.alive.iter().any(|l| l.member == member))
-        else {
-            return Ok(());
-        };
-        let log = match &left.log {
+        let failed = self.failed.iter().rfind(|(process, _)| process.member == member);
+        let is_alive = self.alive.iter().any(|process| process.member == member);
+        let Some((process, how)) = failed.filter(|_| !is_alive) else { return Ok(()) };
+        let log = match &process.log {
             Some(path) => format!("log {}:\n{}", path.display(), log_tail(path)),
             None => "see its output above, or wherever the start hook redirected it".to_owned(),
         };
@@ -79,7 +76,6 @@ impl LeftRunning {
     }
 }
 
-/// Processes whose parent is this one.
 fn children() -> Vec<Pid> {
     let Ok(entries) = fs::read_dir("/proc") else { return Vec::new() };
     let own = rustix::process::getpid().as_raw_nonzero().get().to_string();

@@ -3,18 +3,14 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorate_etcd_files::datadir::{DataDir, resolve};
+use quorate_etcd_files::datadir::DataDir;
 use quorate_host::{is_local, is_loopback};
-use quorate_installation::{Control, Installation, SettingSource};
+use quorate_installation::{Control, Installation};
 use serde::{Deserialize, Serialize};
 
-use super::container_spec::ContainerSpec;
-use super::static_pod;
-use crate::error::Result;
+use super::ContainerSpec;
 use crate::format::manifest::MemberFacts;
 use crate::recover::inventory::SurvivorFacts;
-use crate::system::config_file;
-use crate::system::mount_point::is_mount_point;
 
 /// Journaled, because detection may not find the member once it is stopped.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -34,36 +30,9 @@ pub struct MemberSetup {
 }
 
 impl MemberSetup {
-    pub(super) fn read(installation: Installation) -> Result<Self> {
-        let real_data_dir = resolve(&installation.data_dir);
-        let mut setup = Self {
-            is_mount_point: is_mount_point(&real_data_dir),
-            real_data_dir,
-            installation: Box::new(installation),
-            files: BTreeMap::new(),
-            container: None,
-            launcher: None,
-            was_started: true,
-        };
-        let observed = setup.supervisor().observe()?;
-        (setup.was_started, setup.container) = (observed.was_started, observed.container);
-        setup.launcher = observed.launcher;
-        let sources = setup.installation.settings.values().map(|setting| &setting.source);
-        for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
-            let text = config_file::read(&setup.supervisor().location(&path))?;
-            setup.files.extend(text.map(|text| (path, text)));
-        }
-        // A script is only shown, so it need not be readable.
-        let script = setup.installation.start_script.clone();
-        setup
-            .files
-            .extend(script.and_then(|path| Some(path.clone()).zip(config_file::read(&path).ok()?)));
-        Ok(setup)
-    }
-
     /// Takes the member's identity from its data. Once a member has data, the server ignores the
     /// settings that name its peer URLs, so they may be stale or missing.
-    pub(super) fn identify(&mut self, facts: &mut SurvivorFacts) {
+    pub fn identify(&mut self, facts: &mut SurvivorFacts) {
         let is_configured = self.setting("initial-advertise-peer-urls").is_some();
         let own = &mut *self.installation;
         // The member's ID is recorded only in its log, which may be lost.
@@ -74,7 +43,7 @@ impl MemberSetup {
         let Some(record) = facts.own().or(facts.members.iter().find(is_own)).cloned() else {
             return;
         };
-        facts.member_id = record.id;
+        facts.member_id = record.id.parse().ok();
         if own.name.is_empty() {
             own.name.clone_from(&record.name);
         }
@@ -107,15 +76,6 @@ impl MemberSetup {
     /// Whether a recovery can stop and start it without the operator.
     pub fn is_managed(&self) -> bool {
         self.installation.control != Control::Unmanaged
-    }
-
-    /// The same member, which `Operation::Release` leaves stopped. A static pod's manifest stays parked.
-    pub fn kept_stopped(&self) -> Self {
-        let mut member = Self { was_started: false, ..self.clone() };
-        if let Control::StaticPod { manifest } = &self.installation.control {
-            member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
-        }
-        member
     }
 
     pub fn data_dir(&self) -> DataDir {
@@ -151,19 +111,13 @@ impl MemberSetup {
     }
 }
 
-fn source_file(source: &SettingSource) -> Option<PathBuf> {
-    match source {
-        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
-        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
-            Some(file.clone())
-        }
-    }
-}
-
 #[cfg(test)]
 impl MemberSetup {
     /// A member with these settings: name, value and source.
-    pub fn example(control: Control, settings: &[(&str, &str, SettingSource)]) -> Self {
+    pub fn example(
+        control: Control,
+        settings: &[(&str, &str, quorate_installation::SettingSource)],
+    ) -> Self {
         let settings = settings.iter().map(|(name, value, source)| {
             ((*name).to_owned(), serde_json::json!({"value": value, "source": source}))
         });
@@ -186,6 +140,7 @@ impl MemberSetup {
 
 #[cfg(test)]
 mod tests {
+    use quorate_installation::SettingSource;
     use serde_json::json;
 
     use super::*;
@@ -210,9 +165,11 @@ mod tests {
                     {"id": "a", "name": "m1", "peer_urls": [recorded], "client_urls": [], "is_learner": false},
                 ],
             });
-            let mut facts = serde_json::from_value(facts).expect("facts");
+            let mut facts: SurvivorFacts = serde_json::from_value(facts).expect("facts");
+            assert_eq!(json!(facts)["member_id"], "");
             member.identify(&mut facts);
-            assert_eq!((&*member.installation.peer_urls[0], &*facts.member_id), (expected, "a"));
+            assert_eq!(member.installation.peer_urls[0], expected);
+            assert_eq!(json!(facts)["member_id"], "a");
         }
     }
 }

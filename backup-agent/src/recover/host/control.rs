@@ -1,0 +1,120 @@
+//! Selects a member's supervisor, and reads, edits, stops and starts the member through it.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::time::{Duration, Instant};
+
+use quorate_etcd_files::datadir::resolve;
+use quorate_installation::{Control, Installation, SettingSource};
+
+use super::by_hand::ByHand;
+use super::container::Container;
+use super::embedded::Embedded;
+use super::pod::ChartPod;
+use super::state;
+use super::static_pod::{self, StaticPod};
+use super::supervisor::Supervisor;
+use super::systemd::Unit;
+use crate::error::{AgentError, Result};
+use crate::recover::edit::{Change, Reconfiguration};
+use crate::recover::member::MemberSetup;
+use crate::recover::survivor::is_in_use;
+use crate::system::config_file;
+use crate::system::mount_point::is_mount_point;
+
+const POLL: Duration = Duration::from_millis(100);
+
+impl MemberSetup {
+    pub fn supervisor(&self) -> Box<dyn Supervisor + '_> {
+        let member = self;
+        match &self.installation.control {
+            Control::StaticPod { manifest } => Box::new(StaticPod { member, manifest }),
+            Control::Systemd { unit } => Box::new(Unit { member, unit }),
+            Control::Container { runtime, name } => Box::new(Container { member, runtime, name }),
+            Control::Embedded { product, unit, data_dir } => {
+                Box::new(Embedded { service: Unit { member, unit }, product: *product, data_dir })
+            }
+            Control::Pod { namespace } => Box::new(ChartPod { member, namespace }),
+            Control::Unmanaged => Box::new(ByHand(member)),
+        }
+    }
+
+    pub(super) fn read(installation: Installation) -> Result<Self> {
+        let real_data_dir = resolve(&installation.data_dir);
+        let mut setup = Self {
+            is_mount_point: is_mount_point(&real_data_dir),
+            real_data_dir,
+            installation: Box::new(installation),
+            files: BTreeMap::new(),
+            container: None,
+            launcher: None,
+            was_started: true,
+        };
+        let observed = setup.supervisor().observe()?;
+        (setup.was_started, setup.container) = (observed.was_started, observed.container);
+        setup.launcher = observed.launcher;
+        let sources = setup.installation.settings.values().map(|setting| &setting.source);
+        for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
+            let text = config_file::read(&setup.supervisor().location(&path))?;
+            setup.files.extend(text.map(|text| (path, text)));
+        }
+        // A script is only shown, so it need not be readable.
+        let script = setup.installation.start_script.clone();
+        setup
+            .files
+            .extend(script.and_then(|path| Some(path.clone()).zip(config_file::read(&path).ok()?)));
+        Ok(setup)
+    }
+
+    /// The edits that make the member join `cluster`, which is a value for `--initial-cluster`.
+    pub fn reconfiguration(&self, cluster: String, quota: Option<u64>) -> Result<Reconfiguration> {
+        let changes = Change::for_member(self, cluster, quota);
+        Reconfiguration::plan(self, &changes, |draft| self.supervisor().edit(&changes, draft))
+    }
+
+    /// The same member, which `Operation::Release` leaves stopped. A static pod's manifest stays parked.
+    pub fn kept_stopped(&self) -> Self {
+        let mut member = Self { was_started: false, ..self.clone() };
+        if let Control::StaticPod { manifest } = &self.installation.control {
+            member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
+        }
+        member
+    }
+}
+
+fn source_file(source: &SettingSource) -> Option<PathBuf> {
+    match source {
+        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
+        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
+            Some(file.clone())
+        }
+    }
+}
+
+pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
+    // The operator restarts k3s and RKE2, so nothing would remove this record.
+    // A pod is held by its release's record instead.
+    if !member.is_embedded() && !member.is_pod() {
+        state::hold(id, &member.installation)?;
+    }
+    let (supervisor, data_dir) = (member.supervisor(), member.data_dir());
+    supervisor.stop(id)?;
+    // The member has stopped only once its database lock is released, whatever the supervisor reports.
+    let began = Instant::now();
+    while is_in_use(&data_dir) {
+        if began.elapsed() >= supervisor.stop_timeout() {
+            return Err(AgentError::host(
+                format!("a process still has {} open", data_dir.root().display()),
+                "Stop that process, then run this command again.",
+            ));
+        }
+        std::thread::sleep(POLL);
+    }
+    Ok(format!("{} is stopped", member.name()))
+}
+
+pub fn release(member: &MemberSetup, should_start: bool) -> Result<String> {
+    member.supervisor().release(should_start)?;
+    state::release()?;
+    Ok(format!("{} {}", member.name(), if should_start { "is started" } else { "stays stopped" }))
+}
