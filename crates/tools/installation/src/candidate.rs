@@ -22,7 +22,7 @@ pub(crate) struct Candidate {
     /// Nothing shows yet that it runs the server. It counts only if its process or data is found.
     pub is_tentative: bool,
     pub has_unknown_settings: bool,
-    /// Where its data may be if the settings do not tell, as the server sees these directories.
+    /// Where its data may be if the settings do not name it, as the server sees these directories.
     pub data_roots: Vec<PathBuf>,
     /// A running container's ID and first process.
     pub container: Option<(String, u32)>,

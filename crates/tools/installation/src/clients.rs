@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
+use quorate_host::MemberUrl;
 use serde::{Deserialize, Serialize};
 
 use crate::detection::host_root;
@@ -61,9 +62,10 @@ pub(crate) fn client(host: &Host, unit: &str) -> Option<LocalClient> {
     let file = config_file.or_else(|| file_with(host, &launch, &list))?;
     // Any other scheme is an SQL or NATS data source, which may contain a password.
     let endpoint = |url: &str| {
-        let (scheme, rest) = url.split_once("://")?;
-        let address = rest.rsplit('@').next()?;
-        matches!(scheme, "http" | "https").then(|| format!("{scheme}://{address}"))
+        let MemberUrl { scheme, address, path, .. } = MemberUrl::new(url);
+        let scheme = scheme.filter(|scheme| matches!(*scheme, "http" | "https"))?;
+        // An unescaped slash in a password would put the rest of it in the path.
+        (!path.contains('@')).then(|| format!("{scheme}://{address}{path}"))
     };
     let endpoints: Vec<_> =
         quorate_input::split_list(&list).map(endpoint).collect::<Option<_>>()?;
@@ -84,7 +86,7 @@ fn datastore(host: &Host, product: Product, unit: &Service) -> Option<(String, O
 /// The file of `ExecStart=` if it has this text, or else the file of a variable that has it.
 fn file_with(host: &Host, launch: &Launch, text: &str) -> Option<PathBuf> {
     let is_literal = launch.args.iter().any(|arg| arg.contains(text))
-        && launch.file.as_ref().is_some_and(|unit| host.peek(unit).contains(text));
+        && launch.file.as_ref().is_some_and(|unit| host.read_untrusted(unit).contains(text));
     let variable = launch.environment.values().find(|variable| variable.value.contains(text));
     match variable.filter(|_| !is_literal).map(|variable| &variable.source) {
         Some(SettingSource::Variable { file }) => file.clone(),

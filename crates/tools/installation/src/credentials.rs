@@ -37,7 +37,8 @@ pub(crate) fn client_tls(host: &Host, member: &Candidate) -> ClientTls {
 fn server_ca(host: &Host, member: &Candidate) -> Option<PathBuf> {
     let file = server_certificate_file(host, member);
     let chain = read_chain(host, member, &file).unwrap_or_default();
-    let configured = ["trusted-ca-file", "peer-trusted-ca-file"].map(|it| member.file(host, it));
+    let configured =
+        ["trusted-ca-file", "peer-trusted-ca-file"].map(|name| member.file(host, name));
     let beside = ["ca.crt", "ca.pem"].map(|name| file.with_file_name(name));
     let mut files = configured.into_iter().flatten().chain(beside).chain([file.clone()]);
     files.find(|ca| match read_chain(host, member, ca) {

@@ -89,7 +89,8 @@ fn evidence(member: &Candidate) -> Vec<String> {
 
 /// The mounts that hold the server's files. A container has many others.
 fn used_mounts(member: &Candidate) -> Vec<Mount> {
-    let names = member.settings.keys().filter(|it| it.ends_with("-file") || it.ends_with("-dir"));
+    let names =
+        member.settings.keys().filter(|name| name.ends_with("-file") || name.ends_with("-dir"));
     let data_dir = member.data_dir_setting();
     let paths = names.filter_map(|name| member.value(name)).chain([data_dir.as_str()]);
     let used: Vec<_> = paths.filter_map(|path| member.launch.mount_of(path)).collect();

@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 
-use quorate_host::CertificateInfo;
+use quorate_host::{CertificateInfo, MemberUrl};
 use url::Url;
 
 use crate::candidate::Candidate;
@@ -21,7 +21,7 @@ pub(crate) enum Network {
 }
 
 pub(crate) fn is_tls(url: &str) -> bool {
-    url.starts_with("https://") || url.starts_with("unixs://")
+    matches!(MemberUrl::new(url).scheme, Some("https" | "unixs"))
 }
 
 /// One URL per listener, best first.
@@ -34,7 +34,7 @@ pub(crate) fn reachable(
 ) -> Vec<String> {
     let advertised: Vec<_> = advertised.iter().filter_map(|url| Address::parse(url)).collect();
     let verifies = |address: &Address| {
-        !address.is_tls || certificate.is_none_or(|it| it.is_valid_for(&address.host))
+        !address.is_tls || certificate.is_none_or(|served| served.is_valid_for(&address.host))
     };
     let mut found = Vec::new();
     for listener in listening.iter().filter_map(|url| Address::parse(url)) {
@@ -43,9 +43,9 @@ pub(crate) fn reachable(
     }
     // TLS comes first because the tools reuse the credentials for the other members.
     found.sort_by_key(|address| (!verifies(address), !address.is_tls, !address.is_loopback()));
-    let sockets = listening.iter().filter_map(|url| {
-        let (scheme, path) = url.split_once("://").filter(|_| url.starts_with("unix"))?;
-        Some(format!("{scheme}://{}", member.launch.host_path(host, path).display()))
+    let sockets = listening.iter().map(|url| MemberUrl::new(url)).filter(MemberUrl::is_unix);
+    let sockets = sockets.filter_map(|url| {
+        Some(format!("{}://{}", url.scheme?, member.launch.host_path(host, url.address).display()))
     });
     let mut urls = Vec::new();
     for url in found.iter().map(Address::url).chain(sockets) {
@@ -130,11 +130,11 @@ impl Address {
     }
 
     fn ip(&self) -> Option<IpAddr> {
-        self.host.trim_matches(['[', ']']).parse().ok()
+        MemberUrl::new(&self.host).ip()
     }
 
     fn is_loopback(&self) -> bool {
-        self.ip().map_or(self.host == "localhost", |ip| ip.is_loopback())
+        quorate_host::is_loopback(&self.host)
     }
 
     /// Whether another host could dial it.

@@ -4,7 +4,7 @@ use std::path::Path;
 
 use crate::host::Host;
 
-/// What to tell the operator if [`is_held_by_recovery`] is true.
+/// The message for the operator if [`is_held_by_recovery`] is true.
 pub const HELD_BY_RECOVERY: &str = "An unfinished recovery keeps this host's member stopped. \
     To resume it, run `sudo quorate-backup-agent recover` (or `rejoin`) again.";
 

@@ -137,7 +137,7 @@ impl Host {
     /// Whether two paths lead to the same file or directory, through symbolic links or bind mounts.
     pub fn is_same_file(&self, first: &Path, second: &Path) -> bool {
         let (first, second) = (self.resolve(first), self.resolve(second));
-        first == second || inode(&first).is_some_and(|it| Some(it) == inode(&second))
+        first == second || inode(&first).is_some_and(|id| Some(id) == inode(&second))
     }
 
     /// Follows a path as the kernel would inside the root, and visits every directory, link and file on the way.
@@ -198,7 +198,8 @@ impl Host {
             return true;
         }
         // A group that is no local account's primary group may have members in LDAP.
-        let primary = self.accounts.iter().map(|(_, it)| *it).filter(|it| it.gid == gid);
+        let primary =
+            self.accounts.iter().map(|(_, owner)| *owner).filter(|owner| owner.gid == gid);
         let mut members = Vec::from_iter(primary.map(Some));
         let has_local_account = !members.is_empty();
         for line in fs::read_to_string(self.path("/etc/group")).unwrap_or_default().lines() {
@@ -208,7 +209,9 @@ impl Host {
                 members.extend(quorate_input::split_list(names).map(|name| self.account(name)));
             }
         }
-        let is_trusted = |it: &Option<Owner>| it.is_some_and(|it| self.trusts(it.uid, service));
+        let is_trusted = |account: &Option<Owner>| {
+            account.is_some_and(|account| self.trusts(account.uid, service))
+        };
         has_local_account && members.iter().all(is_trusted)
     }
 
@@ -218,7 +221,7 @@ impl Host {
     }
 
     /// Reads a file that anyone may have written, only to decide whether it is worth a problem report.
-    pub fn peek(&self, path: &Path) -> String {
+    pub fn read_untrusted(&self, path: &Path) -> String {
         read_text(&self.resolve(path)).unwrap_or_default()
     }
 
@@ -263,7 +266,8 @@ impl Host {
     /// Checks the raw file, because [`Self::read`] removes a byte order mark.
     pub fn has_byte_order_mark(&self, path: &Path) -> bool {
         let mut start = [0; 3];
-        let read = fs::File::open(self.resolve(path)).and_then(|mut it| it.read_exact(&mut start));
+        let read =
+            fs::File::open(self.resolve(path)).and_then(|mut file| file.read_exact(&mut start));
         read.is_ok() && start == *"\u{feff}".as_bytes()
     }
 
@@ -317,7 +321,7 @@ fn has_acl(_: &Path) -> bool {
 #[cfg(unix)]
 fn inode(path: &Path) -> Option<(u64, u64)> {
     use std::os::unix::fs::MetadataExt;
-    fs::metadata(path).ok().map(|it| (it.dev(), it.ino()))
+    fs::metadata(path).ok().map(|metadata| (metadata.dev(), metadata.ino()))
 }
 
 #[cfg(not(unix))]

@@ -17,7 +17,7 @@ pub struct Installation {
     /// Client URLs that work from this host, best first.
     pub endpoints: Vec<String>,
     pub advertised_client_urls: Vec<String>,
-    /// From the settings, and empty if they do not tell. A member with data may have recorded others.
+    /// From the settings, and empty if they have none. A member with data may have recorded others.
     pub peer_urls: Vec<String>,
     /// Base URLs that serve `/metrics`, if the client port does not.
     pub metrics_urls: Vec<String>,

@@ -31,7 +31,7 @@ pub(crate) struct Launch {
     pub unsupported: Option<String>,
 }
 
-/// Substitutes variables in a command. An unknown variable becomes `$(NAME)`, which [`Launch::doubt`] looks for. The exception
+/// Substitutes variables in a command. An unknown variable becomes `$(NAME)`, which [`Launch::uncertainty`] looks for. The exception
 /// is a whole word such as `$OPTIONS` that does not follow a flag: it is normal for that to be unset.
 pub(crate) fn expand_or_mark(
     words: &[String],
@@ -39,8 +39,10 @@ pub(crate) fn expand_or_mark(
 ) -> Vec<String> {
     let mut expanded: Vec<String> = Vec::new();
     for word in words {
-        let is_value = expanded.last().is_some_and(|it| it.starts_with('-') && !it.contains('='));
-        let is_bare = word.strip_prefix('$').is_some_and(|it| it.starts_with(char::is_alphabetic));
+        let is_value =
+            expanded.last().is_some_and(|last| last.starts_with('-') && !last.contains('='));
+        let is_bare =
+            word.strip_prefix('$').is_some_and(|name| name.starts_with(char::is_alphabetic));
         let marker = |name: &str| (is_value || !is_bare).then(|| format!("$({name})"));
         let value = |name: &str| lookup(name).or_else(|| marker(name));
         expanded.extend(expand_command(std::slice::from_ref(word), value));
@@ -61,9 +63,10 @@ impl Launch {
     }
 
     /// Why `settings` may differ from the ones that the server would start with.
-    pub fn doubt(&self, settings: &Settings) -> Option<String> {
-        let setting = settings.iter().find(|(_, it)| {
-            is_unknown(&it.value) && !matches!(it.source, SettingSource::ConfigFile { .. })
+    pub fn uncertainty(&self, settings: &Settings) -> Option<String> {
+        let setting = settings.iter().find(|(_, setting)| {
+            is_unknown(&setting.value)
+                && !matches!(setting.source, SettingSource::ConfigFile { .. })
         });
         let what = match setting {
             Some((name, _)) => name.as_str(),
@@ -146,7 +149,7 @@ impl Launch {
         Some(settings)
     }
 
-    /// The settings that have both a flag and a variable. etcd 3.4 and later refuse to start with these.
+    /// The settings that have both a flag and a variable. etcd 3.4 and later do not start with these.
     pub fn conflicts(&self) -> Vec<String> {
         let variables = self.variables();
         let flags = parse_flags(&self.args).into_iter().map(|flag| flag.name);

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, UdpSocket};
 
+use quorate_host::MemberUrl;
 use url::Url;
 
 use crate::detection::host_root;
@@ -36,7 +37,8 @@ impl fmt::Display for UntrustedListener {
 pub fn untrusted_listener(endpoint: &str, members: &[Installation]) -> Option<UntrustedListener> {
     let host = Host::new(&host_root());
     let uid = listener_at(&host, endpoint).filter(|_| host.is_caller_root())?;
-    let is_trusted = host.trusts(uid, None) || members.iter().any(|it| host.trusts(uid, it.owner));
+    let is_trusted =
+        host.trusts(uid, None) || members.iter().any(|member| host.trusts(uid, member.owner));
     (!is_trusted)
         .then(|| UntrustedListener { endpoint: endpoint.to_owned(), user: host.user_name(uid) })
 }
@@ -57,11 +59,11 @@ fn listener_at(host: &Host, endpoint: &str) -> Option<u32> {
 
 /// `None` for another host's address, and for a name other than `localhost`.
 fn local_address(endpoint: &str) -> Option<SocketAddr> {
-    let address = endpoint.rsplit("://").next()?;
-    let url = Url::parse(&format!("http://{address}")).ok()?;
+    // `Url` normalises other spellings of a host, such as `LOCALHOST` and `127.1`.
+    let url = Url::parse(&format!("http://{}", MemberUrl::new(endpoint).address)).ok()?;
     let ip = match url.host_str()? {
         "localhost" => Ipv4Addr::LOCALHOST.into(),
-        host => host.trim_matches(['[', ']']).parse::<IpAddr>().ok()?,
+        host => MemberUrl::new(host).ip()?,
     };
     // Only this host's addresses can be bound.
     UdpSocket::bind((ip, 0)).ok()?;

@@ -27,7 +27,7 @@ pub(crate) fn merge(
     }
     candidates
         .retain_mut(|candidate| candidate.pid.is_some() || is_stopped_member(host, candidate));
-    let candidates = without_bystanders(host, candidates);
+    let candidates = without_non_members(host, candidates);
     let candidates = without_second_manifests(host, candidates);
     let members = without_leftovers(host, without_duplicates(host, candidates));
     if members.is_empty() {
@@ -50,7 +50,7 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     let in_unit = |candidate: &Candidate| {
         let is_k3s = candidate.kind == Kind::K3s && process.server.is_none();
         is_local(candidate)
-            && (is_k3s || candidate.control.unit().is_some_and(|it| process.is_in(it)))
+            && (is_k3s || candidate.control.unit().is_some_and(|unit| process.is_in(unit)))
     };
     let in_pod = |candidate: &Candidate| {
         matches!(candidate.control, Control::StaticPod { .. })
@@ -71,7 +71,8 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
                 && is_local(candidate)
                 && candidate.shares_data_with(running, host)
         });
-        let best = sharing.max_by_key(|(_, it)| (it.server == running.server, it.is_enabled));
+        let best =
+            sharing.max_by_key(|(_, found)| (found.server == running.server, found.is_enabled));
         best.map(|(index, _)| index)
     };
     let Some(index) = started_by.or_else(same_data) else { return Some(process) };
@@ -98,7 +99,7 @@ fn was_started_by_hand(host: &Host, candidate: &Candidate, process: &Process) ->
 
 /// Takes the values from the running process, because the files may have been edited since it started.
 fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
-    let is_certain = candidate.launch.doubt(&candidate.settings).is_none();
+    let is_certain = candidate.launch.uncertainty(&candidate.settings).is_none();
     // A container's own settings cannot be edited, but its script can.
     if is_certain && (candidate.kind != Kind::Container || candidate.launch.script.is_some()) {
         compare(host, candidate, &running);
@@ -132,7 +133,8 @@ fn compare(host: &Host, candidate: &mut Candidate, running: &Candidate) {
         let reason = format!("the running member has different values for: {changed}");
         host.report(ProblemKind::Warning, candidate.origin(), reason);
     }
-    let wal_dir = |it: &Candidate| it.file(host, "wal-dir").unwrap_or_else(|| it.data_dir(host));
+    let wal_dir =
+        |member: &Candidate| member.file(host, "wal-dir").unwrap_or_else(|| member.data_dir(host));
     let data_dirs = (candidate.data_dir(host), running.data_dir(host));
     for (written, used) in [data_dirs, (wal_dir(candidate), wal_dir(running))] {
         // A path under /proc means that the process's volume could not be located on the host.
@@ -153,7 +155,7 @@ fn compare(host: &Host, candidate: &mut Candidate, running: &Candidate) {
 /// Whether a candidate without a server process describes a member well enough. A default must not
 /// replace an unknown value, so at least the data directory has to be certain.
 fn is_stopped_member(host: &Host, candidate: &mut Candidate) -> bool {
-    let Some(reason) = candidate.launch.doubt(&candidate.settings) else {
+    let Some(reason) = candidate.launch.uncertainty(&candidate.settings) else {
         return is_on_a_volume(host, candidate);
     };
     let is_found = candidate.active_manifest().is_none()
@@ -177,7 +179,7 @@ fn is_on_a_volume(host: &Host, candidate: &Candidate) -> bool {
 }
 
 /// Drops what merely has access to the data of a better known candidate, such as a backup container.
-fn without_bystanders(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
+fn without_non_members(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
     let certainty = |found: &Candidate| (!found.is_tentative, !found.has_unknown_settings);
     let is_member = |candidate: &&Candidate| {
         let mut better = candidates.iter().filter(|other| certainty(other) > certainty(candidate));
@@ -192,9 +194,9 @@ fn without_bystanders(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate>
 
 /// The kubelet also reads a copy such as `etcd.yaml.bak`, so moving one manifest away would not stop the member.
 fn without_second_manifests(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
-    let rank = |it: &Candidate| {
-        let manifest = it.active_manifest()?;
-        Some((it.pid.is_some(), manifest.ends_with("etcd.yaml"), Reverse(manifest.to_owned())))
+    let rank = |pod: &Candidate| {
+        let manifest = pod.active_manifest()?;
+        Some((pod.pid.is_some(), manifest.ends_with("etcd.yaml"), Reverse(manifest.to_owned())))
     };
     drop_where(host, ProblemKind::Conflict, candidates, |candidate, other| {
         let dir = candidate.active_manifest()?.parent()?.display();
@@ -230,9 +232,9 @@ fn unmanaged(host: &Host, process: &Process) -> Option<Candidate> {
 /// Several definitions can share a data directory, such as etcd's unit and Quorate's after a migration. Only the active one is kept.
 fn without_duplicates(host: &Host, mut candidates: Vec<Candidate>) -> Vec<Candidate> {
     // kubespray's unit restarts its container, so the unit is the way to stop the member.
-    if let Some(unit) = candidates.iter().position(|it| it.kind == Kind::Kubespray)
-        && let Some(container) = candidates.iter().position(|it| {
-            it.kind == Kind::Container && it.shares_data_with(&candidates[unit], host)
+    if let Some(unit) = candidates.iter().position(|found| found.kind == Kind::Kubespray)
+        && let Some(container) = candidates.iter().position(|found| {
+            found.kind == Kind::Container && found.shares_data_with(&candidates[unit], host)
         })
     {
         candidates[unit].pid = candidates[unit].pid.or(candidates[container].pid);

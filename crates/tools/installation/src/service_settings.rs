@@ -33,7 +33,7 @@ pub fn read_service(root: &Path, unit: &str) -> Result<Option<ServiceSettings>, 
             environment: launch
                 .environment
                 .into_iter()
-                .map(|(name, it)| (name, it.value))
+                .map(|(name, setting)| (name, setting.value))
                 .collect(),
             credentials: service.credentials(&host),
         })

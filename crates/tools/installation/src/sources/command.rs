@@ -148,7 +148,7 @@ fn script_file(
         metadata.is_ok_and(|metadata| metadata.is_file() && metadata.len() <= MAX_SCRIPT_BYTES)
     };
     let file = files.find(is_small_file)?;
-    let text = host.peek(&file);
+    let text = host.read_untrusted(&file);
     let interpreter = text.lines().next()?.strip_prefix("#!").unwrap_or_default();
     let names_shell = interpreter.split_whitespace().any(|word| SHELLS.contains(&file_name(word)));
     (is_script || names_shell).then_some((file, text))

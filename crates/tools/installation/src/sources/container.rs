@@ -35,7 +35,9 @@ pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
     let mut found = Vec::new();
     for runtime in Runtime::installed(host) {
         match runtime.inspect_all() {
-            Ok(all) => found.extend(all.iter().filter_map(|it| candidate(host, runtime.name, it))),
+            Ok(all) => {
+                found.extend(all.iter().filter_map(|json| candidate(host, runtime.name, json)))
+            }
             Err(reason) => {
                 // A failing runtime must not stop the recovery of a member that has nothing to do with it.
                 let subject = format!("the containers of {}", runtime.name);
@@ -60,7 +62,8 @@ impl Runtime {
         let podman = ("podman", Vec::new(), host.path("/var/lib/containers/storage"));
         let find = |(name, flags, state): (&'static str, Vec<String>, PathBuf)| {
             let paths = PROGRAM_DIRS.map(|dir| host.path(dir).join(name));
-            let program = paths.into_iter().find(|it| host.exists(&state) && host.exists(it))?;
+            let program =
+                paths.into_iter().find(|path| host.exists(&state) && host.exists(path))?;
             let ignore = |error: &ReadError| {
                 host.report(ProblemKind::Ignored, program.display(), error);
             };
@@ -91,7 +94,7 @@ impl Runtime {
         let (stdout, (sender, receiver)) = (child.stdout.take(), mpsc::sync_channel(1));
         std::thread::spawn(move || {
             let mut text = String::new();
-            let read = stdout.map(|it| it.take(MAX_OUTPUT_BYTES).read_to_string(&mut text));
+            let read = stdout.map(|pipe| pipe.take(MAX_OUTPUT_BYTES).read_to_string(&mut text));
             sender.send(read.and_then(Result::ok).map(|_| text))
         });
         let output = receiver.recv_timeout(TIMEOUT).ok().flatten();

@@ -20,7 +20,7 @@ impl MountTable {
         let path = |field: &str| {
             let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
             PathBuf::from(
-                escapes.iter().fold(field.to_owned(), |it, (from, to)| it.replace(from, to)),
+                escapes.iter().fold(field.to_owned(), |text, (from, to)| text.replace(from, to)),
             )
         };
         let entry = |line: &str| {
@@ -51,8 +51,8 @@ impl MountTable {
             let target = self.locate(&entry.mount_point)?;
             let leads_there = |path: &PathBuf| of_host.locate(path).as_ref() == Some(&target);
             let routes =
-                of_host.0.iter().filter(|it| it.device == target.0).filter_map(|it| {
-                    Some(it.mount_point.join(target.1.strip_prefix(&it.root).ok()?))
+                of_host.0.iter().filter(|other| other.device == target.0).filter_map(|other| {
+                    Some(other.mount_point.join(target.1.strip_prefix(&other.root).ok()?))
                 });
             let path = [entry.mount_point.clone()].into_iter().chain(routes).find(leads_there)?;
             (is_container || path != entry.mount_point)

@@ -63,7 +63,8 @@ impl Process {
             return None;
         }
         let words = command_line(dir)?;
-        let is_k3s_server = || words.iter().flat_map(|it| it.split(' ')).nth(1) == Some("server");
+        let is_k3s_server =
+            || words.iter().flat_map(|word| word.split(' ')).nth(1) == Some("server");
         if !is_member(&words[1..]) || (server.is_none() && !is_k3s_server()) {
             return None;
         }
@@ -87,7 +88,9 @@ impl Process {
             server,
             is_readable: variables.is_some() && dir.join("exe").read_link().is_ok(),
             is_contained,
-            is_isolated: network(dir).zip(network(reference)).is_some_and(|(it, ours)| it != ours),
+            is_isolated: network(dir)
+                .zip(network(reference))
+                .is_some_and(|(theirs, ours)| theirs != ours),
             launch: Launch {
                 args: words[1..].to_vec(),
                 environment: environment(&variables.unwrap_or_default()),
@@ -128,7 +131,7 @@ impl Process {
     }
 
     pub fn is_in(&self, unit: &str) -> bool {
-        self.units().any(|it| it == unit)
+        self.units().any(|name| name == unit)
     }
 
     /// Whether the process runs in a pod. Pods are not trusted, because any Kubernetes user may be able to start one as root.
@@ -168,7 +171,8 @@ impl Process {
     fn confirm_data_dir(&self, host: &Host, running: &mut Candidate) {
         let descriptors = fs::read_dir(self.dir.join("fd")).into_iter().flatten().flatten();
         let mut files = descriptors.filter_map(|entry| entry.path().read_link().ok());
-        let Some(dir) = files.find_map(|it| Some(it.to_str()?.strip_suffix(DATABASE)?.to_owned()))
+        let Some(dir) =
+            files.find_map(|file| Some(file.to_str()?.strip_suffix(DATABASE)?.to_owned()))
         else {
             return;
         };
@@ -179,20 +183,21 @@ impl Process {
         }
         let reason = format!("its open database is in {dir}, but its settings name {configured}");
         host.report(ProblemKind::Warning, self, reason);
-        let source = running.settings.remove("data-dir").map(|it| it.source);
+        let source = running.settings.remove("data-dir").map(|setting| setting.source);
         let source = source.unwrap_or(SettingSource::Flag { file: None });
         running.settings.insert("data-dir".to_owned(), Setting { value: dir, source });
     }
 
     fn is_older_than(&self, host: &Host, file: &Path) -> bool {
-        let modified = fs::metadata(host.resolve(file)).and_then(|it| it.modified()).ok();
+        let modified = fs::metadata(host.resolve(file)).and_then(|file| file.modified()).ok();
         let times = self.started_at(host).zip(modified);
         times.is_some_and(|(started, modified)| started + START_TIME_ERROR < modified)
     }
 
     fn started_at(&self, host: &Host) -> Option<SystemTime> {
         let system = fs::read_to_string(host.path("/proc/stat")).ok()?;
-        let boot: u32 = system.lines().find_map(|it| it.strip_prefix("btime "))?.parse().ok()?;
+        let boot: u32 =
+            system.lines().find_map(|line| line.strip_prefix("btime "))?.parse().ok()?;
         let stat = fs::read_to_string(self.dir.join("stat")).ok()?;
         // This is field 22. Field 2 is the name in parentheses, which may contain spaces.
         let ticks: u64 = stat.rsplit_once(')')?.1.split_whitespace().nth(19)?.parse().ok()?;
@@ -216,7 +221,8 @@ pub(super) fn program_name(dir: &Path) -> Option<String> {
     // An upgrade replaces the file while the server runs.
     let name = file_name(&executable).trim_end_matches(" (deleted)");
     // Ignore setuid programs: a user could hard-link `sudo` under a server's name and run it with any arguments.
-    let is_setuid = || fs::metadata(&link).is_ok_and(|it| ownership(&it).1 & 0o4000 != 0);
+    let is_setuid =
+        || fs::metadata(&link).is_ok_and(|metadata| ownership(&metadata).1 & 0o4000 != 0);
     (server_named(name).is_none() || !is_setuid()).then(|| name.to_owned())
 }
 

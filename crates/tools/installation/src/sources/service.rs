@@ -62,7 +62,7 @@ pub(crate) fn unit_files(host: &Host) -> Vec<(String, PathBuf)> {
 
 /// The words of `ExecStart=` in one file that may be untrusted. Only for choosing the units to load.
 pub(crate) fn start_command(host: &Host, file: &Path) -> Vec<String> {
-    let directives = parse_unit(&host.peek(file));
+    let directives = parse_unit(&host.read_untrusted(file));
     let command = directives.iter().rfind(|directive| directive.key == "ExecStart");
     split_words(command.map_or("", |command| command.value.trim_start_matches(COMMAND_PREFIXES)))
 }
@@ -92,11 +92,12 @@ impl Service {
         let mut directives = Vec::new();
         for file in &files {
             let text = host.read(file, None).inspect_err(|error| host.report_file(file, error));
-            let section = parse_unit(&text.ok()?).into_iter().filter(|it| it.section == "Service");
-            directives.extend(section.map(|it| (it.key, it.value, file.clone())));
+            let section =
+                parse_unit(&text.ok()?).into_iter().filter(|line| line.section == "Service");
+            directives.extend(section.map(|line| (line.key, line.value, file.clone())));
         }
         let is_masked = paths.first().is_some_and(is_mask);
-        let is_enabled = !is_masked && enabling_links(host).iter().any(|it| it.ends_with(name));
+        let is_enabled = !is_masked && enabling_links(host).iter().any(|link| link.ends_with(name));
         Some(Service { files, is_enabled, is_masked, name: name.to_owned(), directives })
     }
 
@@ -152,14 +153,14 @@ impl Service {
     /// The command of `ExecStart=`, including the program. Returns `None`, and reports why, if an environment file is unusable.
     pub fn launch(&self, host: &Host) -> Option<Launch> {
         self.launch_with(host, Environment::new(), |words, environment| {
-            expand_command(words, |name| environment.get(name).map(|it| it.value.clone()))
+            expand_command(words, |name| environment.get(name).map(|setting| setting.value.clone()))
         })
     }
 
     /// Like [`Self::launch`], but adds the variables that systemd sets, and marks unknown ones.
     pub fn launch_server(&self, host: &Host) -> Option<Launch> {
         self.launch_with(host, self.own_variables(host), |words, environment| {
-            expand_or_mark(words, |name| environment.get(name).map(|it| it.value.clone()))
+            expand_or_mark(words, |name| environment.get(name).map(|setting| setting.value.clone()))
         })
     }
 
@@ -197,11 +198,13 @@ impl Service {
         let directories = DIRECTORIES.map(|(key, variable, parent)| {
             let words = self.values(key).into_iter().flat_map(|(value, _)| self.words(host, value));
             // A second name after a colon is a symbolic link.
-            let paths = words.map(|it| format!("{parent}/{}", it.split(':').next().unwrap_or(&it)));
+            let paths =
+                words.map(|word| format!("{parent}/{}", word.split(':').next().unwrap_or(&word)));
             (variable, Vec::from_iter(paths).join(":"))
         });
         let credentials = ("CREDENTIALS_DIRECTORY", self.specifiers(host, "%d"));
-        let set = directories.into_iter().chain([credentials]).filter(|(_, it)| !it.is_empty());
+        let set =
+            directories.into_iter().chain([credentials]).filter(|(_, value)| !value.is_empty());
         let source = || SettingSource::Variable { file: None };
         set.map(|(name, value)| (name.to_owned(), Setting { value, source: source() })).collect()
     }
@@ -263,7 +266,7 @@ impl Service {
                 '%' => "%".to_owned(),
                 'H' => host.name(),
                 'l' => host.name().split('.').next().unwrap_or_default().to_owned(),
-                'm' => host.peek(&host.path("/etc/machine-id")).trim().to_owned(),
+                'm' => host.read_untrusted(&host.path("/etc/machine-id")).trim().to_owned(),
                 'n' => self.name.clone(),
                 'N' => stem.to_owned(),
                 'p' => prefix.to_owned(),

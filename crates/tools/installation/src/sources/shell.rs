@@ -62,7 +62,8 @@ impl<'a> Shell<'a> {
     pub fn expand(&self, statement: &[String]) -> Vec<String> {
         let is_operator =
             |word: &String| word.trim_start_matches(['1', '2']).starts_with(['|', '>', '<', '&']);
-        let statement = &statement[..statement.iter().take_while(|it| !is_operator(it)).count()];
+        let statement =
+            &statement[..statement.iter().take_while(|word| !is_operator(word)).count()];
         let words = statement.iter().zip(unquote(statement)).map(|(written, word)| {
             // Only an unquoted `$NAME` is split into several words.
             let is_bare = written.strip_prefix('$').is_some_and(is_name);
@@ -168,7 +169,7 @@ pub(super) fn statements(script: &str) -> Vec<Vec<String>> {
 
 fn unquote(words: &[String]) -> Vec<String> {
     let unquoted =
-        |word: &String| shlex::split(word).map_or_else(|| word.clone(), |it| it.join(" "));
+        |word: &String| shlex::split(word).map_or_else(|| word.clone(), |parts| parts.join(" "));
     words.iter().map(unquoted).collect()
 }
 

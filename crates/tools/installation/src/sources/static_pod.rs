@@ -61,10 +61,12 @@ fn parked(host: &Host, manifest_dir: &Path) -> Vec<Candidate> {
     for file in files {
         let ignore = |reason: String| host.report(ProblemKind::Ignored, file.display(), reason);
         match read(host, &file, &manifest_dir.join("etcd.yaml")) {
-            Ok(Some(copy)) => match found.iter().find(|it| it.shares_data_with(&copy, host)) {
-                Some(newer) => ignore(format!("{} is more recent", newer.origin())),
-                None => found.push(copy),
-            },
+            Ok(Some(copy)) => {
+                match found.iter().find(|known| known.shares_data_with(&copy, host)) {
+                    Some(newer) => ignore(format!("{} is more recent", newer.origin())),
+                    None => found.push(copy),
+                }
+            }
             Ok(None) => {}
             Err(error @ ReadError::Denied) => host.report_file(&file, &error),
             // Any user can create these files, and must not be able to block detection.
@@ -78,7 +80,7 @@ fn parked(host: &Host, manifest_dir: &Path) -> Vec<Candidate> {
 #[cfg(unix)]
 fn changed_at(file: &Path) -> Option<(i64, i64)> {
     use std::os::unix::fs::MetadataExt;
-    std::fs::symlink_metadata(file).ok().map(|it| (it.ctime(), it.ctime_nsec()))
+    std::fs::symlink_metadata(file).ok().map(|metadata| (metadata.ctime(), metadata.ctime_nsec()))
 }
 
 #[cfg(not(unix))]
@@ -96,7 +98,8 @@ fn read(host: &Host, file: &Path, manifest: &Path) -> Result<Option<Candidate>, 
         let image = container["image"].as_str().and_then(server_in_image);
         let mut words = Vec::from_iter(items(&container["command"]).filter_map(scalar));
         let mut args = items(&container["args"]).filter_map(scalar).peekable();
-        if words.is_empty() && image.is_some() && args.peek().is_none_or(|it| it.starts_with('-')) {
+        if words.is_empty() && image.is_some() && args.peek().is_none_or(|arg| arg.starts_with('-'))
+        {
             words.push("etcd".to_owned());
         }
         words.extend(args);
@@ -165,7 +168,7 @@ fn mounts(host: &Host, spec: &Value, container: &Value) -> Vec<Mount> {
 fn owner(spec: &Value, container: &Value) -> Owner {
     let id = |key: &str| {
         let given =
-            [container, spec].into_iter().find_map(|it| it["securityContext"][key].as_u64());
+            [container, spec].into_iter().find_map(|scope| scope["securityContext"][key].as_u64());
         given.and_then(|id| u32::try_from(id).ok()).unwrap_or(0)
     };
     Owner { uid: id("runAsUser"), gid: id("runAsGroup") }

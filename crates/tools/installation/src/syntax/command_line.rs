@@ -54,7 +54,7 @@ mod tests {
         let args: Vec<_> = args.split(' ').map(str::to_owned).collect();
         let flags = parse_flags(&args);
         let flags: Vec<_> =
-            flags.iter().map(|it| (&*it.name, &*it.value, it.args.clone())).collect();
+            flags.iter().map(|flag| (&*flag.name, &*flag.value, flag.args.clone())).collect();
         let expected = [
             ("name", "a=b", 0..1),
             ("data-dir", "/d", 1..3),

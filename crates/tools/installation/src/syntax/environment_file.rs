@@ -76,7 +76,7 @@ fn read_value(chars: &mut Chars<'_>) -> String {
 }
 
 /// `NAME=value`, quoted so that systemd and a shell read the same value.
-pub fn assignment_line(name: &str, value: &str) -> String {
+fn assignment_line(name: &str, value: &str) -> String {
     if value.chars().all(|c| c.is_ascii_alphanumeric() || "_-+=.,:/@%[]".contains(c)) {
         return format!("{name}={value}");
     }
@@ -110,7 +110,7 @@ mod tests {
 
     fn pairs(text: &str) -> Vec<String> {
         let assignments = parse_environment_file(text).into_iter();
-        assignments.map(|it| format!("{}={}", it.name, it.value)).collect()
+        assignments.map(|assignment| format!("{}={}", assignment.name, assignment.value)).collect()
     }
 
     #[test]

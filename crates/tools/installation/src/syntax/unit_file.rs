@@ -1,7 +1,5 @@
 //! systemd's unit files and command lines, as systemd.syntax(7) and systemd.service(5) describe them.
 
-use std::ops::Range;
-
 /// One `Key=value` setting.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Directive {
@@ -9,35 +7,29 @@ pub struct Directive {
     pub key: String,
     /// Continuation lines are joined. Specifiers, quotes and variables are left as written.
     pub value: String,
-    /// The lines that it occupies, counted from 0.
-    pub lines: Range<usize>,
 }
 
 /// Returns the directives of a unit file or drop-in, in order.
 pub fn parse_unit(text: &str) -> Vec<Directive> {
-    let mut lines = text.trim_start_matches('\u{feff}').lines().map(str::trim).enumerate();
-    let is_comment = |line: &str| line.starts_with(['#', ';']);
+    let lines = text.trim_start_matches('\u{feff}').lines().map(str::trim);
+    let mut lines = lines.filter(|line| !line.starts_with(['#', ';']));
     let (mut section, mut directives) = ("", Vec::new());
-    while let Some((first, line)) = lines.find(|(_, line)| !is_comment(line)) {
+    while let Some(line) = lines.next() {
         if let Some(name) = line.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')) {
             section = name;
             continue;
         }
-        let (mut joined, mut last) = (line.to_owned(), first);
+        let mut joined = line.to_owned();
         while joined.chars().rev().take_while(|c| *c == '\\').count() % 2 == 1 {
             joined.pop();
             joined.push(' ');
-            if let Some((index, next)) = lines.find(|(_, line)| !is_comment(line)) {
-                joined.push_str(next);
-                last = index;
-            }
+            joined.extend(lines.next());
         }
         if let Some((key, value)) = joined.split_once('=') {
             directives.push(Directive {
                 section: section.to_owned(),
                 key: key.trim().to_owned(),
                 value: value.trim().to_owned(),
-                lines: first..last + 1,
             });
         }
     }
@@ -96,7 +88,9 @@ pub fn expand_command(words: &[String], lookup: impl Fn(&str) -> Option<String>)
         let (mut text, mut rest) = (String::new(), word.as_str());
         while let Some((before, after)) = rest.split_once('$') {
             text.push_str(before);
-            if let Some((name, tail)) = after.strip_prefix('{').and_then(|it| it.split_once('}')) {
+            if let Some((name, tail)) =
+                after.strip_prefix('{').and_then(|braced| braced.split_once('}'))
+            {
                 text.push_str(&lookup(name).unwrap_or_default());
                 rest = tail;
             } else {
@@ -117,8 +111,8 @@ mod tests {
     fn continuation_lines_are_joined_across_comments() {
         let text = "[Service]\r\n# a \\\r\nExecStart = /bin/etcd \\\r\n  #--old \\\r\n  --name=a\r\nUser=\r\n";
         let directives = parse_unit(text);
-        let found: Vec<_> = directives.iter().map(|it| (&*it.key, &*it.value, &it.lines)).collect();
-        assert_eq!(found, [("ExecStart", "/bin/etcd  --name=a", &(2..5)), ("User", "", &(5..6))]);
+        let found: Vec<_> = directives.iter().map(|line| (&*line.key, &*line.value)).collect();
+        assert_eq!(found, [("ExecStart", "/bin/etcd  --name=a"), ("User", "")]);
         assert_eq!(directives[0].section, "Service");
     }
 

@@ -45,6 +45,7 @@ fn k3s_takes_its_endpoints_from_a_flag_a_variable_or_its_config_file() {
 #[test]
 fn passwords_are_never_returned() {
     assert_eq!(clients(&k3s("server --datastore-endpoint=postgres://k:secret@db/k3s")), []);
+    assert_eq!(clients(&k3s("server --datastore-endpoint=https://k:se/cret@kv:2379")), []);
     let host = k3s("server --datastore-endpoint=https://k:secret@kv:2379");
     assert_eq!(clients(&host)[0].endpoints, ["https://kv:2379"]);
 }

@@ -114,8 +114,9 @@ impl Fixture {
 
     pub fn run(&self, process: Running<'_>) {
         let file = |name: &str| format!("/proc/{}/{name}", process.pid);
-        let words =
-            |text: &str| text.split_whitespace().map(|it| format!("{it}\0")).collect::<String>();
+        let words = |text: &str| {
+            text.split_whitespace().map(|word| format!("{word}\0")).collect::<String>()
+        };
         let ids = process.uids.map(|uid| uid.to_string()).join("\t");
         let parent = process.parent;
         self.write(
@@ -157,7 +158,8 @@ impl Fixture {
     #[track_caller]
     pub fn tls(&self) -> [String; 3] {
         let tls = self.single().tls.unwrap();
-        [tls.ca, tls.cert, tls.key].map(|it| self.shorten(it.unwrap_or_default().to_str().unwrap()))
+        [tls.ca, tls.cert, tls.key]
+            .map(|file| self.shorten(file.unwrap_or_default().to_str().unwrap()))
     }
 
     fn shorten(&self, text: &str) -> String {

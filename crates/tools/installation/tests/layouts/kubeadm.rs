@@ -131,7 +131,7 @@ fn a_workloads_pod_is_not_the_hosts_member() {
 }
 
 fn conflicts(host: &Fixture) -> usize {
-    host.detect().problems.iter().filter(|it| it.kind == ProblemKind::Conflict).count()
+    host.detect().problems.iter().filter(|problem| problem.kind == ProblemKind::Conflict).count()
 }
 
 #[test]

@@ -28,7 +28,7 @@ fn detection_agrees_with_real_etcd() {
     for uses_config_file in [false, true] {
         let dir = tempfile::tempdir().unwrap();
         let urls = Vec::from_iter(
-            free_ports(3).unwrap().iter().map(|it| format!("http://127.0.0.1:{it}")),
+            free_ports(3).unwrap().iter().map(|port| format!("http://127.0.0.1:{port}")),
         );
         let config = format!(
             "name: file\nlisten-client-urls: {0}\nadvertise-client-urls: {0}\nlisten-peer-urls: {1}\n",
@@ -65,7 +65,7 @@ fn assert_edit_is_noticed(dir: &Path, pid: u32) {
     let later = SystemTime::now() + Duration::from_secs(10);
     fs::File::open(&config).unwrap().set_modified(later).unwrap();
     let detection = detect_in(Path::new("/"));
-    let found = detection.installations.iter().find(|it| it.pid == Some(pid)).unwrap();
+    let found = detection.installations.iter().find(|found| found.pid == Some(pid)).unwrap();
     assert_eq!(found.data_dir, dir.join("file.etcd"));
     assert!(detection.problems.iter().any(is_edited), "{detection:?}");
 }
