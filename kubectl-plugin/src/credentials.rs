@@ -18,7 +18,7 @@ const KEY_PAIRS: [[&str; 2]; 3] =
     [["cert", "key"], ["cert-file", "key-file"], ["peer-cert-file", "peer-key-file"]];
 
 pub struct File {
-    /// Says where the file is from. The tools use it as the path.
+    /// Where the file is from. The tools use it as the path.
     pub name: String,
     pub text: String,
 }
@@ -43,7 +43,7 @@ impl Credentials {
         let mut found = Self::default();
         if !arguments.has("--user") && !arguments.has("--auth-jwt-token") {
             let hint = "to log in yourself, pass --user NAME after the command";
-            found.flags = search.login().await.map_err(|error| error.hint(hint))?;
+            found.flags = search.password_flags().await.map_err(|error| error.hint(hint))?;
         }
         if !member.endpoint.is_secure {
             return Ok(found);
@@ -70,7 +70,7 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
-    async fn login(&mut self) -> Result<Vec<(&'static str, String)>> {
+    async fn password_flags(&mut self) -> Result<Vec<(&'static str, String)>> {
         let is_login = |name: &str| name.ends_with("PASSWORD") || name == "ETCDCTL_USER";
         let secrets = volumes::of_variables(self.pod, is_login);
         let failure = secrets.filter_map(|secret| self.objects.failure(&secret)).next();
@@ -101,7 +101,7 @@ impl Search<'_> {
         let mut files = Vec::new();
         let with_hint = |error: Error| error.hint(OWN_FILES);
         if let Some(("cacert", path)) = paths.first() {
-            files.push(("cacert", self.authority(path).await.map_err(with_hint)?));
+            files.push(("cacert", self.server_ca(path).await.map_err(with_hint)?));
         }
         if paths.iter().any(|(flag, _)| *flag == "cert") {
             let pair = self.key_pair().await.map_err(with_hint)?;
@@ -111,7 +111,7 @@ impl Search<'_> {
     }
 
     /// The CA that a member trusts for its clients need not have issued its own certificate.
-    async fn authority(&mut self, path: &str) -> Result<File> {
+    async fn server_ca(&mut self, path: &str) -> Result<File> {
         let (first, settings) = (self.read(path).await?, self.settings);
         let own = settings.get("cert-file").filter(|_| settings.get("cacert").is_none());
         let Some(own) = own else { return Ok(first) };
@@ -133,7 +133,7 @@ impl Search<'_> {
             check_certificate(&chain, Role::Client, None).is_ok()
                 && ca.as_ref().is_none_or(|ca| has_issued(ca, cert))
         };
-        // If none is accepted, the tools say what is wrong with the first one.
+        // If none is accepted, the tools report what is wrong with the first one.
         let mut first = None;
         for [cert, key] in key_pairs(settings) {
             match (self.read(cert).await, self.read(key).await) {

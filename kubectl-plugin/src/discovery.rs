@@ -67,7 +67,7 @@ impl Cluster {
     }
 }
 
-/// What the user said about the cluster, apart from its namespace.
+/// How the user selects the cluster, apart from its namespace.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Selection {
     pub all_namespaces: bool,
@@ -96,14 +96,14 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
 pub async fn select(kubectl: &Kubectl, wanted: &Selection, is_read_only: bool) -> Result<Cluster> {
     let mut found = search(kubectl, wanted, wanted.all_namespaces).await;
     let mut is_elsewhere = false;
-    let is_missing = found.as_ref().map_or_else(Error::is_forbidden, Vec::is_empty);
+    let is_missing = found.as_ref().map_or_else(|error| error.is_forbidden, Vec::is_empty);
     if is_missing && kubectl.namespace.is_none() && !wanted.all_namespaces {
         match search(kubectl, wanted, true).await {
-            Err(error) if error.is_forbidden() => {}
+            Err(error) if error.is_forbidden => {}
             everywhere => (found, is_elsewhere) = (everywhere, true),
         }
     }
-    let found = found.map_err(|error| match error.is_forbidden() {
+    let found = found.map_err(|error| match error.is_forbidden {
         true => error.hint("pass etcd's namespace with -n"),
         false => error,
     })?;

@@ -7,20 +7,17 @@ pub type Result<T, E = Error> = std::result::Result<T, E>;
 pub struct Error {
     pub text: String,
     pub hint: Option<String>,
+    /// Whether Kubernetes denied the request.
+    pub is_forbidden: bool,
 }
 
 impl Error {
     pub fn new(text: impl Into<String>) -> Self {
-        Self { text: text.into(), hint: None }
+        Self { text: text.into(), hint: None, is_forbidden: false }
     }
 
     pub fn hint(self, hint: impl Into<String>) -> Self {
         Self { hint: Some(hint.into()), ..self }
-    }
-
-    /// Whether Kubernetes denied the request.
-    pub fn is_forbidden(&self) -> bool {
-        self.text.contains(" is forbidden: ")
     }
 
     /// Puts what failed before the cause.

@@ -81,10 +81,13 @@ impl Kubectl {
 }
 
 fn stdout(output: Output) -> Result<Vec<u8>> {
-    match output.status.success() {
-        true => Ok(output.stdout),
-        false => Err(Error::new(message(&String::from_utf8_lossy(&output.stderr)))),
+    if output.status.success() {
+        return Ok(output.stdout);
     }
+    let text = message(&String::from_utf8_lossy(&output.stderr));
+    // kubectl reports a denial only as text, and `exec` may omit the status in parentheses.
+    let is_forbidden = text.contains("(Forbidden)") || text.contains(" is forbidden: ");
+    Err(Error { is_forbidden, ..Error::new(text) })
 }
 
 fn parse(output: &[u8]) -> Result<Value> {

@@ -36,7 +36,7 @@ pub async fn read(
     let in_member = exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &own).await;
     let texts = match (in_member, on_node.collect::<Option<Vec<_>>>()) {
         // Without the permission to exec, another pod does not help.
-        (Err(error), Some(on_node)) if !error.is_forbidden() => {
+        (Err(error), Some(on_node)) if !error.is_forbidden => {
             match from_agent(kubectl, &on_node).await {
                 Some(texts) => Ok(texts),
                 None => from_node(kubectl, pod, &on_node, image.unwrap_or(IMAGE)).await,

@@ -152,7 +152,7 @@ impl Forwarder {
             let ports = line.strip_prefix("Forwarding from 127.0.0.1:");
             if let Some(port) = ports.and_then(|ports| ports.split(' ').next()?.parse().ok()) {
                 if is_doubtful && is_closed(port).await {
-                    // kubectl is about to exit, and to say why.
+                    // kubectl is about to exit, and to print the cause.
                     let exit = async { while let Ok(Some(_)) = lines.next_line().await {} };
                     if timeout(RETRY_PAUSE, exit).await.is_ok() {
                         return;

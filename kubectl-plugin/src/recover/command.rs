@@ -1,4 +1,4 @@
-//! The flags of `recover`, and its course: survey, choose a pod, upload, and recover there.
+//! The flags of `recover`, and its steps: survey, choose a pod, upload, and recover there.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};
@@ -108,12 +108,12 @@ async fn recover(kubectl: &Kubectl, release: &str, flags: Flags) -> Result<(), F
     let mut findings = findings(kubectl, release, &flags.leave_out).await?;
     findings["cluster_id"] = flags.cluster_id.clone().into();
     let any_pod = text(&findings["surveys"][0]["pod"]);
-    let pod = sidecar::ask(kubectl, any_pod, &["choose", &findings.to_string()], None).await?;
+    let pod = sidecar::query(kubectl, any_pod, &["choose", &findings.to_string()], None).await?;
     let mut uploaded = None;
     if let Some((file, [name, size, time])) = snapshot {
         eprintln!("Uploading {name} to {pod}.");
         let receive = ["receive", "--", &name, &size, &time];
-        uploaded = Some(sidecar::ask(kubectl, &pod, &receive, Some(file)).await?);
+        uploaded = Some(sidecar::query(kubectl, &pod, &receive, Some(file)).await?);
     }
     eprintln!("Preparing the plan in {pod}.");
     let has_terminal = io::stdin().is_terminal() && io::stderr().is_terminal();

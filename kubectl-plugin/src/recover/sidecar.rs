@@ -31,7 +31,7 @@ pub fn exec<'a>(pod: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
 }
 
 /// Runs `pod ARGUMENTS`, and returns the line that it prints.
-pub async fn ask(
+pub async fn query(
     kubectl: &Kubectl,
     pod: &str,
     arguments: &[&str],

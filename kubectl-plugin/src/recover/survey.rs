@@ -11,7 +11,7 @@ use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items, text};
 
 /// Pods restart after the loss of a volume, and the operator may just have brought one back.
-const PATIENCE: Duration = Duration::from_secs(60);
+const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Returns the agent's `Findings`, with at least one survey.
@@ -25,11 +25,11 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
         {
             match result {
                 Ok(survey) => surveys.push(survey),
-                Err(error) if error.text.contains("(Forbidden)") => return Err(error),
+                Err(error) if error.is_forbidden => return Err(error),
                 Err(error) => _ = unread.insert(pod.as_str(), error.text),
             }
         }
-        let is_late = began.elapsed() >= PATIENCE;
+        let is_late = began.elapsed() >= START_TIMEOUT;
         if !surveys.is_empty() {
             unread.retain(|pod, _| with_volume.iter().any(|name| name == pod));
             let has_quorum = surveys.iter().any(|survey| survey["has_quorum"] == true);
@@ -51,7 +51,7 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
         }
         if !std::mem::replace(&mut is_announced, true) {
             let names = Vec::from_iter(unread.into_keys()).join(", ");
-            eprintln!("Waiting up to {} s for {names} to start.", PATIENCE.as_secs());
+            eprintln!("Waiting up to {} s for {names} to start.", START_TIMEOUT.as_secs());
         }
         tokio::time::sleep(RETRY_DELAY).await;
     }
