@@ -59,6 +59,13 @@ impl RangeKind {
     }
 }
 
+/// The single argument of a `user` or `role` subcommand.
+pub fn only_name(arguments: &[OsString], noun: &str, verb: &str) -> Outcome<String> {
+    let missing = || format!("{noun} {verb} command requires {noun} name as its argument");
+    let [name] = arguments else { return Err(Failure::bad_args(missing())) };
+    Ok(text(name))
+}
+
 /// Parses a hexadecimal lease ID. `what` names the argument in the error.
 pub fn lease_id(argument: &str, what: &str) -> Outcome<i64> {
     crate::go::parse_int(argument, 16)

@@ -1,6 +1,6 @@
 //! `role`: add, delete, get, list, grant-permission, revoke-permission.
 
-use super::key::{bytes, text};
+use super::key::{bytes, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::{Output, interval};
@@ -72,17 +72,17 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
         Action::Add { name } => {
-            let name = only_name(&name, "add")?;
+            let name = only_name(&name, "role", "add")?;
             let response = auth.role_add(&name).await?;
             done(session, format!("Role {name} created"), response.header)
         }
         Action::Delete { name } => {
-            let name = only_name(&name, "delete")?;
+            let name = only_name(&name, "role", "delete")?;
             let response = auth.role_delete(&name).await?;
             done(session, format!("Role {name} deleted"), response.header)
         }
         Action::Get { name } => {
-            let name = only_name(&name, "get")?;
+            let name = only_name(&name, "role", "get")?;
             let response = auth.role_get(&name).await?;
             session.printer.print(&Output::RoleGet { name, response })
         }
@@ -103,14 +103,6 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 
 fn done(session: &Session, line: String, header: Option<pb::ResponseHeader>) -> Outcome {
     session.printer.print(&Output::Done { line, header })
-}
-
-fn only_name(arguments: &[OsString], verb: &str) -> Outcome<String> {
-    let [name] = arguments else {
-        let text = format!("role {verb} command requires role name as its argument");
-        return Err(Failure::bad_args(text));
-    };
-    Ok(text(name))
 }
 
 async fn grant(words: Vec<OsString>, prefix: bool, from_key: bool, session: &Session) -> Outcome {

@@ -1,6 +1,6 @@
 //! `user`: add, delete, get, list, passwd, grant-role, revoke-role.
 
-use super::key::text;
+use super::key::{only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::password;
@@ -79,17 +79,19 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
         Action::Add { name, interactive, new_user_password, no_password } => {
-            let name = only_name(&name, "add")?;
+            let name = only_name(&name, "user", "add")?;
             let (name, password) = new_user(&name, interactive, &new_user_password, no_password)?;
             let response = auth.user_add(&name, password.as_deref()).await?;
             done(session, format!("User {name} created"), response.header)
         }
         Action::Delete { name } => {
-            let name = only_name(&name, "delete")?;
+            let name = only_name(&name, "user", "delete")?;
             let response = auth.user_delete(&name).await?;
             done(session, format!("User {name} deleted"), response.header)
         }
-        Action::Get { name, detail } => get(&only_name(&name, "get")?, detail, session).await,
+        Action::Get { name, detail } => {
+            get(&only_name(&name, "user", "get")?, detail, session).await
+        }
         Action::List { rest } => {
             if !rest.is_empty() {
                 return Err(Failure::bad_args("user list command requires no arguments"));
@@ -97,7 +99,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::UserList(auth.user_list().await?))
         }
         Action::Passwd { name, interactive } => {
-            let name = only_name(&name, "passwd")?;
+            let name = only_name(&name, "user", "passwd")?;
             let password = new_password(&name, interactive)?;
             let response = auth.user_change_password(&name, &password).await?;
             done(session, "Password updated".to_owned(), response.header)
@@ -123,14 +125,6 @@ fn done(
     header: Option<quorate_client::proto::etcdserverpb::ResponseHeader>,
 ) -> Outcome {
     session.printer.print(&Output::Done { line, header })
-}
-
-fn only_name(arguments: &[OsString], verb: &str) -> Outcome<String> {
-    let [name] = arguments else {
-        let text = format!("user {verb} command requires user name as its argument");
-        return Err(Failure::bad_args(text));
-    };
-    Ok(text(name))
 }
 
 fn two_names(arguments: &[OsString], missing: &str) -> Outcome<(String, String)> {

@@ -219,11 +219,6 @@ impl World {
         by_id.or_else(|| self.cluster.members.first())
     }
 
-    /// The member's name, or its ID if it is not listed.
-    pub fn member_label(&self, id: MemberId) -> String {
-        self.cluster.label_of(id)
-    }
-
     /// Finds a member by name or by a unique ID prefix. The error is a message for the operator.
     pub fn find_member(&self, text: &str) -> Result<MemberId, String> {
         let members = &self.cluster.members;

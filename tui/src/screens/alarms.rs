@@ -37,7 +37,7 @@ fn rows(world: &World) -> Vec<Row> {
         sign: Some((look.symbols.critical, theme.critical)),
         cells: vec![
             Cell::text(alarm.kind.label(), theme.critical),
-            Cell::text(world.member_label(alarm.member), theme.text),
+            Cell::text(world.cluster.label_of(alarm.member), theme.text),
             Cell::text(alarm.member.to_string(), theme.quiet),
         ],
     };
@@ -84,7 +84,7 @@ impl Screen for Alarms {
 
     fn menu(&self, world: &World) -> Option<Menu> {
         let alarm = self.selected(world)?;
-        let name = world.member_label(alarm.member);
+        let name = world.cluster.label_of(alarm.member);
         let word = quoted(&name);
         let end = match alarm.kind {
             AlarmKind::Nospace => MenuEntry::new("reclaim space and disarm", "y", "disarm"),

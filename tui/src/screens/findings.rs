@@ -301,7 +301,7 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
 
 fn name(location: &Location, world: &World) -> String {
     match location {
-        Location::Member(id) => world.member_label(*id),
+        Location::Member(id) => world.cluster.label_of(*id),
         Location::Charts(Some(measure)) => {
             format!("chart: {}", heading(measure_title(*measure)).to_lowercase())
         }

@@ -91,7 +91,7 @@ impl Screen for MemberScreen {
     }
 
     fn breadcrumb(&self, world: &World) -> String {
-        world.member_label(self.id)
+        world.cluster.label_of(self.id)
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {

@@ -68,7 +68,7 @@ impl Details<'_> {
         let leader = self.value(&member.leader, |leader| match leader {
             None => self.wording("none", "nobody").into(),
             Some(id) if *id == member.id => self.wording("this member", "nobody, it leads").into(),
-            Some(id) => self.world.member_label(*id),
+            Some(id) => self.world.cluster.label_of(*id),
         });
         let alarms = self.value(&member.alarms, |alarms| {
             joined(&Vec::from_iter(alarms.iter().map(|alarm| alarm.label().to_owned())))
@@ -159,7 +159,7 @@ impl Details<'_> {
             }
             PeerContact::CannotTell => self.wording("unknown", "cannot tell").into(),
         };
-        Field::new("peer", format!("{}: {contact}", self.world.member_label(report.peer)))
+        Field::new("peer", format!("{}: {contact}", self.world.cluster.label_of(report.peer)))
     }
 
     fn distance(&self, at: Timestamp) -> String {

@@ -15,7 +15,7 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 
 use super::handshake::{Handshake, handshake, read_pem};
 use super::{Certificate, CertificateRole as Role, Certificates, Dated, Gap, GapKind, saved};
-use crate::findings::Thresholds;
+use crate::findings::{Thresholds, names};
 use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, is_loopback, is_same};
 use crate::plan::Target;
 use crate::text::printable;
@@ -131,14 +131,10 @@ fn behind_balancer(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
             && cluster.is_behind_balancer(member)
             && client_url(config, cluster, member).is_none()
     };
-    let names: Vec<_> =
-        cluster.members.iter().filter(is_hidden).map(MemberSnapshot::label).collect();
-    names.first()?;
+    let hidden =
+        Some(names(cluster.members.iter().filter(is_hidden))).filter(|names| !names.is_empty())?;
     Some(Gap::new(
-        format!(
-            "cannot tell the server certificates of {} apart behind a load balancer",
-            names.join(", ")
-        ),
+        format!("cannot tell the server certificates of {hidden} apart behind a load balancer"),
         "Pass each member's own URL in --endpoints.",
     ))
 }

@@ -96,6 +96,6 @@ fn no_metrics(members: &[&MemberSnapshot]) -> Gap {
 }
 
 /// The members' labels, separated by commas.
-pub(super) fn names<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> String {
+pub fn names<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> String {
     members.into_iter().map(MemberSnapshot::label).collect::<Vec<_>>().join(", ")
 }

@@ -160,8 +160,7 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
     }
     let who = |predicate: fn(&PeerContact) -> bool| {
         let reports = member.peer_reports.iter().filter(|report| predicate(&report.contact));
-        let names = reports.filter_map(|report| snapshot.member(report.peer));
-        names.map(MemberSnapshot::label).collect::<Vec<_>>().join(", ")
+        super::names(reports.filter_map(|report| snapshot.member(report.peer)))
     };
     let in_contact = who(|contact| *contact == PeerContact::InContact);
     let lost = who(|contact| matches!(contact, PeerContact::HasLost { .. }));

@@ -30,6 +30,7 @@ mod thresholds;
 mod versions;
 
 pub use consistency::Agreement;
+pub use coverage::names;
 pub use load::{LoadLimits, needs_longer_observation};
 pub use releases::{minor_and_patch, patch_for_next_minor};
 pub use remedy::{Location, Remedy};

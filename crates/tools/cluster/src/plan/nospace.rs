@@ -9,6 +9,7 @@ use super::operation::command;
 use super::preconditions::has_started;
 use super::space::{compact_step, disarm_steps, set};
 use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict, defragment};
+use crate::findings::names;
 use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState};
 use crate::text::bytes;
 
@@ -130,12 +131,11 @@ fn voters_healthy(cluster: &ClusterSnapshot) -> Check {
 /// have not applied the compaction.
 pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
     let can_raise = |member: &&MemberSnapshot| !(member.is_learner && is_quorate(member));
-    let down: Vec<_> = down_members(cluster).filter(can_raise).map(MemberSnapshot::label).collect();
+    let down = names(down_members(cluster).filter(can_raise));
     let found = format!(
-        "a member that is down or cut off ({}) may still be full, and can raise the alarm again when it returns. To prevent that, \
+        "a member that is down or cut off ({down}) may still be full, and can raise the alarm again when it returns. To prevent that, \
          restart it with a larger --quota-backend-bytes, defragment it once it has caught up, and restore the flag. \
-         Defragmenting its data directory before it starts does not free the history, because it has not applied the compaction",
-        down.join(", ")
+         Defragmenting its data directory before it starts does not free the history, because it has not applied the compaction"
     );
     (!down.is_empty()).then(|| Check::new("no member is down", found, false, Verdict::Warns))
 }
@@ -289,12 +289,11 @@ pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
 
 /// Reports learners that are close to their quota. Learners reject defragmentation requests.
 pub(super) fn full_learner_check(cluster: &ClusterSnapshot) -> Option<Check> {
-    let names: Vec<String> = full_learners(cluster).map(MemberSnapshot::label).collect();
+    let full = names(full_learners(cluster));
     let found = format!(
-        "learner {} is close to its quota and cannot be defragmented while it runs: remove it, or {SHRINK_A_LEARNER}",
-        names.join(", ")
+        "learner {full} is close to its quota and cannot be defragmented while it runs: remove it, or {SHRINK_A_LEARNER}"
     );
-    (!names.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
+    (!full.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
 }
 
 /// The learner would not raise the alarm. `None` if its size or quota is unknown.

@@ -7,6 +7,7 @@ use super::members::{add_checks, add_step, majorities, majorities_at, remove_che
 use super::promote::promote;
 use super::start_command::NewMember;
 use super::{Action, Check, Confirmation, Plan, Step, Verdict};
+use crate::findings::names;
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
 
 /// Adds a learner, waits until it has started and caught up, then promotes it.
@@ -107,11 +108,10 @@ pub(super) fn replace_even_if_running(
         let found = format!("{} is a learner: {fix} it first", learner.label());
         Check::new("there is no other learner", found, false, Verdict::Blocks)
     }));
-    let missing = others.filter(|m| !m.is_learner && !m.state.is_alive());
-    let missing: Vec<String> = missing.map(MemberSnapshot::label).collect();
+    let missing = names(others.filter(|m| !m.is_learner && !m.state.is_alive()));
     let found = match missing.is_empty() {
         true => String::new(),
-        false => format!("other voters are also down: {}", missing.join(", ")),
+        false => format!("other voters are also down: {missing}"),
     };
     checks.push(Check::new(
         "all other voters are alive",

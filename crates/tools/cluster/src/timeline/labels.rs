@@ -12,7 +12,7 @@ pub(super) fn change(
     known: &Known,
     at: Timestamp,
 ) -> (EventSeverity, String) {
-    let (label, word) = (member.label(), member.state.label());
+    let (label, state_label) = (member.label(), member.state.label());
     let lasted = || short_duration(at.duration_since(known.since).unsigned_abs());
     match &member.state {
         MemberState::Healthy if known.state == MemberState::NeverStarted => {
@@ -26,11 +26,13 @@ pub(super) fn change(
             EventSeverity::Info,
             format!("{label} is unreachable from here, but its peers can reach it"),
         ),
-        MemberState::NotReady { .. } => (EventSeverity::Warning, format!("{label} is {word}")),
-        MemberState::Impaired { .. } => (EventSeverity::Warning, format!("{label}: {word}")),
+        MemberState::NotReady { .. } => {
+            (EventSeverity::Warning, format!("{label} is {state_label}"))
+        }
+        MemberState::Impaired { .. } => (EventSeverity::Warning, format!("{label}: {state_label}")),
         MemberState::AccessDenied { refusal, .. } => {
             (EventSeverity::Warning, format!("cannot access {label}: {}", refusal.label()))
         }
-        _ => (EventSeverity::Critical, format!("{label} is {word}")),
+        _ => (EventSeverity::Critical, format!("{label} is {state_label}")),
     }
 }

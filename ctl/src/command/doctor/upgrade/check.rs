@@ -1,7 +1,7 @@
 //! Runs the upgrade rules, and prints the verdict, the findings and the next step.
 
 use super::local::Local;
-use super::target::{Target, names};
+use super::target::Target;
 use super::{cluster, flags, migration, v2};
 use crate::command::doctor::run::{Diagnosis, UNKNOWN};
 use crate::command::doctor::text;
@@ -12,7 +12,7 @@ use crate::terminal;
 use quorate_client::Client;
 use quorate_cluster::audit::GapKind;
 use quorate_cluster::findings::{
-    Finding, NotChecked, Passed, Report, Severity, patch_for_next_minor,
+    Finding, NotChecked, Passed, Report, Severity, names, patch_for_next_minor,
 };
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot, MemberState};
 use serde::Serialize;

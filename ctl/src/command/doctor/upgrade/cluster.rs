@@ -1,9 +1,9 @@
 //! Rules about the cluster as a whole: its health, releases, authentication and member list.
 
 use super::local::Local;
-use super::target::{Target, names, release};
+use super::target::{Target, release};
 use quorate_client::{Client, EtcdError};
-use quorate_cluster::findings::{Finding, Report, Severity, patch_for_next_minor};
+use quorate_cluster::findings::{Finding, Report, Severity, names, patch_for_next_minor};
 use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
 use quorate_cluster::plan::is_quorate;
 use quorate_etcd_files::rows::Member;

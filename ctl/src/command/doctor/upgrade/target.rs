@@ -65,8 +65,3 @@ impl Target {
 pub(super) fn release(member: &MemberSnapshot) -> Option<(u32, u32)> {
     minor_and_patch(member.version.last()?)
 }
-
-/// The members' labels, separated by commas.
-pub(super) fn names<'a>(members: impl IntoIterator<Item = &'a MemberSnapshot>) -> String {
-    Vec::from_iter(members.into_iter().map(MemberSnapshot::label)).join(", ")
-}

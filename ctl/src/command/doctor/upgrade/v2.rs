@@ -1,10 +1,9 @@
 //! Rule about the v2 API and its data, which neither etcd 3.6 nor a migration to Quorate takes over.
 
 use super::local::{Form, Local, Setting};
-use super::target::names;
 use futures::future::join_all;
 use quorate_client::{Config, http_get};
-use quorate_cluster::findings::{Finding, Severity};
+use quorate_cluster::findings::{Finding, Severity, names};
 use quorate_cluster::model::MemberSnapshot;
 use quorate_cluster::text::{printable, short_duration};
 use std::collections::BTreeSet;
