@@ -81,7 +81,8 @@ async fn start(workspace: &Workspace, index: usize) -> Result<Option<String>> {
         let (name, command) = (&member.name, start_command(request, index));
         print_line(&format!("  Start {name} now. Keep its other flags, especially those for TLS:"));
         print_line(&format!("    {command}"));
-        let listeners = listen_urls(&[&member.peer_urls[..], member.client_url.as_slice()].concat());
+        let listeners =
+            listen_urls(&[&member.peer_urls[..], member.client_url.as_slice()].concat());
         if listeners.split(',').any(|url| host_of(url) == "0.0.0.0") {
             print_line("  To listen on one interface only, replace 0.0.0.0 with its address.");
         }
