@@ -364,11 +364,6 @@ pub enum AlarmKind {
 }
 
 impl AlarmKind {
-    /// Alias of [`Self::label`].
-    pub fn word(&self) -> &str {
-        self.label()
-    }
-
     /// etcd's name for the alarm.
     pub fn label(&self) -> &str {
         match self {
