@@ -45,10 +45,11 @@ async fn advertising_balancer(
     }
     let mut process = Process::new(kind, directory, &tool("3.7.4", "etcd"), &arguments);
     process.start().expect("the balancer starts");
-    while tokio::net::TcpStream::connect(("127.0.0.1", port)).await.is_err() {
+    until("the balancer to listen", POLLING.every_ms(50), async || {
         assert!(process.is_running(), "{}", process.log_end());
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+        tokio::net::TcpStream::connect(("127.0.0.1", port)).await
+    })
+    .await;
     process
 }
 

@@ -6,6 +6,7 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use testbed::wait::{Polling, block_until};
 use testbed::{Client, Cluster, Pki, Plan, Process, prometheus, repository};
 
 use crate::support::{QUORATE, free_ports, server_binary};
@@ -113,15 +114,12 @@ impl Fixture {
 
     /// Polls until the query returns a result. An invalid expression fails the test.
     fn wait_for(&self, expression: &str, deadline: Instant) {
-        loop {
+        let left = deadline.saturating_duration_since(Instant::now());
+        block_until(expression, Polling::new(left).every_ms(100), || {
             let answer = self.query_api("query", expression);
             assert_ne!(answer["status"], "error", "{expression}: {answer}");
-            if answer["data"]["result"].as_array().is_some_and(|found| !found.is_empty()) {
-                return;
-            }
-            assert!(Instant::now() < deadline, "nothing is found by {expression}");
-            std::thread::sleep(Duration::from_millis(100));
-        }
+            answer["data"]["result"].as_array().is_some_and(|found| !found.is_empty())
+        });
     }
 }
 

@@ -2,6 +2,8 @@
 
 use std::path::Path;
 
+use testbed::wait::{Polling, until};
+
 use crate::support::{Agent, Cluster, Hook, QUORATE, client, get_all, put_many, text};
 
 /// The flags that all these tests share: the source and target directories.
@@ -84,9 +86,9 @@ async fn an_old_member_is_not_mistaken_for_a_new_one() {
     let command = tokio::spawn(async move { agent.run(&["recover", "--yes"]).await });
     // Once the first member serves, start the old ones.
     let first = client(&cluster.members[0].client_url).await;
-    while first.maintenance().status().await.is_err() && !command.is_finished() {
-        tokio::time::sleep(std::time::Duration::from_millis(100)).await;
-    }
+    let serves_or_exited =
+        async || first.maintenance().status().await.is_ok() || command.is_finished();
+    until("the first member", Polling::secs(300).every_ms(100), serves_or_exited).await;
     if !command.is_finished() {
         cluster.restart_all(&[1, 2]).await;
     }

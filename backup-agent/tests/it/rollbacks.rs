@@ -3,14 +3,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::{Duration, Instant};
 
 use quorate_client::Client;
 use quorate_client::proto::etcdserverpb as pb;
+use testbed::wait::{Polling, require, until};
 
 use crate::support::{Agent, Cluster, QUORATE, Running, client, get_all, put_many, text, tool};
-
-const WAIT_TIMEOUT: Duration = Duration::from_secs(60);
 
 fn run(command: &mut Command) {
     let output = command.output().expect("it starts");
@@ -118,12 +116,15 @@ async fn recorded_changes_are_not_mixed(version: &str, is_agent_stopped: bool) {
     let recorder = recorder.unwrap_or_else(|| Running::recorder(&take, "200ms"));
     put(&member, "more", "x").await;
     // The agent has to detect the rollback and take a backup before it records again.
-    let deadline = Instant::now() + WAIT_TIMEOUT;
-    while store.run(&["list"]).await.ok().stdout.matches(".2 ").count() == 0 {
-        assert!(Instant::now() < deadline, "no new history: {}", store.run(&["list"]).await.stdout);
-        put(&member, "more", "x").await;
-        tokio::time::sleep(Duration::from_millis(300)).await;
-    }
+    until("a new timeline", Polling::secs(60).every_ms(300), async || {
+        let listed = store.run(&["list"]).await.ok().stdout;
+        let has_timeline = listed.contains(".2 ");
+        if !has_timeline {
+            put(&member, "more", "x").await;
+        }
+        require(has_timeline, listed)
+    })
+    .await;
     let last = put(&member, "last", "x").await;
     store.wait_recorded_of(".2", last).await;
     drop(recorder);

@@ -1,6 +1,6 @@
 //! `run`: takes the first backup at once and later ones on schedule, prunes by policy, and exits cleanly on SIGTERM.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use testbed::wait::{Polling, require, until};
 
@@ -27,16 +27,14 @@ async fn backups_follow_the_schedule_until_sigterm() {
     let read_status = || -> Option<serde_json::Value> {
         serde_json::from_slice(&std::fs::read(&status_file).ok()?).ok()
     };
-    let deadline = Instant::now() + Duration::from_secs(20);
     let mut ids = std::collections::BTreeSet::new();
-    while ids.len() < 4 {
-        assert!(Instant::now() < deadline, "only {ids:?}");
-        if let Some(id) = read_status().and_then(|s| Some(s["last_backup_id"].as_str()?.to_owned()))
-        {
-            ids.insert(id);
-        }
-        tokio::time::sleep(Duration::from_millis(50)).await;
-    }
+    until("four backups", Polling::secs(20).every_ms(50), async || {
+        ids.extend(
+            read_status().and_then(|status| Some(status["last_backup_id"].as_str()?.to_owned())),
+        );
+        require(ids.len() >= 4, format!("only {ids:?}"))
+    })
+    .await;
     let pid = rustix::process::Pid::from_raw(agent.id().try_into().expect("a pid")).expect("a pid");
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).expect("signalled");
     let ended = tokio::task::spawn_blocking(move || agent.wait()).await.expect("a task");

@@ -50,7 +50,7 @@ async fn print_config_keeps_the_settings_of_the_file() {
     let agent = Agent::default().with("--config", text(file.path()));
     let printed = agent.run(&["run", "--print-config"]).await.ok().stdout;
     let mut active: Vec<_> =
-        printed.lines().filter(|it| !it.is_empty() && !it.starts_with('#')).collect();
+        printed.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).collect();
     active.sort();
     assert_eq!(active, lines);
 }

@@ -8,7 +8,7 @@ use std::process::Command;
 use std::sync::Arc;
 use std::time::Duration;
 use testbed::wait::{block_until, require};
-use testbed::{Leaf, Pki, Process, Version, reference};
+use testbed::{Leaf, Member, Pki, Process, Version, reference, sibling_binary};
 
 /// Generous, because other tests may be loading the host.
 const START_LIMIT: Duration = Duration::from_secs(60);
@@ -28,13 +28,7 @@ pub fn v2_program(name: &str) -> PathBuf {
 
 /// The quorate-server binary, built next to quoratectl.
 pub fn quorate_server() -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name("quorate-server");
-    assert!(
-        path.is_file(),
-        "{} is missing. Run `cargo build -p quorate-server`, or `cargo xtask test`.",
-        path.display()
-    );
-    path
+    sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), "quorate-server")
 }
 
 /// The ports of all sides.
@@ -128,27 +122,25 @@ impl Server {
         // All sides advertise the same peer URL, because the member and cluster IDs derive from it.
         // A single member never dials that URL.
         let peer = format!("http://{}:{}", address(0), ports.peer_port);
-        let data_dir = dir.path().join("data");
-        let flags = [
-            ("data-dir", data_dir.display().to_string()),
-            ("listen-client-urls", client.clone()),
-            ("advertise-client-urls", client),
-            ("listen-peer-urls", listen),
-            ("initial-advertise-peer-urls", peer.clone()),
-            ("initial-cluster", format!("default={peer}")),
-            ("heartbeat-interval", "20".to_owned()),
-            ("election-timeout", "200".to_owned()),
-            ("logger", "zap".to_owned()),
-        ];
-        let mut flags: Vec<String> =
-            flags.iter().map(|(name, value)| format!("--{name}={value}")).collect();
         // The v2 scripts need `--enable-v2`, which etcd 3.7 no longer has. The other servers skip
         // fsync to save time.
         let is_v2 = server == v2_program("etcd");
         let own = if is_v2 { "--enable-v2=true" } else { "--unsafe-no-fsync" };
-        flags.push(own.to_owned());
-        flags.extend(security.iter().flat_map(|security| security.server_flags.clone()));
-        let mut process = Process::new("server", dir.path(), server, &flags);
+        let Member { mut process, data_dir, .. } =
+            Member::at(server, dir.path(), "default", &client, &peer)
+                .without_flag("name")
+                .with_data_dir(&dir.path().join("data"))
+                .with_flag("listen-peer-urls", listen)
+                .single_node()
+                .with_arguments(&[
+                    "--heartbeat-interval=20",
+                    "--election-timeout=200",
+                    "--logger=zap",
+                    own,
+                ])
+                .with_arguments(
+                    security.as_ref().map_or(&[][..], |security| &security.server_flags),
+                );
         process.start().unwrap();
         let server = Server { process, endpoint, peer_url: peer, security, is_v2, data_dir, dir };
         server.wait_until_it_writes();

@@ -7,7 +7,9 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config, Patience, Tls};
 use tempfile::TempDir;
 use testbed::wait::{Polling, block_until};
-use testbed::{Pki, Process, Version, free_port, member_flags, reference};
+use testbed::{
+    Member, Pki, Process, Version, free_port, initial_cluster, reference, sibling_binary,
+};
 use tokio::runtime::Runtime;
 
 /// How long any condition may take. Generous, because the host may be busy.
@@ -34,9 +36,7 @@ impl Server {
 
 /// One of this workspace's binaries.
 pub fn built(name: &str) -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name(name);
-    assert!(path.is_file(), "{} is missing. Run `cargo build -p {name}`.", path.display());
-    path
+    sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), name)
 }
 
 pub fn free_url(scheme: &str) -> String {
@@ -52,42 +52,6 @@ pub fn address(url: &str) -> &str {
 #[track_caller]
 pub fn eventually<T>(what: &str, attempt: impl FnMut() -> Result<T, String>) -> T {
     block_until(what, Polling::new(PATIENCE).every_ms(500), attempt)
-}
-
-pub struct Member {
-    pub name: String,
-    pub client_url: String,
-    /// The advertised peer URL.
-    pub peer_url: String,
-    pub data_dir: PathBuf,
-    pub process: Process,
-}
-
-impl Member {
-    /// Sets a flag for the next start. It overrides an earlier value.
-    pub fn set(&mut self, flag: &str, value: impl std::fmt::Display) {
-        self.process.add_argument(&format!("--{flag}={value}"));
-    }
-
-    pub fn kill(&mut self) {
-        self.process.kill().unwrap();
-    }
-
-    pub fn stop(&mut self) {
-        if self.process.is_running() {
-            self.process.stop(PATIENCE).unwrap();
-        }
-    }
-
-    pub fn start(&mut self) {
-        self.process.start().unwrap();
-    }
-
-    pub fn restart(&mut self) {
-        self.stop();
-        self.start();
-        self.process.wait_ready(PATIENCE).unwrap();
-    }
 }
 
 pub struct Lab {
@@ -158,17 +122,13 @@ impl Lab {
     fn configure_member(&mut self, scheme: &str, flags: &[&str]) -> &mut Member {
         let name = format!("m{}", self.members.len() + 1);
         let (client_url, peer_url) = (free_url(scheme), free_url(scheme));
-        let data_dir = self.dir().join(&name);
-        let mut flags: Vec<String> = flags.iter().map(|flag| (*flag).to_owned()).collect();
-        flags.extend(member_flags(&name, &data_dir, &client_url, &peer_url));
-        let process = Process::new(&name, self.dir(), &self.server.program(), &flags);
-        self.members.push(Member { name, client_url, peer_url, data_dir, process });
+        let member = Member::at(&self.server.program(), self.dir(), &name, &client_url, &peer_url);
+        self.members.push(member.with_arguments(flags));
         self.members.last_mut().unwrap()
     }
 
     pub fn initial_cluster(&self) -> String {
-        let pair = |member: &Member| format!("{}={}", member.name, member.peer_url);
-        self.members.iter().map(pair).collect::<Vec<_>>().join(",")
+        initial_cluster(&self.members)
     }
 
     /// Starts the members that are not running, and waits until all are ready.

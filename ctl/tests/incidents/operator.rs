@@ -28,7 +28,8 @@ impl Diagnosis {
 
     /// The expected exit code: 3 if the state is unknown, and otherwise the code of the worst severity.
     fn expected_exit_code(&self) -> i32 {
-        let has = |severity: &str| self.findings().iter().any(|it| it["severity"] == severity);
+        let has =
+            |severity: &str| self.findings().iter().any(|finding| finding["severity"] == severity);
         match (self.json["cluster_id"].get("value"), has("critical"), has("warning")) {
             (None, ..) if self.json["state"] == "out_of_sight" => 3,
             (_, true, _) => 2,

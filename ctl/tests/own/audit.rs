@@ -17,7 +17,7 @@ use testbed::{Cluster, Leaf, Pki, Plan, Process, Version, free_port, reference};
 pub(super) fn says(list: &'static str, text: &'static str) -> impl Fn(&Value) -> bool {
     move |report| {
         let mut entries = report[list].as_array().unwrap().iter();
-        entries.any(|it| it["rule"] == "consistency" && it.to_string().contains(text))
+        entries.any(|listed| listed["rule"] == "consistency" && listed.to_string().contains(text))
     }
 }
 
@@ -40,7 +40,7 @@ pub(super) async fn dashboard_comparison(client: &Client) -> Comparison {
     let options = CollectorOptions::new(client.config().clone(), second, second * 5);
     let collector =
         Collector::start(CollectorOptions { audit: Some(AuditOptions::default()), ..options });
-    let cluster = collector.wait_until(second * 60, |it| it.audit.data.is_some()).await;
+    let cluster = collector.wait_until(second * 60, |cluster| cluster.audit.data.is_some()).await;
     cluster.audit.data.clone().unwrap().result
 }
 
@@ -126,8 +126,8 @@ async fn a_member_that_installed_a_snapshot_is_not_stalled() {
     tokio::time::sleep(Duration::from_secs(6)).await;
     process.signal(Signal::CONT).unwrap();
     let endpoint = format!("--endpoints={}", urls[0]);
-    doctor_until(&[&endpoint], |it| {
-        ["stall", "member-lag"].iter().all(|rule| entry(it, "passed", rule).is_some())
+    doctor_until(&[&endpoint], |report| {
+        ["stall", "member-lag"].iter().all(|rule| entry(report, "passed", rule).is_some())
     });
     let status = third.maintenance().status().await.unwrap();
     assert!(status.raft_applied_index + 1000 < status.raft_index, "not staged: {status:?}");
@@ -156,10 +156,12 @@ fn certificates_are_not_read_through_a_local_gateway() {
     gateway.start().unwrap();
     flags.push(format!("--endpoints=https://{address}"));
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let report = doctor_until(&flags, |it| entry(it, "passed", "certificate").is_some());
+    let report = doctor_until(&flags, |report| entry(report, "passed", "certificate").is_some());
     let found = report["audit"]["certificates"]["result"]["found"].as_array().unwrap();
     for member in report["members"].as_array().unwrap() {
-        let own = found.iter().find(|it| it["role"] == "server" && it["member"] == member["id"]);
+        let own = found.iter().find(|certificate| {
+            certificate["role"] == "server" && certificate["member"] == member["id"]
+        });
         assert_eq!(own.unwrap()["source"], member["client_urls"][0]);
     }
 }
@@ -180,9 +182,9 @@ fn missing_key_usages_are_reported() {
     }
     flags.push(format!("--endpoints={}", cluster.client_urls()[0]));
     let flags: Vec<&str> = flags.iter().map(String::as_str).collect();
-    let report = doctor_until(&flags, |it| {
-        has_finding(it, "certificate", "server certificate of m2 lacks a key usage")
-            && has_finding(it, "certificate", "peer certificate of m3 lacks a key usage")
+    let report = doctor_until(&flags, |report| {
+        has_finding(report, "certificate", "server certificate of m2 lacks a key usage")
+            && has_finding(report, "certificate", "peer certificate of m3 lacks a key usage")
     });
     let findings = report["findings"].to_string();
     assert!(findings.contains("not allow serverAuth") && findings.contains("not allow clientAuth"));

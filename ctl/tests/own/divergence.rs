@@ -7,7 +7,8 @@ use serde_json::Value;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
+use testbed::wait::{Polling, block_until};
+use testbed::{Cluster, Member, Version, free_url, reference};
 
 /// Restarts `m3` with another value for the marked key.
 pub(super) fn damage_m3(cluster: &mut Cluster, dir: &Path) {
@@ -36,21 +37,19 @@ fn errors(arguments: &[&str]) -> String {
 
 /// A cluster rejects membership changes until its members have been connected for five seconds.
 fn when_connected(arguments: &[&str]) -> String {
-    for _ in 0..60 {
-        let output = ctl(arguments);
-        if !String::from_utf8_lossy(&output.stderr).contains("unhealthy cluster") {
-            assert!(output.status.success(), "{arguments:?}: {output:?}");
-            return String::from_utf8(output.stdout).unwrap();
-        }
-        std::thread::sleep(Duration::from_millis(500));
-    }
-    panic!("{arguments:?} is still rejected");
+    let output = block_until(&format!("{arguments:?}"), Polling::secs(90).every_ms(500), || {
+        Some(ctl(arguments))
+            .filter(|output| !String::from_utf8_lossy(&output.stderr).contains("unhealthy cluster"))
+    });
+    assert!(output.status.success(), "{arguments:?}: {output:?}");
+    String::from_utf8(output.stdout).unwrap()
 }
 
 /// Runs a remedy's commands as printed, and returns their output.
 fn follow(remedy: &Value, dir: &Path) -> String {
     let programs = [reference(Version::V3_7_4, "etcdctl"), quorate_server()];
-    let path = std::env::join_paths(programs.iter().map(|it| it.parent().unwrap())).unwrap();
+    let path =
+        std::env::join_paths(programs.iter().map(|program| program.parent().unwrap())).unwrap();
     let commands: Vec<_> = remedy["commands"].as_array().unwrap().iter().map(text).collect();
     let mut shell = Command::new("/bin/sh");
     shell.env_clear().env("PATH", path).current_dir(dir).args(["-c", &commands.join(" && ")]);
@@ -75,8 +74,9 @@ fn the_only_good_member_is_not_outvoted() {
     ctl_ok(&[&all, "move-leader", m3]);
     cluster.members[1].process.kill().unwrap();
 
-    let report = doctor_until(&[&all], |it| {
-        has_finding(it, "consistency", "no majority") && has_finding(it, "member-up", "m2 is dead")
+    let report = doctor_until(&[&all], |report| {
+        has_finding(report, "consistency", "no majority")
+            && has_finding(report, "member-up", "m2 is dead")
     });
     assert!(!report["findings"].to_string().contains("member add"), "{:#}", report["findings"]);
     assert!(
@@ -102,13 +102,14 @@ fn the_only_good_member_is_not_outvoted() {
     assert!(help.contains("member add NAME --learner"), "{help}");
     let added = when_connected(&add);
     let id = added.split_whitespace().nth(1).unwrap();
-    let report = doctor_until(&[&m1_only], |it| has_finding(it, "member-started", "never started"));
+    let report =
+        doctor_until(&[&m1_only], |report| has_finding(report, "member-started", "never started"));
     assert!(report["findings"].to_string().contains(&format!("repair {id} --name NAME --guarded")));
 
-    let (_m4, url) = start_m4(dir.path(), &peer, &added);
-    let report = doctor_until(&[&m1_only], |it| {
-        entry(it, "findings", "learner")
-            .is_some_and(|it| text(&it["advice"]).contains("not hashed"))
+    let Member { process: _m4, client_url: url, .. } = start_m4(dir.path(), &peer, &added);
+    let report = doctor_until(&[&m1_only], |report| {
+        entry(report, "findings", "learner")
+            .is_some_and(|finding| text(&finding["advice"]).contains("not hashed"))
     });
     assert!(says("not_checked", "the data of m4 was not hashed")(&report));
     ctl_ok(&[&m1_only, "member", "promote", id, "--guarded"]);
@@ -117,16 +118,13 @@ fn the_only_good_member_is_not_outvoted() {
     assert_eq!(value.trim().as_bytes(), MARK);
 }
 
-/// Starts the member with the settings that `member add` has printed. Returns it and its client URL.
-fn start_m4(dir: &Path, peer: &str, added: &str) -> (Process, String) {
+/// Starts the member with the settings that `member add` has printed.
+fn start_m4(dir: &Path, peer: &str, added: &str) -> Member {
     let initial = added.lines().find_map(|line| line.strip_prefix("ETCD_INITIAL_CLUSTER="));
-    let url = free_url();
-    let mut flags = member_flags("m4", &dir.join("m4"), &url, peer);
-    flags.push("--initial-cluster-state=existing".into());
-    flags.push(format!("--initial-cluster={}", initial.unwrap().trim_matches('"')));
-    let mut process = Process::new("m4", dir, &reference(Version::V3_6_18, "etcd"), &flags);
-    process.start().unwrap();
-    (process, url)
+    let member = Member::at(&reference(Version::V3_6_18, "etcd"), dir, "m4", &free_url(), peer);
+    let mut member = member.joining(initial.unwrap().trim_matches('"'));
+    member.start();
+    member
 }
 
 /// No safe comparison exists for a large etcd database that was never compacted.
@@ -137,11 +135,13 @@ async fn an_addition_says_that_the_voters_were_not_compared() {
     let endpoint = format!("--endpoints={}", cluster.client_urls()[0]);
     let add = [&endpoint, "member", "add", "m4", "--learner", "--peer-urls=http://127.0.0.1:1"];
     let plan = json(&[&add[..], &["--dry-run"]].concat());
-    let is_warned = |it: &Value| it.to_string().contains("was not fully compared");
+    let is_warned = |finding: &Value| finding.to_string().contains("was not fully compared");
     assert!(is_warned(&plan["checks"]) && plan["blocked"] == false, "{plan:#}");
     assert_eq!(scans(&cluster).await, 0);
     cluster.members[2].process.kill().unwrap();
-    doctor_until(&[&endpoint], |it| entry(it, "findings", "member-up").is_some_and(is_warned));
+    doctor_until(&[&endpoint], |report| {
+        entry(report, "findings", "member-up").is_some_and(is_warned)
+    });
 }
 
 /// Three etcd members, of which `m3` has wrong data and leads. Returns them, their `--endpoints` and their IDs.
@@ -160,7 +160,9 @@ fn wrong_leader(dir: &Path) -> (Cluster, String, [String; 3]) {
 /// The first remedy of the finding for `rule`, once its commands contain `words`.
 fn first_remedy(endpoints: &str, rule: &str, words: &str) -> Value {
     let remedy = |report: &Value| Some(entry(report, "findings", rule)?["remedies"][0].clone());
-    let fits = |it: &Value| remedy(it).is_some_and(|it| it["commands"].to_string().contains(words));
+    let fits = |report: &Value| {
+        remedy(report).is_some_and(|remedy| remedy["commands"].to_string().contains(words))
+    };
     remedy(&doctor_until(&[endpoints], fits)).unwrap()
 }
 
@@ -179,9 +181,9 @@ fn a_learner_is_removed_before_the_wrong_leader() {
     first_remedy(&all, "consistency", &removal);
 
     cluster.members[1].process.kill().unwrap();
-    doctor_until(&[&all], |it| has_finding(it, "consistency", "no majority"));
+    doctor_until(&[&all], |report| has_finding(report, "consistency", "no majority"));
     follow(&first_remedy(&all, "consistency", &removal), dir.path());
-    doctor_until(&[&all], |it| it["members"].as_array().unwrap().len() == 3);
+    doctor_until(&[&all], |report| report["members"].as_array().unwrap().len() == 3);
 }
 
 /// Raises the alarm as a server's periodic check does.
@@ -208,9 +210,9 @@ fn an_alarm_on_a_good_member_is_disarmed_once_no_voter_differs() {
     {
         raise_corrupt(url, &m1);
         when_connected(&[&m1_only, "member", "remove", &leaving]);
-        doctor_until(&[&m1_only], |it| {
-            entry(it, "findings", "alarm")
-                .is_some_and(|it| text(&it["evidence"]).contains(evidence))
+        doctor_until(&[&m1_only], |report| {
+            entry(report, "findings", "alarm")
+                .is_some_and(|finding| text(&finding["evidence"]).contains(evidence))
         });
         ctl_ok(&[&m1_only, "alarm", "disarm", "--dry-run"]);
         assert!(errors(&[&m1_only, "put", "key", "value"]).contains("corrupt"));

@@ -10,7 +10,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
-use testbed::wait::block_until;
+use testbed::wait::{Polling, block_until, until};
 use testbed::{Cluster, Leaf, Pki, Plan, Version, free_port, free_ports, reference};
 
 /// Runs `doctor -w json`, and checks that the exit code is the reported one.
@@ -38,7 +38,9 @@ pub(super) fn entry<'a>(report: &'a Value, list: &str, rule: &str) -> Option<&'a
 
 pub(super) fn has_finding(report: &Value, rule: &str, title: &str) -> bool {
     let mut findings = report["findings"].as_array().unwrap().iter();
-    findings.any(|it| it["rule"] == rule && it["title"].as_str().unwrap().contains(title))
+    findings.any(|finding| {
+        finding["rule"] == rule && finding["title"].as_str().unwrap().contains(title)
+    })
 }
 
 pub(super) fn etcd(version: Version, dir: &Path, members: usize) -> Cluster {
@@ -65,7 +67,7 @@ fn healthy_tls_clusters_pass() {
         let report = doctor_until(&flags, |report| {
             let rules = ["consistency", "certificate", "anonymous-access", "stall", "settings"];
             report["verdict"] == "healthy"
-                && rules.iter().all(|it| entry(report, "passed", it).is_some())
+                && rules.iter().all(|rule| entry(report, "passed", rule).is_some())
         });
         let statement = entry(&report, "passed", "certificate").unwrap()["statement"].to_string();
         assert!(statement.contains("server, peer, client, CA"), "{statement}");
@@ -196,9 +198,8 @@ async fn compact(client: &Client, revision: i64) {
     let before = futures::future::join_all(urls.iter().map(|url| metric(url, count))).await;
     ctl_ok(&["--endpoints", &urls[0], "compaction", &revision.to_string()]);
     for (url, before) in urls.iter().zip(before) {
-        while metric(url, count).await == before {
-            tokio::time::sleep(Duration::from_millis(100)).await;
-        }
+        let has_compacted = async || metric(url, count).await != before;
+        until("the compaction", Polling::secs(180).every_ms(100), has_compacted).await;
     }
 }
 
@@ -253,7 +254,7 @@ async fn scanned_only_on_request(version: Version) {
     damage_m3(&mut cluster, dir.path());
     doctor_until(&[&endpoint], says("not_checked", "m3 has no usable one"));
     compact_twice(&client).await;
-    let is_named = |it: &Value| has_finding(it, "consistency", "m3 holds different data");
+    let is_named = |report: &Value| has_finding(report, "consistency", "m3 holds different data");
     doctor_until(&[&endpoint], is_named);
 
     // A restart discards the stored hash of a good member. The other two still disagree.
@@ -291,7 +292,8 @@ async fn measure(cluster: &Cluster, flags: &'static [&str]) -> (Value, Duration,
     let each = futures::future::try_join_all(writers).await.unwrap();
     let mut all = each.concat();
     all.sort();
-    let pause = |times: &Vec<Instant>| times.windows(2).map(|it| it[1] - it[0]).max().unwrap();
+    let pause =
+        |times: &Vec<Instant>| times.windows(2).map(|pair| pair[1] - pair[0]).max().unwrap();
     let (one, all) = (each.iter().map(pause).max().unwrap(), pause(&all));
     let outcome =
         entry(&report, "passed", "consistency").or(entry(&report, "not_checked", "consistency"));
@@ -307,7 +309,7 @@ async fn assert_quick_and_harmless(cluster: &Cluster) {
     let endpoints = format!("--endpoints={}", cluster.client_urls().join(","));
     // Writing back the loaded data would delay the members' fsyncs, with or without `doctor`.
     assert!(Command::new("sync").status().unwrap().success());
-    doctor_until(&[&endpoints, "--skip-hashes"], |it| it["verdict"] == "healthy");
+    doctor_until(&[&endpoints, "--skip-hashes"], |report| report["verdict"] == "healthy");
     measure(cluster, &["--skip-hashes"]).await;
     for _ in 0..3 {
         let (report, took, pause) = measure(cluster, &[]).await;
@@ -386,7 +388,8 @@ fn metrics_on_another_port() {
     // The order of the URLs must not matter.
     urls.reverse();
     let metrics = format!("--metrics-urls={}", urls.join(","));
-    let seeing = doctor_until(&[&endpoints, &metrics], |it| entry(it, "passed", "files").is_some());
+    let seeing =
+        doctor_until(&[&endpoints, &metrics], |report| entry(report, "passed", "files").is_some());
     assert_eq!(seeing["members"][0]["metrics_url"]["value"], urls[2]);
 
     // Only the leader's metrics can confirm that a suspended follower is down.

@@ -88,7 +88,8 @@ async fn start(program: &Path, dir: &Path) -> (Cluster, String, Client) {
 
 #[tokio::test]
 async fn sizes_are_exact_in_a_cluster_a_snapshot_and_a_killed_member() {
-    let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4].map(|it| reference(it, "etcd"));
+    let etcd = [Version::V3_4_23, Version::V3_5_1, Version::V3_7_4]
+        .map(|version| reference(version, "etcd"));
     for program in etcd.into_iter().chain([quorate_server()]) {
         let directory = tempfile::tempdir().unwrap();
         let path = |name| directory.path().join(name).to_str().unwrap().to_owned();

@@ -25,9 +25,7 @@ use testbed::wait::{Polling, block_until, require};
 
 /// The quorate-server binary, built next to quoratectl.
 fn quorate_server() -> PathBuf {
-    let path = Path::new(env!("CARGO_BIN_EXE_quoratectl")).with_file_name("quorate-server");
-    assert!(path.is_file(), "{} is missing. Run `cargo build -p quorate-server`.", path.display());
-    path
+    testbed::sibling_binary(env!("CARGO_BIN_EXE_quoratectl"), "quorate-server")
 }
 
 /// A Quorate cluster in `dir`.

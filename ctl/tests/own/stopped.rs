@@ -4,7 +4,7 @@ use super::{ctl, ctl_ok, json, start};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Cluster, Process, Version, free_ports, reference};
+use testbed::{Cluster, Member, Version, reference};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -38,8 +38,7 @@ fn hash_survives(mut cluster: Cluster, directory: &Path) {
     assert_eq!(export["revision"], 33);
     assert_eq!(json(&["hashkv", saved])["hash"], hash);
     // The export only read the directory, so the member restarts with all its data.
-    cluster.members[0].process.start().unwrap();
-    cluster.members[0].process.wait_ready(LIMIT).unwrap();
+    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
     assert_eq!(live_hash(&url), hash);
 }
 
@@ -100,28 +99,22 @@ fn an_export_restores_into_etcd() {
 
 /// etcd boots the restored directory with all verifications on, reports `hash` and accepts writes.
 fn assert_etcd_boots(version: Version, data: &Path, hash: i64) {
-    let ports = free_ports(2).unwrap();
-    let [url, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
-    let flags = [
-        format!("--data-dir={}", data.display()),
-        format!("--listen-client-urls={url}"),
-        format!("--advertise-client-urls={url}"),
-        format!("--listen-peer-urls={peer}"),
-        "--logger=zap".to_owned(),
-    ];
     if version != Version::V3_4_23 {
         // That release's etcdutl must accept the directory too. 3.4 has no etcdutl.
         let mut utl = Command::new(reference(version, "etcdutl"));
         let ran = utl.args(["defrag", "--data-dir"]).arg(data).output().unwrap();
         assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
     }
-    let etcd = Process::new("etcd", data, &reference(version, "etcd"), &flags);
-    let mut etcd = etcd.with_variable("ETCD_VERIFY", "all");
-    etcd.start().unwrap();
-    etcd.wait_ready(LIMIT).unwrap();
-    assert_eq!(live_hash(&url), hash, "{}", version.name());
-    write(&url, 20, 2);
-    etcd.stop(LIMIT).unwrap();
+    let mut etcd = Member::new(&reference(version, "etcd"), data, "etcd")
+        .with_data_dir(data)
+        .without_flag("name")
+        .without_flag("initial-advertise-peer-urls")
+        .with_flag("logger", "zap")
+        .with_variable("ETCD_VERIFY", "all")
+        .started();
+    assert_eq!(live_hash(&etcd.client_url), hash, "{}", version.name());
+    write(&etcd.client_url, 20, 2);
+    etcd.process.stop(LIMIT).unwrap();
 }
 
 /// Offline defragmentation preserves the data, and fails while the member is running.
@@ -149,8 +142,7 @@ fn a_stopped_quorate_member_is_defragmented() {
     let text = String::from_utf8_lossy(&done.stderr);
     assert!(done.status.success(), "{text}");
     assert!(text.contains("finished defragmenting directory"), "{text}");
-    cluster.members[0].process.start().unwrap();
-    cluster.members[0].process.wait_ready(LIMIT).unwrap();
+    cluster.members[0].process.start_and_wait(LIMIT).unwrap();
     assert_eq!(live_hash(&url), hash);
 }
 

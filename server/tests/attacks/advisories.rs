@@ -11,7 +11,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Leaf, Pair, Pki, Process, Version, free_ports, reference};
+use testbed::{Leaf, Member, Pair, Pki, Process, Version, free_ports, reference};
 use tokio_stream::StreamExt;
 
 /// Returns the RPCs that succeed without a token.
@@ -169,19 +169,11 @@ fn start_single_node(
         flag.replace("{2}", &ports[1].to_string())
     };
     let peer = format!("http://127.0.0.1:{}", ports[2]);
-    let mut arguments = vec![
-        format!("--name={name}"),
-        format!("--data-dir={}", dir.join(name).display()),
-        format!("--listen-peer-urls={peer}"),
-        format!("--initial-advertise-peer-urls={peer}"),
-        format!("--initial-cluster={name}={peer}"),
-        format!("--advertise-client-urls=https://127.0.0.1:{}", ports[0]),
-    ];
-    arguments.extend(flags.iter().map(fill));
-    let mut process = Process::new(name, dir, program, &arguments);
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
-    (process, ports[0], ports[1])
+    let member = Member::at(program, dir, name, &format!("https://127.0.0.1:{}", ports[0]), &peer)
+        .without_flag("listen-client-urls")
+        .single_node()
+        .with_arguments(&flags.iter().map(fill).collect::<Vec<_>>());
+    (member.started().process, ports[0], ports[1])
 }
 
 /// Whether a certificate is accepted over gRPC and over HTTP.

@@ -33,8 +33,7 @@ async fn auth_survives_a_kill_right_after_it_is_enabled() {
         assert!(before.0);
         let process = &mut fixture.cluster.members[0].process;
         process.kill().unwrap();
-        process.start().unwrap();
-        process.wait_ready(TIMEOUT).unwrap();
+        process.start_and_wait(TIMEOUT).unwrap();
         assert_eq!(auth_revision(&fixture.anonymous()).await, before);
         check_permissions(&fixture.anonymous()).await;
         let root = fixture.anonymous().login("root").await;
@@ -64,7 +63,7 @@ async fn permissions_arrive_with_a_snapshot() {
         .cluster
         .members
         .iter()
-        .any(|it| it.process.log_text().contains("no longer keeping the log"))
+        .any(|member| member.process.log_text().contains("no longer keeping the log"))
     {
         assert!(Instant::now() < deadline, "the leader never purged its log");
         root.put("filler", "x").await.unwrap();
@@ -72,8 +71,7 @@ async fn permissions_arrive_with_a_snapshot() {
     // The purge waits until the leader's pending attempt to reach the member has failed.
     tokio::time::sleep(Duration::from_secs(3)).await;
     let process = &mut fixture.cluster.members[2].process;
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
     let late = fixture.anonymous_at(2);
     let local = pb::RangeRequest { serializable: true, ..range("secret", "") };
     until("the member to enable authentication", TIMEOUT, async || {

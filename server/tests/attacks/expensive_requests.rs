@@ -32,8 +32,7 @@ async fn the_deepest_transaction_can_be_replayed() {
     for member in 0..3 {
         let process = &mut fixture.cluster.members[member].process;
         process.kill().unwrap();
-        process.start().unwrap();
-        process.wait_ready(TIMEOUT).unwrap();
+        process.start_and_wait(TIMEOUT).unwrap();
         let anonymous = fixture.anonymous_at(member);
         until_served(|| anonymous.put("a", "c")).await;
     }

@@ -134,7 +134,7 @@ async fn every_rpc_requires_authentication() {
             Caller { token: Some("abcdefghijklmnop.1".to_owned()), ..fixture.anonymous_at(member) };
         for (who, caller, refusal) in [
             ("nobody", anonymous, "etcdserver: user name is empty"),
-            ("stranger", foreign_token, "etcdserver: invalid auth token"),
+            ("wrong-token", foreign_token, "etcdserver: invalid auth token"),
         ] {
             for path in &paths {
                 let (code, text) = first_response(&caller, path).await;
@@ -155,7 +155,7 @@ async fn every_rpc_requires_authentication() {
     let expected = [
         format!("nobody {}", "/etcdserverpb.Auth/AuthStatus None"),
         format!("nobody {login}"),
-        format!("stranger {login}"),
+        format!("wrong-token {login}"),
     ];
     assert_eq!(open, expected);
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use testbed::{Client, Cluster, Pki, Plan, Process, Version, free_url, member_flags, reference};
+use testbed::{Client, Cluster, Member, Pki, Plan, Process, Version, reference};
 
 /// Timeout for a member to serve again on a loaded host.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -100,8 +100,7 @@ impl Fixture<'_> {
             Some(("kill", url)) => self.cluster.by_url(url)?.process.kill()?,
             Some(("start", url)) => {
                 let process = &mut self.cluster.by_url(url)?.process;
-                process.start()?;
-                process.wait_ready(READY_MAX)?;
+                process.start_and_wait(READY_MAX)?;
             }
             Some(("restore", file)) => return self.restore(file),
             _ => anyhow::bail!("unknown request: {question}"),
@@ -112,8 +111,9 @@ impl Fixture<'_> {
     /// Restores a snapshot with etcd's own tool and starts etcd on it.
     fn restore(&mut self, file: &str) -> anyhow::Result<String> {
         let name = format!("restored-{}", self.restored.len());
-        let data_dir = self.dir.join(&name);
-        let (client, peer) = (free_url(), free_url());
+        let etcd = reference(Version::V3_7_4, "etcd");
+        let Member { mut process, client_url, peer_url: peer, data_dir, .. } =
+            Member::new(&etcd, self.dir, &name).single_node();
         let common = [
             format!("--name={name}"),
             format!("--data-dir={}", data_dir.display()),
@@ -127,13 +127,8 @@ impl Fixture<'_> {
             "{}",
             String::from_utf8_lossy(&restore_output.stderr)
         );
-        let mut flags = member_flags(&name, &data_dir, &client, &peer);
-        flags.push(format!("--initial-cluster={name}={peer}"));
-        let etcd = reference(Version::V3_7_4, "etcd");
-        let mut process = Process::new(&name, self.dir, &etcd, &flags);
-        process.start()?;
-        process.wait_ready(READY_MAX)?;
+        process.start_and_wait(READY_MAX)?;
         self.restored.push(process);
-        Ok(client)
+        Ok(client_url)
     }
 }

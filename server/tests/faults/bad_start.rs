@@ -52,8 +52,7 @@ impl SingleNode {
     /// Starts the member and waits until it is ready.
     pub fn running(&self, extra: &[&str]) -> Process {
         let mut process = self.process(extra);
-        process.start().unwrap();
-        process.wait_ready(READY_MAX).unwrap();
+        process.start_and_wait(READY_MAX).unwrap();
         process
     }
 
@@ -200,8 +199,7 @@ fn mismatched_initial_cluster() {
 fn wrong_cluster() {
     let (node, other) = (SingleNode::new(), SingleNode::new());
     let mut running = other.process(&[]);
-    running.start().unwrap();
-    running.wait_ready(READY_MAX).unwrap();
+    running.start_and_wait(READY_MAX).unwrap();
     let peer = |node: &SingleNode| {
         let flag =
             node.flags.iter().find_map(|flag| flag.strip_prefix("--initial-advertise-peer-urls="));
@@ -263,8 +261,7 @@ fn assert_rejects_wal_of(one: &SingleNode, other: &SingleNode) {
     fs::remove_dir_all(&log).unwrap();
     fs::rename(&aside, &log).unwrap();
     let mut process = one.process(&[]);
-    process.start().unwrap();
-    process.wait_ready(READY_MAX).unwrap();
+    process.start_and_wait(READY_MAX).unwrap();
 }
 
 /// The WAL is missing, as with a forgotten mount. A member that has lost its votes and acknowledgements must not vote.

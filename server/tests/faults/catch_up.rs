@@ -50,7 +50,7 @@ async fn shutdown_interrupts_a_snapshot_install() {
     ]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
-    fixture.kill(&[behind]);
+    fixture.cluster.kill(&[behind]);
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     for txn in 0..TXNS {
         let put = |n| {
@@ -76,7 +76,7 @@ async fn shutdown_interrupts_a_snapshot_install() {
     let snap = std::fs::read_dir(data_dir.join("member/snap"));
     let mut names = snap.unwrap().map(|entry| entry.unwrap().file_name().into_string().unwrap());
     assert_eq!(names.find(|name| name.starts_with("tmp")), None, "snapshot file left behind");
-    fixture.start_again(&[behind]);
+    fixture.cluster.start_again(&[behind]);
     assert!(query::members_agree(&fixture.urls).await > TXNS as i64);
 }
 
@@ -87,7 +87,7 @@ async fn a_member_without_room_for_the_snapshot_exits() {
         Fixture::start(&["--snapshot-count=5", "--snapshot-catchup-entries=2", STABLE_LEADER]);
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let behind = (leader + 1) % 3;
-    fixture.kill(&[behind]);
+    fixture.cluster.kill(&[behind]);
     let mut kv = query::kv(&fixture.urls[leader], TIMEOUT);
     for n in 0..40 {
         let (key, value) = (format!("{n}").into(), vec![b'v'; 1 << 20].into());
@@ -104,7 +104,7 @@ async fn a_member_without_room_for_the_snapshot_exits() {
     let log = process.log_text();
     assert!(log.contains("cannot save the leader's snapshot") && log.contains("No space"), "{log}");
     disk.resize("500m");
-    fixture.start_again(&[behind]);
+    fixture.cluster.start_again(&[behind]);
     assert!(query::members_agree(&fixture.urls).await > 40);
 }
 
@@ -188,7 +188,8 @@ async fn watches_survive_a_snapshot() {
     .await;
     put(&url, "election/leader", "3").await;
     let last = query::members_agree(&fixture.urls).await;
-    let events = query::watched(&mut watch, last).await.into_iter().flat_map(|it| it.events);
+    let events =
+        query::watched(&mut watch, last).await.into_iter().flat_map(|response| response.events);
     let revisions: Vec<_> = events.map(|event| event.kv.unwrap().mod_revision).collect();
     assert_eq!(revisions, Vec::from_iter(2..=last));
     tokio::time::timeout(TIMEOUT, waiter).await.unwrap().unwrap().unwrap();

@@ -30,7 +30,7 @@ async fn acknowledged_writes_survive_kills() {
         load.next_epoch();
         load.more_writes(rng.random_range(20..80)).await;
         let victims = victims(&fixture, &mut rng).await;
-        fixture.kill(&victims);
+        fixture.cluster.kill(&victims);
         killed += victims.len();
         if round == rounds / 2 {
             // From here on the log is purged after a few entries, so restarted members need a snapshot.
@@ -47,7 +47,7 @@ async fn acknowledged_writes_survive_kills() {
         } else {
             tokio::time::sleep(Duration::from_millis(rng.random_range(0..400))).await;
         }
-        fixture.start_again(&victims);
+        fixture.cluster.start_again(&victims);
         round += 1;
     }
     load.more_writes(100).await;

@@ -9,7 +9,7 @@ use rand::{Rng as _, SeedableRng as _};
 use serde_json::Value;
 use tempfile::TempDir;
 use testbed::wait::until;
-use testbed::{Cluster, Member, Plan, Process, free_url, member_flags};
+use testbed::{Cluster, Member, Plan, Process, free_url};
 
 use super::disk::{self, Component, Disk};
 
@@ -98,16 +98,13 @@ impl Fixture {
             let name = if member.id == new.id { &name } else { &member.name };
             format!("{name}={}", member.peer_ur_ls[0])
         });
-        let client_url = free_url();
-        let data_dir = self.dir.path().join(&name);
-        let mut flags = member_flags(&name, &data_dir, &client_url, &new.peer_ur_ls[0]);
-        flags.push(format!("--initial-cluster={}", peers.collect::<Vec<_>>().join(",")));
-        flags.push("--initial-cluster-state=existing".to_owned());
-        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
-        let mut process = Process::new(&name, self.dir.path(), &program(), &flags);
-        process.start().unwrap();
-        self.urls.push(client_url.clone());
-        self.cluster.members.push(Member { process, client_url });
+        let mut member =
+            Member::at(&program(), self.dir.path(), &name, &free_url(), &new.peer_ur_ls[0])
+                .joining(&peers.collect::<Vec<_>>().join(","))
+                .with_arguments(extra);
+        member.start();
+        self.urls.push(member.client_url.clone());
+        self.cluster.members.push(member);
         n
     }
 
@@ -122,22 +119,6 @@ impl Fixture {
     pub async fn wait_for_log(&self, n: usize, message: &str) -> Value {
         let what = format!("{} to log `{message}`", self.process(n).name);
         until(&what, TIMEOUT, async || self.logged(n, message).into_iter().next()).await
-    }
-
-    pub fn kill(&mut self, members: &[usize]) {
-        for &n in members {
-            self.cluster.members[n].process.kill().unwrap();
-        }
-    }
-
-    /// Restarts members with unchanged command lines.
-    pub fn start_again(&mut self, members: &[usize]) {
-        for &n in members {
-            self.cluster.members[n].process.start().unwrap();
-        }
-        for &n in members {
-            self.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
-        }
     }
 }
 

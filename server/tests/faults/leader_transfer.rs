@@ -108,7 +108,7 @@ async fn a_stopping_member_completes_accepted_requests() {
             assert!(!error.message().contains("etcdserver:"), "{error}");
         }
         fixture.cluster.members[follower].process.wait().unwrap();
-        fixture.start_again(&[follower]);
+        fixture.cluster.start_again(&[follower]);
     }
 }
 

@@ -159,7 +159,7 @@ async fn lease_requests_on_a_follower_wait_for_the_next_leader() {
     for url in &followers {
         KeepAlive.send(url, lease).await.unwrap();
     }
-    fixture.kill(&[leader]);
+    fixture.cluster.kill(&[leader]);
     let mut requests = Vec::new();
     for delay in (0..3000).step_by(200).map(Duration::from_millis) {
         for kind in [KeepAlive, GatewayKeepAlive, TimeToLive] {

@@ -100,7 +100,7 @@ async fn replace_one_of_two(kills_leader: bool) {
     let added = rpc::add_member(&fixture.urls[leader], false).await;
     let is_listed = async || (member_ids(&fixture.urls[survivor]).await.len() == 3).then_some(());
     until("the new member to be listed", TIMEOUT, is_listed).await;
-    fixture.kill(&[killed]);
+    fixture.cluster.kill(&[killed]);
     fixture.join(&added, FLAGS);
     let mut kv = query::kv(&fixture.urls[survivor], rpc::ATTEMPT);
     let write = async || kv.put(rpc::put_request("k", "v")).await.ok();
@@ -140,8 +140,8 @@ async fn a_single_member_stays_writable_if_the_second_never_starts() {
     let mut fixture = Fixture::with_members(1, &[]);
     let id = rpc::add_member(&fixture.urls[0], false).await.member.unwrap().id;
     put(&fixture.urls[0], "k", "after the addition").await;
-    fixture.kill(&[0]);
-    fixture.start_again(&[0]);
+    fixture.cluster.kill(&[0]);
+    fixture.cluster.start_again(&[0]);
     put(&fixture.urls[0], "k", "after a restart").await;
     rpc::cluster(&fixture.urls[0]).member_remove(MemberRemoveRequest { id }).await.unwrap();
 }
@@ -211,7 +211,7 @@ async fn a_promotion_does_not_bring_back_a_removed_member() {
         put(&fixture.urls[0], "k", "v").await;
     }
     race_with_removal(&fixture, id, client.member_promote(MemberPromoteRequest { id })).await;
-    fixture.kill(&[n]);
+    fixture.cluster.kill(&[n]);
     let write = query::kv(&fixture.urls[0], TIMEOUT).put(rpc::put_request("k", "after")).await;
     write.expect("the only member must have quorum");
     assert_not_contacted(&peer_url).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use tempfile::TempDir;
-use testbed::{Process, member_flags};
+use testbed::{Member, Process};
 
 use super::fixture::{READY_MAX, SERVER};
 
@@ -113,13 +113,11 @@ impl IsolatedCluster {
         peer: &str,
         client: &str,
     ) -> Process {
-        let dir = self._dir.path();
-        let name = format!("m{n}");
         // `ip netns exec` execs the server, so signals reach it.
-        let mut arguments = Vec::from(["netns", "exec", namespace, SERVER].map(str::to_owned));
-        arguments.extend(member_flags(&name, &dir.join(&name), client, peer));
-        arguments.push(format!("--initial-cluster={initial}"));
-        Process::new(&name, dir, Path::new("ip"), &arguments)
+        Member::at(Path::new("ip"), self._dir.path(), &format!("m{n}"), client, peer)
+            .with_leading_arguments(&["netns", "exec", namespace, SERVER])
+            .with_flag("initial-cluster", initial)
+            .process
     }
 
     /// Drops all packets between the member and its peers.

@@ -66,7 +66,7 @@ async fn a_failover_is_logged() {
     let mut fixture = Fixture::start(&[]);
     let ids = hex_ids(&fixture).await;
     let old = election_is_logged(&fixture, &ids, &[0, 1, 2]).await;
-    fixture.kill(&[old]);
+    fixture.cluster.kill(&[old]);
     let survivors = [(old + 1) % 3, (old + 2) % 3];
     election_is_logged(&fixture, &ids, &survivors).await;
     for n in survivors {

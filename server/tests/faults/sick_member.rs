@@ -59,14 +59,14 @@ async fn a_dead_follower_gets_no_snapshot_until_it_returns() {
     let mut fixture = Fixture::start(&[&SHORT_LOG[..], &[STABLE_LEADER]].concat());
     let (leader, _) = query::leader(&fixture.urls, TIMEOUT).await;
     let dead = (leader + 1) % 3;
-    fixture.kill(&[dead]);
+    fixture.cluster.kill(&[dead]);
     let writer = rpc::keep_writing(&fixture.urls[leader]);
     assert_eq!(fixture.wait_for_log(leader, RELEASED).await["reason"], "it does not respond");
     // Several of the leader's retries.
     tokio::time::sleep(Duration::from_secs(2)).await;
     assert_eq!(count_logged(&fixture, SENDING), 0);
 
-    fixture.start_again(&[dead]);
+    fixture.cluster.start_again(&[dead]);
     drop(writer);
     query::same_revision(&fixture.urls, READY_MAX).await;
     assert!(count_logged(&fixture, SENDING) > 0);
@@ -108,7 +108,7 @@ async fn a_learner_on_a_slow_link_catches_up_with_one_snapshot_while_clients_wri
     }
     // A restart purges the log at once, so that the learner needs a snapshot.
     fixture.cluster.members[0].process.stop(TIMEOUT).unwrap();
-    fixture.start_again(&[0]);
+    fixture.cluster.start_again(&[0]);
     let writer = rpc::keep_writing(&url);
     let (listener, behind_proxy) = (TcpListener::bind("127.0.0.1:0").await.unwrap(), free_url());
     let peer_ur_ls = vec![format!("http://{}", listener.local_addr().unwrap())];
@@ -142,11 +142,11 @@ async fn members_of_different_foundings_reject_each_other() {
     let mut fixture = Fixture::start(&[]);
     put(&fixture.urls[2], "old", 1).await;
     fixture.cluster.members[2].process.stop(TIMEOUT).unwrap();
-    fixture.kill(&[0, 1]);
+    fixture.cluster.kill(&[0, 1]);
     for n in [0, 1] {
         std::fs::remove_dir_all(fixture.process(n).log.with_extension("")).unwrap();
     }
-    fixture.start_again(&[0, 1]);
+    fixture.cluster.start_again(&[0, 1]);
     for _ in 0..20 {
         put(&fixture.urls[0], "new", 1).await;
     }
@@ -162,7 +162,7 @@ async fn members_of_different_foundings_reject_each_other() {
     let survivor = &mut fixture.cluster.members[2].process;
     survivor.stop(TIMEOUT).unwrap();
     survivor.add_argument("--force-new-cluster");
-    fixture.start_again(&[2]);
+    fixture.cluster.start_again(&[2]);
     assert_eq!(local_keys(&fixture.urls[2]).await, ["old"]);
 }
 
@@ -172,9 +172,9 @@ async fn a_wiped_member_does_not_elect_one_that_lacks_a_write() {
     let mut fixture = Fixture::start(&[]);
     let [wiped, intact, behind] = [0, 1, 2];
     put(&fixture.urls[behind], "first", 1).await;
-    fixture.kill(&[behind]);
+    fixture.cluster.kill(&[behind]);
     put(&fixture.urls[intact], "second", 1).await;
-    fixture.kill(&[wiped, intact]);
+    fixture.cluster.kill(&[wiped, intact]);
     std::fs::remove_dir_all(fixture.process(wiped).log.with_extension("")).unwrap();
     let members = &mut fixture.cluster.members;
     members[wiped].process.add_argument("--initial-cluster-state=existing");
@@ -191,9 +191,9 @@ async fn a_wiped_member_does_not_elect_one_that_lacks_a_write() {
     until("the rejection", TIMEOUT, is_rejected).await;
 
     // With a leader, it catches up as in etcd.
-    fixture.start_again(&[intact]);
+    fixture.cluster.start_again(&[intact]);
     put(&fixture.urls[behind], "third", 1).await;
-    fixture.start_again(&[wiped]);
+    fixture.cluster.start_again(&[wiped]);
     query::same_revision(&fixture.urls, READY_MAX).await;
     assert_eq!(local_keys(&fixture.urls[wiped]).await, ["first", "second", "third"]);
 }

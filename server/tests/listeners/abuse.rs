@@ -1,6 +1,6 @@
 //! Malicious and malformed input. The member must stay up, keep serving and bound its memory.
 
-use super::fixture::{CommandOutput, POLLING, SingleNode, etcd, etcdctl, ours, run};
+use super::fixture::{CommandOutput, POLLING, SingleNode, etcdctl, ours, run};
 use super::wire::{
     CONTINUATION, DATA, END_HEADERS, END_STREAM, GOAWAY, HEADERS, PING, PREFACE, RST_STREAM,
     SETTINGS, WINDOW_UPDATE, Wire, call_headers, frame,
@@ -10,7 +10,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::block_until;
-use testbed::{Leaf, Pki, Version};
+use testbed::{Leaf, Pki, Version, both_servers};
 
 /// The limit on a member's peak resident memory.
 const PEAK_MAX: u64 = 400 << 20;
@@ -25,14 +25,6 @@ fn assert_healthy(member: &mut SingleNode, after: &str) {
     assert!(member.process.is_running(), "after {after}");
     let peak = member.process.usage().unwrap().peak_rss_bytes;
     assert!(peak < PEAK_MAX, "after {after} the member had {} MiB", peak >> 20);
-}
-
-/// Reads the peer port from the log.
-fn peer_port(member: &SingleNode) -> u16 {
-    let log = member.process.log_text();
-    let at = log.find("m1=http://127.0.0.1:").unwrap() + "m1=http://127.0.0.1:".len();
-    let peer: String = log[at..].chars().take_while(char::is_ascii_digit).collect();
-    peer.parse().unwrap()
 }
 
 /// Returns the GOAWAY that these pings provoke, if any.
@@ -65,8 +57,7 @@ fn after_pings(port: u16, with_call: bool, pings: usize) -> Option<String> {
 #[test]
 fn too_many_pings() {
     let dir = tempfile::tempdir().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for with_call in [false, true] {
             assert_eq!(after_pings(member.client, with_call, 3), None, "{kind} {with_call}");
@@ -185,7 +176,7 @@ fn garbage_input_does_not_affect_other_clients() {
     );
     let both = "--listen-client-urls=http://127.0.0.1:{client},https://127.0.0.1:{client}";
     let mut member = SingleNode::plain(&ours(), dir.path(), "m1", &[both, &cert, &key]);
-    let peer = peer_port(&member);
+    let peer = member.peer;
     let headers = call_headers(RANGE, "application/grpc");
     let open = frame(HEADERS, END_HEADERS, 1, &headers);
     let begin = [PREFACE, &frame(SETTINGS, 0, 0, &[])].concat();
@@ -235,8 +226,7 @@ fn garbage_input_does_not_affect_other_clients() {
 #[test]
 fn other_content_types_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         let flags = ["-sS", "--http2-prior-knowledge", "-o", "/dev/null", "-w", "%{http_code}"];
         let url = format!("http://127.0.0.1:{}{RANGE}", member.client);
@@ -318,7 +308,7 @@ fn slow_headers_do_not_block_other_clients() {
 fn slow_headers_on_the_peer_port_time_out() {
     let dir = tempfile::tempdir().unwrap();
     let member = SingleNode::plain(&ours(), dir.path(), "m1", &[]);
-    let mut stream = TcpStream::connect(("127.0.0.1", peer_port(&member))).unwrap();
+    let mut stream = TcpStream::connect(("127.0.0.1", member.peer)).unwrap();
     stream.write_all(b"GET /members HTTP/1.1\r\nHost: a\r\nX-Slow: ").unwrap();
     stream.set_read_timeout(Some(Duration::from_secs(60))).unwrap();
     let mut output = Vec::new();

@@ -1,23 +1,16 @@
 //! Compares certificate name checks with etcd 3.7.4: allowed host names for clients and peers, and the rule that a peer's
 //! certificate must match its source address. Names resolve through a private hosts file in a mount namespace, which needs root.
 
-use super::fixture::{etcd, ours, run};
+use super::fixture::{SingleNode, etcd, ours, run};
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
-use testbed::{Leaf, Pair, Pki, Process, free_ports};
+use testbed::{Leaf, Member, Pair, Pki, free_ports};
 
 const HOSTS: &str =
     "127.0.0.1 node1.cluster.test localhost node1.alias.test\n127.0.0.2 node2.cluster.test\n";
 
 /// A member that requires client certificates on both ports.
-struct Member {
-    _process: Process,
-    client: u16,
-    peer: u16,
-}
-
-fn member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> Member {
+fn member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> SingleNode {
     let ports = free_ports(2).unwrap();
     let (client, peer) = (ports[0], ports[1]);
     let hosts = dir.join("hosts");
@@ -30,21 +23,12 @@ fn member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> Member {
         hosts.display(),
         resolver.display()
     );
-    let flags = [
-        format!("--name={name}"),
-        format!("--data-dir={}", dir.join(name).display()),
-        format!("--listen-client-urls=https://127.0.0.1:{client}"),
-        format!("--advertise-client-urls=https://127.0.0.1:{client}"),
-        format!("--listen-peer-urls=https://127.0.0.1:{peer}"),
-        format!("--initial-advertise-peer-urls=https://127.0.0.1:{peer}"),
-        format!("--initial-cluster={name}=https://127.0.0.1:{peer}"),
-    ];
-    let words = ["-m", "sh", "-c", &mount, &program.to_string_lossy()].map(str::to_owned);
-    let arguments = [&words[..], &flags[..], extra].concat();
-    let mut process = Process::new(name, dir, Path::new("unshare"), &arguments);
-    process.start().unwrap();
-    process.wait_ready(Duration::from_secs(60)).unwrap();
-    Member { _process: process, client, peer }
+    let [client_url, peer_url] = [client, peer].map(|port| format!("https://127.0.0.1:{port}"));
+    let member = Member::at(Path::new("unshare"), dir, name, &client_url, &peer_url)
+        .with_leading_arguments(&["-m", "sh", "-c", &mount, &program.to_string_lossy()])
+        .single_node()
+        .with_arguments(extra);
+    SingleNode { process: member.started().process, client, peer }
 }
 
 /// Whether this certificate can fetch a page from this port.

@@ -1,8 +1,8 @@
 //! Clients that must be accepted: three etcdctl releases with certificates, and both protocols on one port.
 
-use super::fixture::{SingleNode, etcd, etcdctl, flags, ours, run, secure_cluster};
+use super::fixture::{HTTP, HTTPS, SingleNode, etcdctl, flags, ours, run, secure_cluster};
 use std::path::Path;
-use testbed::{Pki, Version, free_port};
+use testbed::{Pki, Version, both_servers, free_port};
 
 const VERSIONS: [Version; 3] = [Version::V3_7_4, Version::V3_5_1, Version::V3_4_23];
 
@@ -42,21 +42,16 @@ fn a_certificate_is_required_only_if_configured() {
         // Setting a trusted CA is enough to require a certificate.
         ("ca", format!("--trusted-ca-file={}", pki.ca().display()), false),
     ] {
-        for program in [ours(), etcd()] {
-            let kind = if program == ours() { "ours" } else { "etcd" };
-            let mut args = vec![
-                "--listen-client-urls=https://127.0.0.1:{client}".to_owned(),
-                "--advertise-client-urls=https://127.0.0.1:{client}".to_owned(),
-                "--listen-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-                "--initial-advertise-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-                format!("--initial-cluster={name}-{kind}=http://127.0.0.1:{{peer}}"),
-                format!("--cert-file={cert}"),
-                format!("--key-file={key}"),
-            ];
+        for (kind, program) in both_servers(ours()) {
+            let mut args = vec![format!("--cert-file={cert}"), format!("--key-file={key}")];
             args.extend(Some(extra.clone()).filter(|extra| !extra.is_empty()));
-            let args: Vec<&str> = args.iter().map(String::as_str).collect();
-            let member =
-                SingleNode::new(&program, dir.path(), &format!("{name}-{kind}"), &args).started();
+            let member = SingleNode::start(
+                &program,
+                dir.path(),
+                &format!("{name}-{kind}"),
+                (&[HTTPS], HTTP),
+                &args,
+            );
             let url = format!("https://127.0.0.1:{}", member.client);
             let mut flags = flags(&[url], &pki, None);
             flags[1] = "--dial-timeout=2s".to_owned();
@@ -94,21 +89,14 @@ fn one_port_serves_plaintext_and_tls() {
     let metrics = free_port();
     let ca = pki.ca();
     let ca = ca.to_str().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
-        let both = "http://localhost:{client},https://localhost:{client}";
+    for (kind, program) in both_servers(ours()) {
+        let both = ["http://localhost", "https://localhost"];
         let args = [
-            format!("--listen-client-urls={both}"),
-            format!("--advertise-client-urls={both}"),
-            "--listen-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-            "--initial-advertise-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-            format!("--initial-cluster={kind}=http://127.0.0.1:{{peer}}"),
             format!("--cert-file={}", server.cert.display()),
             format!("--key-file={}", server.key.display()),
             format!("--listen-metrics-urls=https://localhost:{metrics}"),
         ];
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
+        let member = SingleNode::start(&program, dir.path(), kind, (&both, HTTP), &args);
         for scheme in ["http", "https"] {
             let url = format!("{scheme}://localhost:{}", member.client);
             let flags = match scheme {
@@ -150,21 +138,14 @@ fn grpc_and_http_can_use_separate_ports() {
     let (good, revoked) = (pki.client("good").unwrap(), pki.client("revoked").unwrap());
     let list = pki.revoke("revoked.crl", &[&revoked]).unwrap();
     let ca = pki.ca();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         let http = free_port();
         let mut args = vec![
-            "--listen-client-urls=https://127.0.0.1:{client}".to_owned(),
-            "--advertise-client-urls=https://127.0.0.1:{client}".to_owned(),
             format!("--listen-client-http-urls=https://127.0.0.1:{http}"),
-            "--listen-peer-urls=https://127.0.0.1:{peer}".to_owned(),
-            "--initial-advertise-peer-urls=https://127.0.0.1:{peer}".to_owned(),
-            format!("--initial-cluster={kind}=https://127.0.0.1:{{peer}}"),
             format!("--client-crl-file={}", list.display()),
         ];
         args.extend(pki.server_flags().unwrap());
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
+        let member = SingleNode::start(&program, dir.path(), kind, (&[HTTPS], HTTPS), &args);
         let calls = format!("https://127.0.0.1:{}", member.client);
         let pages = format!("https://127.0.0.1:{http}/health");
         let ask = |pair: &testbed::Pair| {
@@ -208,8 +189,7 @@ fn common_names_are_users() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
     let (root, nobody) = (pki.client("root").unwrap(), pki.client("nobody").unwrap());
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         let cluster = secure_cluster(&program, 1, &dir.path().join(kind), &pki);
         let urls = cluster.client_urls();
         let ask =

@@ -16,15 +16,7 @@ const PUT: &str = "/etcdserverpb.KV/Put";
 const RANGE: &str = "/etcdserverpb.KV/Range";
 
 fn member(program: &Path, dir: &Path, name: &str) -> SingleNode {
-    let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
-    let args = [
-        "--listen-client-urls=http://127.0.0.1:{client}",
-        "--advertise-client-urls=http://127.0.0.1:{client}",
-        "--listen-peer-urls=http://127.0.0.1:{peer}",
-        "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-        &initial,
-    ];
-    SingleNode::new(program, dir, name, &args).started()
+    SingleNode::plain(program, dir, name, &[])
 }
 
 fn zipped(bytes: &[u8]) -> Vec<u8> {

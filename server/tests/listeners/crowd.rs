@@ -141,8 +141,7 @@ async fn many_leases() {
     let all = client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
     assert_eq!(all.leases.len(), LEASES);
     member.process.kill().unwrap();
-    member.process.start().unwrap();
-    member.process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
+    member.process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
     let all = client.lease_leases(LeaseLeasesRequest {}).await.unwrap().into_inner();
     assert_eq!(all.leases.len(), LEASES);
     let revoke = LeaseRevokeRequest { id: 100 };

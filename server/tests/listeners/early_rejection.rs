@@ -1,8 +1,9 @@
 //! A request that is rejected before its handler runs gets a complete response, however much of it has arrived.
 
-use super::fixture::{SingleNode, etcd, ours};
+use super::fixture::{SingleNode, ours};
 use super::wire::{DATA, END_HEADERS, END_STREAM, HEADERS, Wire, call_headers, frame, header};
 use std::time::Duration;
+use testbed::both_servers;
 
 /// Sends an RPC whose message follows its headers after a delay. Returns the type and flags of each frame until the stream ends.
 fn frames(port: u16, headers: &[u8]) -> Vec<(u8, bool)> {
@@ -36,8 +37,7 @@ fn early_rejections_are_trailers_only() {
         ("unknown service", call("/etcdserverpb.Birds/Fly", &[])),
         ("unknown encoding", call("/etcdserverpb.KV/Put", &[("grpc-encoding", "br")])),
     ];
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         let member = SingleNode::plain(&program, dir.path(), kind, &[]);
         for (what, headers) in &calls {
             assert_eq!(frames(member.client, headers), [(HEADERS, true)], "{kind}: {what}");

@@ -4,12 +4,16 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
-use std::time::Duration;
 use testbed::wait::Polling;
-use testbed::{Cluster, Pair, Pki, Plan, Process, Version, free_ports, reference};
+use testbed::{
+    Cluster, Member, Pair, Pki, Plan, Process, Version, both_servers, free_port, reference,
+};
 
 /// Generous, so that a slow host does not fail a test.
 pub const POLLING: Polling = Polling::secs(60).every_ms(50);
+
+pub const HTTP: &str = "http://127.0.0.1";
+pub const HTTPS: &str = "https://127.0.0.1";
 
 pub fn ours() -> PathBuf {
     PathBuf::from(env!("CARGO_BIN_EXE_quorate-server"))
@@ -86,55 +90,46 @@ pub fn secure_cluster(program: &Path, members: usize, dir: &Path, pki: &Pki) -> 
     Cluster::start_tls(&Plan { program, members, dir, extra: &[] }, pki).unwrap()
 }
 
-/// A single member with these flags; `{client}` and `{peer}` in them become free ports.
+/// A running single-node cluster and its ports.
 pub struct SingleNode {
     pub process: Process,
     pub client: u16,
+    pub peer: u16,
 }
 
 impl SingleNode {
-    /// Prepares the member without starting it.
-    pub fn new(program: &Path, dir: &Path, name: &str, flags: &[&str]) -> SingleNode {
+    /// `origins` are the client URLs and the peer URL without their ports. `{client}` and `{peer}` in `extra` become the ports.
+    #[track_caller]
+    pub fn start(
+        program: &Path,
+        dir: &Path,
+        name: &str,
+        origins: (&[&str], &str),
+        extra: &[impl AsRef<str>],
+    ) -> SingleNode {
         std::fs::create_dir_all(dir).unwrap();
-        let ports = free_ports(2).unwrap();
-        let (client, peer) = (ports[0], ports[1]);
-        let fill = |flag: &&str| {
+        let (client, peer) = (free_port(), free_port());
+        let fill = |flag: &str| {
             flag.replace("{client}", &client.to_string()).replace("{peer}", &peer.to_string())
         };
-        let mut arguments =
-            vec![format!("--name={name}"), format!("--data-dir={}", dir.join(name).display())];
-        arguments.extend(flags.iter().map(fill));
-        SingleNode { process: Process::new(name, dir, program, &arguments), client }
+        let extra: Vec<_> = extra.iter().map(|flag| fill(flag.as_ref())).collect();
+        let urls: Vec<_> = origins.0.iter().map(|origin| format!("{origin}:{client}")).collect();
+        let member =
+            Member::at(program, dir, name, &urls.join(","), &format!("{}:{peer}", origins.1));
+        let process = member.single_node().with_arguments(&extra).started().process;
+        SingleNode { process, client, peer }
     }
 
-    /// A running single-node cluster without TLS.
+    /// Starts a member without TLS.
     #[track_caller]
     pub fn plain(program: &Path, dir: &Path, name: &str, extra: &[&str]) -> SingleNode {
-        let initial = format!("--initial-cluster={name}=http://127.0.0.1:{{peer}}");
-        let mut args = vec![
-            "--listen-client-urls=http://127.0.0.1:{client}",
-            "--advertise-client-urls=http://127.0.0.1:{client}",
-            "--listen-peer-urls=http://127.0.0.1:{peer}",
-            "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-            &initial,
-        ];
-        args.extend(extra);
-        SingleNode::new(program, dir, name, &args).started()
-    }
-
-    /// Starts the member and waits until it is ready.
-    #[track_caller]
-    pub fn started(mut self) -> SingleNode {
-        self.process.start().unwrap();
-        self.process.wait_ready(Duration::from_secs(60)).unwrap();
-        self
+        SingleNode::start(program, dir, name, (&[HTTP], HTTP), extra)
     }
 }
 
 /// Lazily starts a single Quorate member named `ours`, then a single etcd member named `etcd`.
 pub fn both(dir: &Path, flags: &[&str]) -> impl Iterator<Item = (&'static str, SingleNode)> {
-    let programs = [("ours", ours()), ("etcd", etcd())];
-    programs
+    both_servers(ours())
         .into_iter()
         .map(move |(kind, program)| (kind, SingleNode::plain(&program, dir, kind, flags)))
 }

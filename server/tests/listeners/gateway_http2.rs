@@ -1,14 +1,14 @@
 //! The JSON gateway over HTTP/2. With TLS it matches etcd 3.7.4. It also works without TLS, where etcd serves only gRPC.
 
 use super::calls;
-use super::fixture::{SingleNode, etcd, ours, run};
+use super::fixture::{HTTP, HTTPS, SingleNode, ours, run};
 use bytes::{Bytes, BytesMut};
 use h2::client::SendRequest;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
-use testbed::{Leaf, Pki};
+use testbed::{Leaf, Pki, both_servers};
 
 /// Path and body. A request without a body is a GET.
 const REQUESTS: &[(&str, Option<&str>)] = &[
@@ -58,20 +58,12 @@ fn the_gateway_speaks_http2() {
     let server = pki.issue(&Leaf { file: "server", ..Leaf::default() }).unwrap();
     let ca = pki.ca().display().to_string();
     let mut all = Vec::new();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
-        let urls = "http://127.0.0.1:{client},https://127.0.0.1:{client}";
+    for (kind, program) in both_servers(ours()) {
         let args = [
-            format!("--listen-client-urls={urls}"),
-            format!("--advertise-client-urls={urls}"),
-            "--listen-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-            "--initial-advertise-peer-urls=http://127.0.0.1:{peer}".to_owned(),
-            format!("--initial-cluster={kind}=http://127.0.0.1:{{peer}}"),
             format!("--cert-file={}", server.cert.display()),
             format!("--key-file={}", server.key.display()),
         ];
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
+        let member = SingleNode::start(&program, dir.path(), kind, (&[HTTP, HTTPS], HTTP), &args);
         let over = |flags: &[&str], scheme: &str| -> Vec<String> {
             let url = |path: &str| format!("{scheme}://127.0.0.1:{}{path}", member.client);
             REQUESTS.iter().map(|(path, body)| answer(flags, &url(path), *body)).collect()

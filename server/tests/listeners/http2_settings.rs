@@ -1,6 +1,8 @@
 //! The HTTP/2 settings that the server announces on a new connection, compared with etcd 3.7.4.
 
-use super::fixture::{SingleNode, etcd, ours};
+use testbed::both_servers;
+
+use super::fixture::{SingleNode, ours};
 use super::wire::{SETTINGS, Wire};
 
 const MAX_CONCURRENT_STREAMS: u16 = 3;
@@ -25,8 +27,7 @@ fn streams_max(port: u16) -> Option<u32> {
 #[test]
 fn the_stream_limit_is_announced() {
     let dir = tempfile::tempdir().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
+    for (kind, program) in both_servers(ours()) {
         for (name, flag) in [("few", &["--max-concurrent-streams=7"][..]), ("many", &[])] {
             let name = format!("{kind}-{name}");
             let member = SingleNode::plain(&program, dir.path(), &name, flag);

@@ -1,36 +1,27 @@
 //! Certificates that must be rejected on the client port and between members.
 
-use super::fixture::{POLLING, SingleNode, etcd, etcdctl, flags, ours};
+use super::fixture::{HTTPS, POLLING, SingleNode, etcdctl, flags, ours};
 use testbed::wait::block_until;
-use testbed::{Cluster, Leaf, Pki, Plan, Version};
+use testbed::{Cluster, Leaf, Member, Pki, Plan, Version, both_servers};
 
 /// Certificates that are from an untrusted CA, expired, revoked or server-only are rejected, and the log gives the reason.
 #[test]
 fn clients_with_bad_certificates_are_rejected() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let stranger = Pki::new(&dir.path().join("stranger")).unwrap();
+    let foreign_ca = Pki::new(&dir.path().join("foreign-ca")).unwrap();
     let good = pki.client("good").unwrap();
     let revoked = pki.client("revoked").unwrap();
     let leaf = |file| Leaf { file, names: &[], ..Leaf::default() };
     let expired = pki.issue(&Leaf { is_expired: true, ..leaf("expired") }).unwrap();
     let server_only = pki.issue(&Leaf { calls: false, ..leaf("server-only") }).unwrap();
-    let foreign = stranger.client("good").unwrap();
+    let foreign = foreign_ca.client("good").unwrap();
     let list = pki.revoke("revoked.crl", &[&revoked]).unwrap();
     let server = pki.server_flags().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
-        let mut args = vec![
-            "--listen-client-urls=https://127.0.0.1:{client}".to_owned(),
-            "--advertise-client-urls=https://127.0.0.1:{client}".to_owned(),
-            "--listen-peer-urls=https://127.0.0.1:{peer}".to_owned(),
-            "--initial-advertise-peer-urls=https://127.0.0.1:{peer}".to_owned(),
-            format!("--initial-cluster={kind}=https://127.0.0.1:{{peer}}"),
-            format!("--client-crl-file={}", list.display()),
-        ];
+    for (kind, program) in both_servers(ours()) {
+        let mut args = vec![format!("--client-crl-file={}", list.display())];
         args.extend(server.iter().cloned());
-        let args: Vec<&str> = args.iter().map(String::as_str).collect();
-        let member = SingleNode::new(&program, dir.path(), kind, &args).started();
+        let member = SingleNode::start(&program, dir.path(), kind, (&[HTTPS], HTTPS), &args);
         let url = format!("https://127.0.0.1:{}", member.client);
         let ask = |pair| {
             let mut flags = flags(std::slice::from_ref(&url), &pki, Some(pair));
@@ -63,12 +54,12 @@ fn clients_with_bad_certificates_are_rejected() {
 fn peers_with_bad_certificates_stay_outside() {
     let dir = tempfile::tempdir().unwrap();
     let pki = Pki::new(&dir.path().join("pki")).unwrap();
-    let stranger = Pki::new(&dir.path().join("stranger")).unwrap();
+    let foreign_ca = Pki::new(&dir.path().join("foreign-ca")).unwrap();
     let leaf = |file| Leaf { file, common_name: "member", ..Leaf::default() };
     let revoked = pki.issue(&leaf("revoked")).unwrap();
     let list = pki.revoke("peers.crl", &[&revoked]).unwrap();
     let good = pki.issue(&leaf("peer")).unwrap();
-    let foreign = stranger.issue(&leaf("foreign")).unwrap();
+    let foreign = foreign_ca.issue(&leaf("foreign")).unwrap();
     let expired = pki.issue(&Leaf { is_expired: true, ..leaf("expired") }).unwrap();
     let other_name = pki.issue(&Leaf { common_name: "other", ..leaf("other") }).unwrap();
     let elsewhere = pki.issue(&Leaf { names: &["10.1.2.3"], ..leaf("elsewhere") }).unwrap();
@@ -165,26 +156,21 @@ fn without_any_ca_no_peer_is_trusted() {
     let peer_url = |n: usize| format!("https://127.0.0.1:{}", ports[n]);
     let start = |n: usize| {
         let client_url = format!("http://127.0.0.1:{}", ports[n + 2]);
-        let flags = [
-            format!("--name=m{n}"),
-            format!("--data-dir={}/m{n}", dir.path().display()),
-            format!("--listen-client-urls={client_url}"),
-            format!("--advertise-client-urls={client_url}"),
-            format!("--listen-peer-urls={}", peer_url(n)),
-            format!("--initial-advertise-peer-urls={}", peer_url(n)),
-            format!("--initial-cluster=m0={},m1={}", peer_url(0), peer_url(1)),
-            format!("--peer-cert-file={}", pair.cert.display()),
-            format!("--peer-key-file={}", pair.key.display()),
-        ];
-        let mut member = testbed::Process::new(&format!("m{n}"), dir.path(), &ours(), &flags)
-            .with_variable("SSL_CERT_FILE", "/dev/null")
-            .with_variable("SSL_CERT_DIR", "/nonexistent");
-        member.start().unwrap();
-        member
+        let mut member =
+            Member::at(&ours(), dir.path(), &format!("m{n}"), &client_url, &peer_url(n))
+                .with_flag("initial-cluster", format!("m0={},m1={}", peer_url(0), peer_url(1)))
+                .with_flag("peer-cert-file", pair.cert.display())
+                .with_flag("peer-key-file", pair.key.display())
+                .with_variable("SSL_CERT_FILE", "/dev/null")
+                .with_variable("SSL_CERT_DIR", "/nonexistent");
+        member.start();
+        member.process
     };
     let members = [start(0), start(1)];
     block_until("a failed handshake", POLLING, || {
-        members.iter().any(|it| it.log_text().contains("rejected connection on peer endpoint"))
+        members
+            .iter()
+            .any(|member| member.log_text().contains("rejected connection on peer endpoint"))
     });
-    assert!(members.iter().all(|it| !it.log_text().contains("peer became active")));
+    assert!(members.iter().all(|member| !member.log_text().contains("peer became active")));
 }

@@ -90,8 +90,7 @@ fn ca_rotation_fails_no_request() {
     let mut cluster = cluster;
     for n in 0..3 {
         cluster.members[n].process.stop(std::time::Duration::from_secs(30)).unwrap();
-        cluster.members[n].process.start().unwrap();
-        cluster.members[n].process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
+        cluster.members[n].process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
     }
     let flags = flags(&urls[..1], &new, Some(&new_client));
     etcdctl(Version::V3_7_4, &flags, "put a b").assert_success();

@@ -1,8 +1,8 @@
 //! TLS settings at startup: self-signed certificates, versions, cipher suites and invalid flags.
 
-use super::fixture::{SingleNode, etcd, etcdctl, ours, run, run_with_input};
+use super::fixture::{HTTP, HTTPS, SingleNode, etcd, etcdctl, ours, run, run_with_input};
 use std::path::Path;
-use testbed::{Pki, Version};
+use testbed::{Pki, Version, both_servers};
 
 fn openssl(port: u16, args: &[&str]) -> String {
     let connect = format!("127.0.0.1:{port}");
@@ -17,24 +17,9 @@ fn openssl(port: u16, args: &[&str]) -> String {
 #[test]
 fn auto_tls() {
     let dir = tempfile::tempdir().unwrap();
-    for program in [ours(), etcd()] {
-        let kind = if program == ours() { "ours" } else { "etcd" };
-        let mut member = SingleNode::new(
-            &program,
-            dir.path(),
-            kind,
-            &[
-                "--listen-client-urls=https://127.0.0.1:{client}",
-                "--advertise-client-urls=https://127.0.0.1:{client}",
-                "--listen-peer-urls=https://127.0.0.1:{peer}",
-                "--initial-advertise-peer-urls=https://127.0.0.1:{peer}",
-                &format!("--initial-cluster={kind}=https://127.0.0.1:{{peer}}"),
-                "--auto-tls",
-                "--peer-auto-tls",
-                "--self-signed-cert-validity=2",
-            ],
-        )
-        .started();
+    for (kind, program) in both_servers(ours()) {
+        let args = ["--auto-tls", "--peer-auto-tls", "--self-signed-cert-validity=2"];
+        let mut member = SingleNode::start(&program, dir.path(), kind, (&[HTTPS], HTTPS), &args);
         let shown = |port| {
             let text = openssl(port, &["-showcerts"]);
             let start = text.find("-----BEGIN CERTIFICATE-----").unwrap();
@@ -69,7 +54,7 @@ fn auto_tls() {
             "{kind}"
         );
         member.process.stop(std::time::Duration::from_secs(30)).unwrap();
-        let member = member.started();
+        member.process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
         assert_eq!(shown(member.client), text, "{kind}");
     }
 }
@@ -121,21 +106,15 @@ fn versions_and_suites() {
         ("max", &["--tls-max-version=TLS1.2"][..], [true, false, true]),
         ("suite", &[chacha][..], [true, true, false]),
     ] {
-        for program in [ours(), etcd()] {
-            let kind = if program == ours() { "ours" } else { "etcd" };
-            let initial = format!("--initial-cluster={name}-{kind}=http://127.0.0.1:{{peer}}");
-            let mut args = vec![
-                "--listen-client-urls=https://127.0.0.1:{client}",
-                "--advertise-client-urls=https://127.0.0.1:{client}",
-                "--listen-peer-urls=http://127.0.0.1:{peer}",
-                "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-                &initial,
-                &cert,
-                &key,
-            ];
-            args.extend(extra);
-            let member =
-                SingleNode::new(&program, dir.path(), &format!("{name}-{kind}"), &args).started();
+        for (kind, program) in both_servers(ours()) {
+            let args = [&[cert.as_str(), &key], extra].concat();
+            let member = SingleNode::start(
+                &program,
+                dir.path(),
+                &format!("{name}-{kind}"),
+                (&[HTTPS], HTTP),
+                &args,
+            );
             let tries = [
                 &["-tls1_2", "-cipher", "ECDHE-ECDSA-CHACHA20-POLY1305"][..],
                 &["-tls1_3"][..],

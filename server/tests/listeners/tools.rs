@@ -1,17 +1,11 @@
 //! Runs Quorate's tools against TLS clusters: Quorate with client certificates, and etcd with `--auto-tls`.
 
-use super::fixture::{CommandOutput, SingleNode, etcd, ours, run, secure_cluster};
-use testbed::Pki;
+use super::fixture::{CommandOutput, HTTP, HTTPS, SingleNode, ours, run, secure_cluster};
+use testbed::{Pki, both_servers, sibling_binary};
 
 /// Runs one of the tools from the server's build directory.
 fn tool(name: &str, args: &[String]) -> CommandOutput {
-    let path = ours().with_file_name(name);
-    assert!(
-        path.exists(),
-        "{} is missing. Run `cargo build --bins`, or `cargo xtask test`.",
-        path.display()
-    );
-    run(&path, args)
+    run(&sibling_binary(env!("CARGO_BIN_EXE_quorate-server"), name), args)
 }
 
 /// Every tool reads the cluster with these flags.
@@ -55,17 +49,10 @@ fn tools_connect_with_a_certificate() {
 #[test]
 fn tools_trust_etcds_self_signed_certificate() {
     let dir = tempfile::tempdir().unwrap();
-    for program in [ours(), etcd()] {
-        let dir = dir.path().join(if program == ours() { "ours" } else { "etcd" });
-        let args = [
-            "--listen-client-urls=https://127.0.0.1:{client}",
-            "--advertise-client-urls=https://127.0.0.1:{client}",
-            "--listen-peer-urls=http://127.0.0.1:{peer}",
-            "--initial-advertise-peer-urls=http://127.0.0.1:{peer}",
-            "--initial-cluster=m1=http://127.0.0.1:{peer}",
-            "--auto-tls",
-        ];
-        let member = SingleNode::new(&program, &dir, "m1", &args).started();
+    for (kind, program) in both_servers(ours()) {
+        let dir = dir.path().join(kind);
+        let args = ["--auto-tls"];
+        let member = SingleNode::start(&program, &dir, "m1", (&[HTTPS], HTTP), &args);
         let cert = dir.join("m1/fixtures/client/cert.pem");
         let access = [format!("--cacert={}", cert.display())];
         let endpoint = format!("https://127.0.0.1:{}", member.client);

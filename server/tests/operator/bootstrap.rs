@@ -1,14 +1,14 @@
 //! Cluster bootstrap through the discovery service and DNS, and systemd notifications.
 
-use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, ours, single_node};
+use super::fixture::{Caller, SERVER, TIMEOUT, configure_member, ours};
 use std::os::unix::net::UnixDatagram;
 use std::path::Path;
-use testbed::{Cluster, Dns, Process, Service, Version, free_port, free_ports, reference};
+use testbed::{Cluster, Dns, Member, Process, Service, Version, free_port, free_ports, reference};
 
-fn member(dir: &Path, name: &str, service: &Cluster) -> SingleNode {
+fn member(dir: &Path, name: &str, service: &Cluster) -> Member {
     let endpoints = service.client_urls().join(",");
     let flags = [format!("--discovery-endpoints={endpoints}"), "--discovery-token=tok".to_owned()];
-    single_node(Path::new(SERVER), dir, name, &flags)
+    configure_member(Path::new(SERVER), dir, name, &flags)
 }
 
 /// Three members bootstrap through the service. A fourth is rejected, and so is a token without a size.
@@ -20,7 +20,7 @@ async fn discover(service: &Cluster, dir: &Path) {
     assert!(refused.contains("discovery: size key not found"), "{refused}");
 
     caller.put("/_etcd/registry/tok/_config/size", "3").await.unwrap();
-    let mut members: Vec<SingleNode> =
+    let mut members: Vec<Member> =
         ["a", "b", "c"].into_iter().map(|name| member(dir, name, service)).collect();
     for member in &mut members {
         member.process.start().unwrap();
@@ -28,7 +28,7 @@ async fn discover(service: &Cluster, dir: &Path) {
     for member in &mut members {
         member.process.wait_ready(TIMEOUT).unwrap();
     }
-    let first = Caller::to(&members[0].client).await;
+    let first = Caller::to(&members[0].client_url).await;
     first.put("k", "v").await.unwrap();
     assert_eq!(first.members(true).await.len(), 3);
 
@@ -42,8 +42,7 @@ async fn discover(service: &Cluster, dir: &Path) {
     // Existing data takes precedence, so the service is not contacted again.
     let restarted = &mut members[1].process;
     restarted.kill().unwrap();
-    restarted.start().unwrap();
-    restarted.wait_ready(TIMEOUT).unwrap();
+    restarted.start_and_wait(TIMEOUT).unwrap();
 }
 
 /// The discovery service is etcd.
@@ -67,9 +66,8 @@ async fn discovery_can_skip_tls_verification() {
         "--auto-tls".to_owned(),
     ];
     let mut service =
-        single_node(Path::new(SERVER), &dir.path().join("service"), "service", &flags);
-    service.process.start().unwrap();
-    service.process.wait_ready(TIMEOUT).unwrap();
+        configure_member(Path::new(SERVER), &dir.path().join("service"), "service", &flags);
+    service.process.start_and_wait(TIMEOUT).unwrap();
     let caller = Caller::to(&plain).await;
     caller.put("/_etcd/registry/tok/_config/size", "1").await.unwrap();
     let flags = [
@@ -78,9 +76,8 @@ async fn discovery_can_skip_tls_verification() {
         "--discovery-insecure-transport=false".to_owned(),
         "--discovery-insecure-skip-tls-verify".to_owned(),
     ];
-    let mut member = single_node(Path::new(SERVER), dir.path(), "a", &flags);
-    member.process.start().unwrap();
-    member.process.wait_ready(TIMEOUT).unwrap();
+    let mut member = configure_member(Path::new(SERVER), dir.path(), "a", &flags);
+    member.process.start_and_wait(TIMEOUT).unwrap();
 }
 
 /// The discovery service is Quorate. etcd members use it too, with the same registry format.
@@ -94,9 +91,8 @@ async fn discovery_through_quorate() {
     let endpoints = format!("--discovery-endpoints={}", service.client_urls()[0]);
     let flags = [endpoints, "--discovery-token=etcd".to_owned()];
     let etcd = reference(Version::V3_7_4, "etcd");
-    let mut etcd = single_node(&etcd, &dir.path().join("etcd"), "real", &flags);
-    etcd.process.start().unwrap();
-    etcd.process.wait_ready(TIMEOUT).unwrap();
+    let mut etcd = configure_member(&etcd, &dir.path().join("etcd"), "real", &flags);
+    etcd.process.start_and_wait(TIMEOUT).unwrap();
 }
 
 /// The discovery service, etcd or Quorate, requires TLS client certificates. Members with a certificate and the CA bootstrap
@@ -130,12 +126,12 @@ async fn discovery_over_tls() {
             format!("--discovery-cert={}", pair.cert.display()),
             format!("--discovery-key={}", pair.key.display()),
         ];
-        let mut foreign_member = single_node(Path::new(SERVER), &dir, "stranger", &known);
+        let mut foreign_member = configure_member(Path::new(SERVER), &dir, "foreign", &known);
         foreign_member.process.start().unwrap();
         let flags = [known.as_slice(), &shown].concat();
-        let mut members: Vec<SingleNode> = ["a", "b"]
+        let mut members: Vec<Member> = ["a", "b"]
             .into_iter()
-            .map(|name| single_node(Path::new(SERVER), &dir, name, &flags))
+            .map(|name| configure_member(Path::new(SERVER), &dir, name, &flags))
             .collect();
         for member in &mut members {
             member.process.start().unwrap();
@@ -143,14 +139,14 @@ async fn discovery_over_tls() {
         for member in &mut members {
             member.process.wait_ready(TIMEOUT).unwrap();
         }
-        let names: Vec<String> = Caller::to(&members[0].client)
+        let names: Vec<String> = Caller::to(&members[0].client_url)
             .await
             .members(true)
             .await
             .into_iter()
             .map(|member| member.name)
             .collect();
-        assert!(names.len() == 2 && !names.contains(&"stranger".to_owned()), "{kind}: {names:?}");
+        assert!(names.len() == 2 && !names.contains(&"foreign".to_owned()), "{kind}: {names:?}");
         assert!(!foreign_member.process.log_text().contains("ready to serve"), "{kind}");
         foreign_member.process.kill().unwrap();
     }
@@ -163,7 +159,7 @@ fn systemd_is_notified() {
     let path = dir.path().join("notify");
     let socket = UnixDatagram::bind(&path).unwrap();
     socket.set_read_timeout(Some(TIMEOUT)).unwrap();
-    let mut member = single_node(Path::new(SERVER), dir.path(), "m", &[]);
+    let mut member = configure_member(Path::new(SERVER), dir.path(), "m", &[]);
     member.process = member
         .process
         .with_variable("NOTIFY_SOCKET", &path.to_string_lossy())
@@ -201,17 +197,12 @@ async fn discovery_through_dns() {
     let dns = Dns::start(dir.path(), "quorate.test", vec![service]).unwrap();
     let member = |n: usize| {
         let client = format!("http://127.0.0.1:{}", clients[n]);
-        let flags = [
-            format!("--name=m{n}"),
-            format!("--data-dir={}", dir.path().join(format!("m{n}")).display()),
-            format!("--listen-client-urls={client}"),
-            format!("--advertise-client-urls={client}"),
-            format!("--listen-peer-urls=http://127.0.0.1:{}", peers[n]),
-            format!("--initial-advertise-peer-urls=http://{}:{}", host(n), peers[n]),
-            "--discovery-srv=quorate.test".to_owned(),
-        ];
-        let arguments = [&dns.arguments(Path::new(SERVER))[..], &flags[..]].concat();
-        Process::new(&format!("m{n}"), dir.path(), Path::new("unshare"), &arguments)
+        let peer = format!("http://{}:{}", host(n), peers[n]);
+        Member::at(Path::new("unshare"), dir.path(), &format!("m{n}"), &client, &peer)
+            .with_leading_arguments(&dns.arguments(Path::new(SERVER)))
+            .with_flag("listen-peer-urls", format!("http://127.0.0.1:{}", peers[n]))
+            .with_flag("discovery-srv", "quorate.test")
+            .process
     };
     let mut members: Vec<Process> = (0..3).map(member).collect();
     for member in &mut members {

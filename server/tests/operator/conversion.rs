@@ -22,8 +22,7 @@ async fn a_conversion_that_would_exceed_the_quota_is_rejected() {
     assert!(values.exists());
 
     member.add_argument("--quota-backend-bytes=33554432");
-    member.start().unwrap();
-    member.wait_ready(TIMEOUT).unwrap();
+    member.start_and_wait(TIMEOUT).unwrap();
     Caller::to(&url).await.put("more", "x").await.unwrap();
     assert!(!values.exists());
 }

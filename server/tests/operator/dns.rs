@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 use testbed::wait::until;
-use testbed::{Dns, Leaf, Pki, Process, Version, free_ports, reference};
+use testbed::{Dns, Leaf, Member, Pki, Process, Version, free_ports, reference};
 
 /// A DNS server and up to three members that use it.
 struct Network {
@@ -57,21 +57,16 @@ impl Network {
     }
 
     fn start(&self, n: usize, advertised: &str, cluster: &str, state: &str) -> Process {
-        let flags = vec![
-            format!("--name=m{n}"),
-            format!("--data-dir={}", self.dir.path().join(format!("m{n}")).display()),
-            format!("--listen-client-urls={}", self.client_url(n)),
-            format!("--advertise-client-urls={}", self.client_url(n)),
-            format!("--listen-peer-urls={}", self.by_address(n)),
-            format!("--initial-advertise-peer-urls={advertised}"),
-            format!("--initial-cluster={cluster}"),
-            format!("--initial-cluster-state={state}"),
-        ];
-        let arguments = [self.dns.arguments(&self.program), flags, self.tls.clone()].concat();
         let (name, dir) = (format!("m{n}"), self.dir.path());
-        let mut process = Process::new(&name, dir, Path::new("unshare"), &arguments);
-        process.start().unwrap();
-        process
+        let mut member =
+            Member::at(Path::new("unshare"), dir, &name, &self.client_url(n), advertised)
+                .with_leading_arguments(&self.dns.arguments(&self.program))
+                .with_flag("listen-peer-urls", self.by_address(n))
+                .with_flag("initial-cluster", cluster)
+                .with_flag("initial-cluster-state", state)
+                .with_arguments(&self.tls);
+        member.start();
+        member.process
     }
 
     /// Starts three members whose peer URLs are `urls(n)`.

@@ -2,15 +2,10 @@
 //! `raft`.
 
 use super::fixture::SERVER;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
-use testbed::{Cluster, Version, reference};
+use testbed::{Cluster, both_servers};
 
 const WAITS: &str = "--initial-election-tick-advance=false";
-
-fn programs() -> [(&'static str, PathBuf); 2] {
-    [("ours", SERVER.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
-}
 
 /// Without the initial tick advance, three members wait a full election timeout before electing a leader.
 #[test]
@@ -19,7 +14,7 @@ fn without_tick_advance_members_wait_a_full_election_timeout() {
     let election = Duration::from_secs(4);
     let timeout = format!("--election-timeout={}", election.as_millis());
     std::thread::scope(|scope| {
-        for (kind, program) in programs() {
+        for (kind, program) in both_servers(SERVER) {
             let (dir, timeout) = (dir.path().join(kind), &timeout);
             scope.spawn(move || {
                 let begun = Instant::now();

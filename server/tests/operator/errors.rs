@@ -1,7 +1,7 @@
 //! Provokes every error that etcd's clients know, on Quorate and etcd 3.7.4, and compares codes and messages. Errors that cannot
 //! be provoked are listed with the reason.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, until_logged};
 use bytes::Bytes;
 use quorate_proto::authpb::{Permission, UserAddOptions};
 use quorate_proto::errors::EtcdError as E;
@@ -161,16 +161,14 @@ async fn members(on: &Caller) -> Outcomes {
 
 async fn learner(on: &Caller, program: &Path, dir: &Path) -> Outcomes {
     let first = on.members(true).await.remove(0);
-    let mut second = single_node(program, dir, "learner", &[]);
-    let peer_ur_ls = vec![second.peer.clone()];
+    let second = configure_member(program, dir, "learner", &[]);
+    let peer_ur_ls = vec![second.peer_url.clone()];
     let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
     on.cluster().member_add(added).await.unwrap();
-    let initial = format!("{}={},learner={}", first.name, first.peer_ur_ls[0], second.peer);
-    second.process.add_argument(&format!("--initial-cluster={initial}"));
-    second.process.add_argument("--initial-cluster-state=existing");
-    second.process.start().unwrap();
-    second.process.wait_ready(TIMEOUT).unwrap();
-    let learner = Caller::to(&second.client).await;
+    let initial = format!("{}={},learner={}", first.name, first.peer_ur_ls[0], second.peer_url);
+    let mut second = second.joining(&initial);
+    second.process.start_and_wait(TIMEOUT).unwrap();
+    let learner = Caller::to(&second.client_url).await;
     let serializable = pb::RangeRequest { serializable: true, ..range("k") };
     let health = tonic_health::pb::HealthCheckRequest::default();
     let mut doctor = tonic_health::pb::health_client::HealthClient::new(learner.0.clone());

@@ -8,7 +8,7 @@ use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, until};
-use testbed::{Cluster, Process, free_ports, member_flags};
+use testbed::{Cluster, Member, Process, free_ports};
 use tonic::transport::Channel;
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
@@ -21,30 +21,21 @@ pub fn ours(dir: &Path, members: usize, extra: &[&str]) -> Cluster {
 }
 
 /// A manually configured member, with every flag except those for bootstrap.
-pub struct SingleNode {
-    pub process: Process,
-    pub client: String,
-    pub peer: String,
+pub fn configure_member(program: &Path, dir: &Path, name: &str, extra: &[String]) -> Member {
+    configure_member_on(program, dir, name, &free_ports(2).unwrap(), extra)
 }
 
-pub fn single_node(program: &Path, dir: &Path, name: &str, extra: &[String]) -> SingleNode {
-    single_node_on(program, dir, name, &free_ports(2).unwrap(), extra)
-}
-
-/// Like `single_node`, but on these ports: the first for clients, the second for peers.
-pub fn single_node_on(
+/// Like `configure_member`, but on these ports: the first for clients, the second for peers.
+pub fn configure_member_on(
     program: &Path,
     dir: &Path,
     name: &str,
     ports: &[u16],
     extra: &[String],
-) -> SingleNode {
+) -> Member {
     std::fs::create_dir_all(dir).unwrap();
-    let (client, peer) =
-        (format!("http://127.0.0.1:{}", ports[0]), format!("http://127.0.0.1:{}", ports[1]));
-    let mut flags = member_flags(name, &dir.join(name), &client, &peer);
-    flags.extend_from_slice(extra);
-    SingleNode { process: Process::new(name, dir, program, &flags), client, peer }
+    let [client, peer] = [0, 1].map(|n| format!("http://127.0.0.1:{}", ports[n]));
+    Member::at(program, dir, name, &client, &peer).with_arguments(extra)
 }
 
 #[derive(Clone)]

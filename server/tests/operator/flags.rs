@@ -169,8 +169,7 @@ fn odd_settings_start_as_with_etcd() {
         for (name, value) in *environment {
             process = process.with_variable(name, value);
         }
-        process.start().unwrap();
-        process.wait_ready(TIMEOUT).unwrap();
+        process.start_and_wait(TIMEOUT).unwrap();
     }
 }
 
@@ -202,8 +201,7 @@ async fn a_member_runs_from_a_config_file() {
     let args = [format!("--config-file={}", at("etcd.conf.yml")), "--name=flag".to_owned()];
     let mut process = Process::new("filed", dir.path(), Path::new(SERVER), &args);
     process.log = dir.path().join("etcd.log");
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
     let log = process.log_text();
     for text in [
         "\"name\":\"filed\"",

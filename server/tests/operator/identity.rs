@@ -2,13 +2,9 @@
 
 use super::fixture::{Caller, POLLING, SERVER, TIMEOUT};
 use quorate_proto::etcdserverpb as pb;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use testbed::wait::until;
-use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
-
-fn programs() -> [(&'static str, PathBuf); 2] {
-    [("ours", SERVER.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
-}
+use testbed::{Cluster, Member, both_servers, free_url};
 
 /// As in etcd, the IDs derive from the peer URLs and the token. Recreating a member gives the same IDs, and a different token
 /// gives a different cluster.
@@ -18,15 +14,11 @@ async fn ids_match_etcd() {
     let (client, peer) = (free_url(), free_url());
     let mut ids = Vec::new();
     for token in ["etcd-cluster", "another"] {
-        for (kind, program) in programs() {
+        for (kind, program) in both_servers(SERVER) {
             let dir = dir.path().join(token).join(kind);
             std::fs::create_dir_all(&dir).unwrap();
-            let mut flags = member_flags("m1", &dir.join("data"), &client, &peer);
-            flags.push(format!("--initial-cluster=m1={peer}"));
-            flags.push(format!("--initial-cluster-token={token}"));
-            let mut process = Process::new("m1", &dir, &program, &flags);
-            process.start().unwrap();
-            process.wait_ready(TIMEOUT).unwrap();
+            let member = Member::at(&program, &dir, "m1", &client, &peer).single_node();
+            let mut process = member.with_flag("initial-cluster-token", token).started().process;
             let header = Caller::to(&client).await.status().await.header.unwrap();
             ids.push((header.cluster_id, header.member_id));
             process.stop(TIMEOUT).unwrap();
@@ -48,7 +40,7 @@ async fn value_of(on: &Caller, key: &'static str) -> Option<Vec<u8>> {
 #[tokio::test]
 async fn force_new_cluster_keeps_data_and_ids() {
     let dir = tempfile::tempdir().unwrap();
-    for (kind, program) in programs() {
+    for (kind, program) in both_servers(SERVER) {
         let mut cluster = Cluster::launch(Path::new(&program), &dir.path().join(kind), 3, &[]);
         let url = cluster.members[0].client_url.clone();
         let before = {
@@ -59,8 +51,7 @@ async fn force_new_cluster_keeps_data_and_ids() {
         cluster.stop().unwrap();
         let survivor = &mut cluster.members[0].process;
         survivor.add_argument("--force-new-cluster");
-        survivor.start().unwrap();
-        survivor.wait_ready(TIMEOUT).unwrap();
+        survivor.start_and_wait(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
         let members = caller.members(true).await;
         assert!(members.len() == 1 && members[0].id == before.member_id, "{kind}: {members:?}");
@@ -80,8 +71,7 @@ async fn force_new_cluster_keeps_data_and_ids() {
         caller.cluster().member_add(add).await.unwrap();
         survivor.stop(TIMEOUT).unwrap();
         survivor.add_argument("--force-new-cluster=false");
-        survivor.start().unwrap();
-        survivor.wait_ready(TIMEOUT).unwrap();
+        survivor.start_and_wait(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
         until("the member to serve its data", POLLING, async || {
             value_of(&caller, "new").await.filter(|v| v == b"too")

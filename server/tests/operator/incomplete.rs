@@ -1,12 +1,12 @@
 //! A member with missing files, or with a snapshot copied into its directory, serves all of its data or does not start.
 
-use super::fixture::{Caller, SERVER, SingleNode, TIMEOUT, ours, single_node, until_logged};
+use super::fixture::{Caller, SERVER, TIMEOUT, configure_member, ours, until_logged};
 use quorate_proto::etcdserverpb as pb;
 use quorate_server::storage::{Backend, BackendOptions};
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use testbed::Process;
+use testbed::{Member, Process};
 
 const NEEDS_DATABASE: &str = "requires a database at entry";
 const NEEDS_RESTORE: &str = "quorate-server restore";
@@ -37,8 +37,7 @@ fn assert_refuses_unchanged(process: &mut Process, data: &Path, expected: &str) 
 }
 
 async fn assert_serves(process: &mut Process, url: &str, keys: i64) {
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
     let all = pb::RangeRequest { key: "\0".into(), range_end: "\0".into(), ..Default::default() };
     assert_eq!(Caller::to(url).await.kv().range(all).await.unwrap().into_inner().count, keys);
     process.stop(TIMEOUT).unwrap();
@@ -60,20 +59,19 @@ async fn snapshot(caller: &Caller) -> Vec<u8> {
 }
 
 /// A single-node cluster in `dir/restored`, restored from a snapshot with three keys. It has not run yet.
-async fn restored(dir: &Path) -> SingleNode {
+async fn restored(dir: &Path) -> Member {
     let source = ours(dir, 1, &[]);
     let caller = Caller::to(&source.client_urls()[0]).await;
     put_keys(&caller, "old", 3).await;
     let file = dir.join("backup.db");
     fs::write(&file, snapshot(&caller).await).unwrap();
-    let mut node = single_node(Path::new(SERVER), dir, "restored", &[]);
-    let cluster = format!("--initial-cluster=restored={}", node.peer);
+    let node = configure_member(Path::new(SERVER), dir, "restored", &[]);
+    let cluster = format!("--initial-cluster=restored={}", node.peer_url);
     let mut restore = Command::new(SERVER);
     restore.arg("restore").arg(&file).arg("--data-dir").arg(dir.join("restored"));
-    restore.args(["--name=restored", &cluster, "--initial-advertise-peer-urls", &node.peer]);
+    restore.args(["--name=restored", &cluster, "--initial-advertise-peer-urls", &node.peer_url]);
     assert!(restore.status().unwrap().success());
-    node.process.add_argument(&cluster);
-    node
+    node.single_node()
 }
 
 /// The WAL of a restored member begins at entry 1, but lacks the restored keys.
@@ -82,10 +80,11 @@ async fn a_restored_member_needs_all_of_its_files() {
     let dir = tempfile::tempdir().unwrap();
     let (mut node, data) = (restored(dir.path()).await, dir.path().join("restored"));
     let process = &mut node.process;
-    assert_serves(process, &node.client, 3).await;
+    assert_serves(process, &node.client_url, 3).await;
 
     // Importing the snapshot replaced generation 1.
-    let state = ["CURRENT", "000002.redb", "000002.values"].map(|it| format!("snap/state/{it}"));
+    let state =
+        ["CURRENT", "000002.redb", "000002.values"].map(|file| format!("snap/state/{file}"));
     let [current, tables, values] = state.each_ref().map(String::as_str);
     let cases: [(&[&str], &str); 8] = [
         (&[current, tables, values], NEEDS_DATABASE),
@@ -101,13 +100,13 @@ async fn a_restored_member_needs_all_of_its_files() {
         println!("without {lost:?}");
         let moves = lost.iter().enumerate();
         let moves =
-            moves.map(|(n, it)| (data.join("member").join(it), dir.path().join(n.to_string())));
+            moves.map(|(n, file)| (data.join("member").join(file), dir.path().join(n.to_string())));
         moves.clone().for_each(|(path, aside)| fs::rename(path, aside).unwrap());
         assert_refuses(process, expected);
         assert!(moves.clone().all(|(path, _)| !path.exists()), "a missing file was recreated");
         moves.for_each(|(path, aside)| fs::rename(aside, path).unwrap());
     }
-    assert_serves(process, &node.client, 3).await;
+    assert_serves(process, &node.client_url, 3).await;
 
     // An empty database, as earlier releases created in place of a lost one.
     let state = data.join("member/snap/state");
@@ -120,17 +119,14 @@ async fn a_restored_member_needs_all_of_its_files() {
 async fn a_member_that_joined_with_a_snapshot_needs_its_database() {
     let dir = tempfile::tempdir().unwrap();
     let mut first = restored(dir.path()).await;
-    first.process.start().unwrap();
-    first.process.wait_ready(TIMEOUT).unwrap();
-    let mut node = single_node(Path::new(SERVER), dir.path(), "joined", &[]);
-    let add = pb::MemberAddRequest { peer_ur_ls: vec![node.peer.clone()], is_learner: true };
-    Caller::to(&first.client).await.cluster().member_add(add).await.unwrap();
+    first.process.start_and_wait(TIMEOUT).unwrap();
+    let node = configure_member(Path::new(SERVER), dir.path(), "joined", &[]);
+    let add = pb::MemberAddRequest { peer_ur_ls: vec![node.peer_url.clone()], is_learner: true };
+    Caller::to(&first.client_url).await.cluster().member_add(add).await.unwrap();
+    let initial = format!("restored={},joined={}", first.peer_url, node.peer_url);
+    let mut node = node.joining(&initial);
     let (process, data) = (&mut node.process, dir.path().join("joined"));
-    process
-        .add_argument(&format!("--initial-cluster=restored={},joined={}", first.peer, node.peer));
-    process.add_argument("--initial-cluster-state=existing");
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
     process.stop(TIMEOUT).unwrap();
     for file in fs::read_dir(data.join("member/snap/state")).unwrap() {
         fs::remove_file(file.unwrap().path()).unwrap();

@@ -1,18 +1,14 @@
 //! Log lines about peers, startup warnings and fatal errors.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node, single_node_on};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, configure_member_on};
 use serde_json::Value;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::{Duration, Instant};
 use testbed::wait::until;
-use testbed::{Cluster, Pki, Process, Version, free_ports, reference};
+use testbed::{Cluster, Pki, Process, both_servers, free_ports};
 
 const UNHEALTHY: &str = "prober detected unhealthy status";
-
-fn both_servers() -> [PathBuf; 2] {
-    [SERVER.into(), reference(Version::V3_7_4, "etcd")]
-}
 
 fn parse(log: &str) -> Vec<Value> {
     log.lines().filter_map(|line| serde_json::from_str(line).ok()).collect()
@@ -33,7 +29,7 @@ async fn wait_for(process: &Process, message: &str, peer: &str, count: usize) ->
 /// earlier releases did.
 #[tokio::test]
 async fn peer_outages_are_logged_as_by_etcd() {
-    for program in both_servers() {
+    for (_, program) in both_servers(SERVER) {
         let dir = tempfile::tempdir().unwrap();
         let mut cluster = Cluster::launch(&program, dir.path(), 2, &[]);
         let status = Caller::to(&cluster.client_urls()[1]).await.status().await;
@@ -57,13 +53,13 @@ async fn peer_outages_are_logged_as_by_etcd() {
 /// A peer that has never responded is logged with the reason, at most every 5 seconds.
 #[tokio::test]
 async fn a_peer_that_never_responded_is_logged_as_by_etcd() {
-    for program in both_servers() {
+    for (_, program) in both_servers(SERVER) {
         let dir = tempfile::tempdir().unwrap();
         let ports = free_ports(3).unwrap();
         let (own, absent) = (ports[1], ports[2]);
         let cluster =
             format!("--initial-cluster=a=http://127.0.0.1:{own},b=http://127.0.0.1:{absent}");
-        let mut member = single_node_on(&program, dir.path(), "a", &ports, &[cluster]);
+        let mut member = configure_member_on(&program, dir.path(), "a", &ports, &[cluster]);
         let started = Instant::now();
         member.process.start().unwrap();
         let warnings = || {
@@ -103,7 +99,7 @@ fn fatal_errors_reach_every_log_target() {
     let taken = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let listen = format!("--listen-peer-urls=http://{}", taken.local_addr().unwrap());
     let everywhere = "--log-outputs=stdout,stderr,a.log";
-    for program in both_servers() {
+    for (_, program) in both_servers(SERVER) {
         for log in fail(&program, &[&listen, everywhere, "--log-level=fatal"]) {
             assert_fatal(&log, "already in use");
         }
@@ -122,7 +118,7 @@ fn fatal_errors_reach_every_log_target() {
 /// kubeadm's plaintext metrics port causes no warning about ignored certificates. A plaintext client port does.
 #[test]
 fn a_plaintext_metrics_port_logs_no_warning() {
-    for program in both_servers() {
+    for (_, program) in both_servers(SERVER) {
         for (scheme, expected) in [("https", 0), ("http", 2)] {
             let dir = tempfile::tempdir().unwrap();
             let ports = free_ports(2).unwrap();
@@ -130,10 +126,8 @@ fn a_plaintext_metrics_port_logs_no_warning() {
             flags.retain(|flag| !flag.starts_with("--peer-"));
             flags.push(format!("--listen-client-urls={scheme}://127.0.0.1:{}", ports[0]));
             flags.push(format!("--listen-metrics-urls=http://127.0.0.1:{}", ports[1]));
-            let mut member = single_node(&program, dir.path(), "m", &flags);
-            member.process.add_argument(&format!("--initial-cluster=m={}", member.peer));
-            member.process.start().unwrap();
-            member.process.wait_ready(TIMEOUT).unwrap();
+            let mut member = configure_member(&program, dir.path(), "m", &flags).single_node();
+            member.process.start_and_wait(TIMEOUT).unwrap();
             let log = member.process.log_text();
             assert_eq!(log.matches("scheme is http or unix").count(), expected, "{log}");
             assert!(scheme == "http" || !log.contains("insecurely"), "{log}");

@@ -1,14 +1,14 @@
 //! Probes of a member that is not ready, and unrelated files in its data directory. The metrics port must respond and the
 //! client port must accept connections, because a refused probe would cause a restart loop.
 
-use super::fixture::{SERVER, SingleNode, TIMEOUT, single_node, single_node_on};
+use super::fixture::{SERVER, TIMEOUT, configure_member, configure_member_on};
 use rustix::process::Signal;
 use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, block_until};
-use testbed::{Version, free_ports, reference};
+use testbed::{Member, Version, free_ports, reference};
 
 /// Fetches a page and returns its headers and body. Fails after `timeout`.
 fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
@@ -21,14 +21,14 @@ fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String>
 }
 
 /// Starts only the first of three members, and returns it with its metrics address.
-fn start_without_quorum(program: &Path, dir: &Path) -> (SingleNode, String) {
+fn start_without_quorum(program: &Path, dir: &Path) -> (Member, String) {
     let ports = free_ports(5).unwrap();
     let metrics = format!("127.0.0.1:{}", ports[2]);
     let peer = |name: &str, port: u16| format!("{name}=http://127.0.0.1:{port}");
     let cluster = [peer("a", ports[1]), peer("b", ports[3]), peer("c", ports[4])].join(",");
     let flags =
         [format!("--listen-metrics-urls=http://{metrics}"), format!("--initial-cluster={cluster}")];
-    let mut member = single_node_on(program, dir, "a", &ports, &flags);
+    let mut member = configure_member_on(program, dir, "a", &ports, &flags);
     member.process.start().unwrap();
     (member, metrics)
 }
@@ -59,7 +59,7 @@ fn a_member_without_quorum_responds_to_probes() {
     let both = [(&*etcd, "etcd"), (Path::new(SERVER), "quorate")].map(|(program, name)| {
         let (member, metrics) = start_without_quorum(program, &dir.path().join(name));
         let seen = pages(&metrics);
-        let client = member.client.trim_start_matches("http://");
+        let client = member.client_url.trim_start_matches("http://");
         let waited = page(client, "/version", Duration::from_secs(1)).unwrap_err();
         assert_eq!(waited.kind(), std::io::ErrorKind::WouldBlock, "{name}");
         seen
@@ -80,10 +80,9 @@ fn unrelated_files_in_the_data_directory_are_ignored() {
         format!("--wal-dir={}", data.join("wal").display()),
         format!("--log-outputs=stderr,{}", data.join("etcd.log").display()),
     ];
-    let mut member = single_node(Path::new(SERVER), dir.path(), "a", &flags);
+    let mut member = configure_member(Path::new(SERVER), dir.path(), "a", &flags);
     for _ in 0..2 {
-        member.process.start().unwrap();
-        member.process.wait_ready(TIMEOUT).unwrap();
+        member.process.start_and_wait(TIMEOUT).unwrap();
         for rotation in [Signal::USR1, Signal::USR2] {
             member.process.signal(rotation).unwrap();
         }

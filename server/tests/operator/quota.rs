@@ -1,6 +1,6 @@
 //! A quota holds as much data as in etcd, for any value size, and the database sizes mean the same.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, ours, single_node};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use std::io::Write as _;
@@ -65,19 +65,18 @@ async fn a_restored_database_fits() {
     while let Some(piece) = pieces.message().await.unwrap() {
         file.write_all(&piece.blob).unwrap();
     }
-    let mut member = single_node(Path::new(SERVER), dir.path(), "m1", &[QUOTA.to_owned()]);
+    let member = configure_member(Path::new(SERVER), dir.path(), "m1", &[QUOTA.to_owned()]);
     let restored = Command::new(SERVER)
         .args(["restore", path.to_str().unwrap(), "--name=m1"])
-        .arg(format!("--initial-cluster=m1={}", member.peer))
-        .arg(format!("--initial-advertise-peer-urls={}", member.peer))
+        .arg(format!("--initial-cluster=m1={}", member.peer_url))
+        .arg(format!("--initial-advertise-peer-urls={}", member.peer_url))
         .arg(format!("--data-dir={}", dir.path().join("m1").display()))
         .output()
         .unwrap();
     assert!(restored.status.success(), "{}", String::from_utf8_lossy(&restored.stderr));
-    member.process.add_argument(&format!("--initial-cluster=m1={}", member.peer));
-    member.process.start().unwrap();
-    member.process.wait_ready(TIMEOUT).unwrap();
-    let caller = Caller::to(&member.client).await;
+    let mut member = member.single_node();
+    member.process.start_and_wait(TIMEOUT).unwrap();
+    let caller = Caller::to(&member.client_url).await;
     for n in 45..48 {
         caller.put(&format!("big{n}"), value.clone()).await.unwrap();
     }
@@ -117,8 +116,7 @@ async fn the_size_survives_copying() {
             Command::new("cp").args(["-a", sparse]).args([&old, &data]).status().unwrap().success()
         );
         std::fs::remove_dir_all(&old).unwrap();
-        member.start().unwrap();
-        member.wait_ready(TIMEOUT).unwrap();
+        member.start_and_wait(TIMEOUT).unwrap();
         let caller = Caller::to(&url).await;
         let after = caller.status().await.db_size;
         assert!((after - before).abs() < before / 25, "{sparse}: {before} became {after}");
@@ -140,7 +138,7 @@ async fn the_size_in_use_is_what_a_defragmentation_leaves() {
         caller.kv().compact(compaction).await.unwrap();
         let in_use = until("the compaction", POLLING, async || {
             Some(fill(&caller, 0, &[]).await.db_size_in_use)
-                .filter(|it| *it < full.db_size_in_use * 2 / 3)
+                .filter(|size| *size < full.db_size_in_use * 2 / 3)
         })
         .await;
         caller.maintenance().defragment(pb::DefragmentRequest {}).await.unwrap();

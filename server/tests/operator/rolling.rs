@@ -1,6 +1,6 @@
 //! Replaces members one at a time, as when moving to new hosts.
 
-use super::fixture::{Caller, POLLING, SERVER, ours, single_node_on, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, configure_member_on, ours, until_logged};
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
 use std::time::Duration;
@@ -52,12 +52,11 @@ async fn members_are_replaced_one_after_the_other() {
         let initial = format!("--initial-cluster={}", initial.join(","));
         let flags = [initial.as_str(), "--initial-cluster-state=existing", SLOW[0], SLOW[1]];
         let flags = flags.map(str::to_owned);
-        let mut member = single_node_on(Path::new(SERVER), dir.path(), &name, &ports, &flags);
-        member.process.start().unwrap();
-        member.process.wait_ready(Duration::from_secs(60)).unwrap();
+        let mut member = configure_member_on(Path::new(SERVER), dir.path(), &name, &ports, &flags);
+        member.process.start_and_wait(Duration::from_secs(60)).unwrap();
         added.push(member);
     }
-    let last = Caller::to(&added[1].client).await;
+    let last = Caller::to(&added[1].client_url).await;
     last.put("served", "yes").await.unwrap();
     assert_eq!(last.members(true).await.len(), 3);
 }

@@ -1,6 +1,6 @@
 //! A member's safeguards: corruption checks, automatic recovery from NOSPACE, learner promotion, and downgrades as in etcd.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, ours, single_node};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member, ours};
 use bytes::Bytes;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::mvccpb::KeyValue;
@@ -100,8 +100,7 @@ async fn damaged_data_is_found_by_compactions() {
     let damaged = id_once_caught_up(&urls[2]).await;
     cluster.members[2].process.stop(Duration::from_secs(20)).unwrap();
     flip(&dir.path().join("m3/member/snap/state"), "k7");
-    cluster.members[2].process.start().unwrap();
-    cluster.members[2].process.wait_ready(TIMEOUT).unwrap();
+    cluster.members[2].process.start_and_wait(TIMEOUT).unwrap();
     let compaction = pb::CompactionRequest { revision: 15, physical: true };
     caller.kv().compact(compaction).await.unwrap();
     let caller = &caller;
@@ -204,13 +203,12 @@ async fn learners_are_promoted() {
         caller.put(&format!("k{n}"), "v").await.unwrap();
     }
     let first = caller.members(true).await.remove(0);
-    let mut second = single_node(Path::new(SERVER), dir.path(), "second", &[]);
-    let peer_ur_ls = vec![second.peer.clone()];
+    let second = configure_member(Path::new(SERVER), dir.path(), "second", &[]);
+    let peer_ur_ls = vec![second.peer_url.clone()];
     let added = pb::MemberAddRequest { peer_ur_ls, is_learner: true };
     caller.cluster().member_add(added).await.unwrap();
-    let initial = format!("{}={},second={}", first.name, first.peer_ur_ls[0], second.peer);
-    second.process.add_argument(&format!("--initial-cluster={initial}"));
-    second.process.add_argument("--initial-cluster-state=existing");
+    let initial = format!("{}={},second={}", first.name, first.peer_ur_ls[0], second.peer_url);
+    let mut second = second.joining(&initial);
     second.process.start().unwrap();
     let caller = &caller;
     until("the promotion", POLLING, async || {
@@ -219,5 +217,5 @@ async fn learners_are_promoted() {
     })
     .await;
     second.process.wait_ready(TIMEOUT).unwrap();
-    Caller::to(&second.client).await.put("from", "the second").await.unwrap();
+    Caller::to(&second.client_url).await.put("from", "the second").await.unwrap();
 }

@@ -150,8 +150,7 @@ async fn a_hung_disk_read_does_not_stall_connections() {
     cluster.stop().unwrap();
     let process = &mut cluster.members[0].process;
     process.add_argument("--backend-batch-interval=1h");
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
 
     // One connection, so that all of this shares a serving thread.
     let caller = Caller::to(&url).await;

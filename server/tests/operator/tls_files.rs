@@ -1,6 +1,6 @@
 //! Certificate files on a file system that hangs.
 
-use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, single_node_on, until_logged};
+use super::fixture::{Caller, POLLING, SERVER, TIMEOUT, configure_member_on, until_logged};
 use std::path::Path;
 use std::process::Command;
 use testbed::wait::until;
@@ -16,9 +16,8 @@ async fn a_hung_certificate_file_blocks_nothing() {
     let mut flags = pki.server_flags().unwrap();
     flags.push(format!("--listen-client-urls=http://127.0.0.1:{},{client}", ports[0]));
     flags.push(format!("--listen-peer-urls={peer}"));
-    let mut member = single_node_on(Path::new(SERVER), dir.path(), "m", &ports, &flags);
-    member.process.start().unwrap();
-    member.process.wait_ready(TIMEOUT).unwrap();
+    let mut member = configure_member_on(Path::new(SERVER), dir.path(), "m", &ports, &flags);
+    member.process.start_and_wait(TIMEOUT).unwrap();
 
     let cert = flags.iter().find_map(|flag| flag.strip_prefix("--cert-file=")).unwrap();
     let fifo = dir.path().join("fifo");
@@ -31,7 +30,7 @@ async fn a_hung_certificate_file_blocks_nothing() {
         let output = curl.arg("--cert").arg(&pair.cert).arg("--key").arg(&pair.key).output();
         assert!(output.as_ref().unwrap().status.success(), "{url}: {output:?}");
     }
-    let caller = Caller::to(&member.client).await;
+    let caller = Caller::to(&member.client_url).await;
     until("a successful write", POLLING, async || caller.put("k", "v").await).await;
     until_logged(&member.process, "reading the TLS files takes too long", 1).await;
     member.process.stop(TIMEOUT).unwrap();

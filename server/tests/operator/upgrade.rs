@@ -89,8 +89,7 @@ async fn restart(cluster: &mut Cluster, n: usize, program: &Path, acknowledged: 
     let enough = acknowledged.lock().len() + 100;
     until("writes with a member down", POLLING, async || acknowledged.lock().len() > enough).await;
     process.set_program(program);
-    process.start().unwrap();
-    process.wait_ready(TIMEOUT).unwrap();
+    process.start_and_wait(TIMEOUT).unwrap();
     process.log_text().contains("applying snapshot")
 }
 

@@ -1,6 +1,6 @@
 //! Integers, booleans and durations in flags and variables, compared with etcd 3.7.4, and the defaults in `--help`.
 
-use super::fixture::{SERVER, TIMEOUT, single_node};
+use super::fixture::{SERVER, TIMEOUT, configure_member};
 use quorate_server::config::FLAGS;
 use serde_json::Value;
 use std::path::Path;
@@ -91,13 +91,12 @@ fn integers_have_the_same_values_as_in_etcd() {
         let dir = tempfile::tempdir().unwrap();
         let flags =
             ["--snapshot-count=010000", "--backend-batch-limit=-1", "--grpc-keepalive-timeout=-1s"];
-        let member = single_node(&program, dir.path(), "m", &flags.map(str::to_owned));
+        let member = configure_member(&program, dir.path(), "m", &flags.map(str::to_owned));
         let mut process = (member.process)
-            .with_variable("ETCD_INITIAL_CLUSTER", &format!("m={}", member.peer))
+            .with_variable("ETCD_INITIAL_CLUSTER", &format!("m={}", member.peer_url))
             .with_variable("ETCD_QUOTA_BACKEND_BYTES", "8_589_934_592")
             .with_variable("ETCD_SNAPSHOT_CATCHUP_ENTRIES", "0x100");
-        process.start().unwrap();
-        process.wait_ready(TIMEOUT).unwrap();
+        process.start_and_wait(TIMEOUT).unwrap();
         let log = process.log_text();
         let line = log.lines().find(|line| line.contains("starting an etcd server")).unwrap();
         let line: Value = serde_json::from_str(line).unwrap();
@@ -112,9 +111,6 @@ fn help_shows_defaults() {
     let output = Command::new(SERVER).arg("--help").output().unwrap();
     let help = String::from_utf8(output.stdout).unwrap();
     let help = help.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(help.contains(
-        "--heartbeat-interval <UINT> Heartbeat interval in milliseconds. [default: 100]"
-    ));
     for flag in FLAGS.iter().filter(|flag| !flag.default.is_empty()) {
         let default = format!("[default: {}]", flag.default);
         let expected = [" ", " (ignored) "].map(|gap| format!("{}{gap}{default}", flag.help));

@@ -11,7 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
-use testbed::{Process, member_flags};
+use testbed::{Member, Process};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -50,16 +50,13 @@ impl Written {
     fn members(&self, dir: &Path) -> Vec<Process> {
         let urls = self.client_urls.iter().zip(&self.peer_urls);
         let member = |(i, (client, peer)): (usize, (&String, &String))| {
-            let name = format!("m{}", i + 1);
-            let mut flags = member_flags(&name, &dir.join(&name), client, peer);
-            flags.extend([
-                format!("--initial-cluster={}", self.initial_cluster),
-                format!("--initial-cluster-token={}", self.token),
-                format!("--storage-engine={}", self.engine),
-            ]);
-            flags.extend((!self.v2_keys.is_empty()).then(|| "--enable-v2".to_owned()));
             let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
-            Process::new(&name, dir, program, &flags)
+            Member::at(program, dir, &format!("m{}", i + 1), client, peer)
+                .with_flag("initial-cluster", &self.initial_cluster)
+                .with_flag("initial-cluster-token", &self.token)
+                .with_flag("storage-engine", &self.engine)
+                .with_arguments((!self.v2_keys.is_empty()).then_some("--enable-v2").as_slice())
+                .process
         };
         urls.enumerate().map(member).collect()
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 use testbed::wait::until;
-use testbed::{Cluster, Process, Version, free_url, member_flags, reference};
+use testbed::{Cluster, Member, Version, reference};
 
 use super::accounts::{client, disable_auth};
 use super::query;
@@ -57,27 +57,12 @@ impl Fixture {
         kept.expect("the original is kept").path()
     }
 
-    pub fn kill(&mut self, members: &[usize]) {
-        for &n in members {
-            self.cluster.members[n].process.kill().unwrap();
-        }
-    }
-
-    pub fn start_again(&mut self, members: &[usize]) {
-        for &n in members {
-            self.cluster.members[n].process.start().unwrap();
-        }
-        for &n in members {
-            self.cluster.members[n].process.wait_ready(READY_MAX).unwrap();
-        }
-    }
-
     /// Switches all members to the Quorate binary, keeping their command lines.
     pub fn switch_to_quorate(&mut self) {
         for member in &mut self.cluster.members {
             member.process.set_program(Path::new(SERVER));
         }
-        self.start_again(&[0, 1, 2]);
+        self.cluster.start_again(&[0, 1, 2]);
     }
 
     pub async fn identity(&self) -> Identity {
@@ -101,9 +86,14 @@ impl Fixture {
         std::fs::remove_dir_all(&copy).ok();
         let copied = Command::new("cp").arg("-r").arg(self.data_dir(n)).arg(&copy).status();
         assert!(copied.unwrap().success());
-        let mut etcd = single_node_etcd(self.version, self.dir.path(), &copy, n);
-        etcd.process.start().unwrap();
-        etcd.process.wait_ready(READY_MAX).unwrap();
+        let mut etcd =
+            Member::new(&reference(self.version, "etcd"), self.dir.path(), &format!("m{}", n + 1))
+                .with_data_dir(&copy)
+                .single_node()
+                .with_arguments(&["--force-new-cluster", "--logger=zap"]);
+        // The dead member has the same name, and its log must stay apart.
+        etcd.process.log = self.file("single-node.log");
+        etcd.restart();
         let urls = [etcd.client_url];
         if has_auth {
             disable_auth(&urls[0]).await;
@@ -113,14 +103,4 @@ impl Fixture {
         etcd.process.kill().unwrap();
         (revision, hash)
     }
-}
-
-/// An etcd member that is forced into a single-node cluster on an existing directory.
-fn single_node_etcd(version: Version, dir: &Path, data: &Path, n: usize) -> testbed::Member {
-    let (name, client, peer) = (format!("m{}", n + 1), free_url(), free_url());
-    let mut flags = member_flags(&name, data, &client, &peer);
-    flags.push(format!("--initial-cluster={name}={peer}"));
-    flags.extend(["--force-new-cluster", "--logger=zap"].map(str::to_owned));
-    let process = Process::new("single-node", dir, &reference(version, "etcd"), &flags);
-    testbed::Member { process, client_url: client }
 }

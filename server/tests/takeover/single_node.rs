@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use tempfile::TempDir;
-use testbed::{Process, free_url};
+use testbed::{Process, free_url, member_flags};
 
 use super::fixture::READY_MAX;
 use super::query;
@@ -23,16 +23,11 @@ impl SingleNode {
         let dir = tempfile::tempdir().unwrap();
         let data = dir.path().join("data");
         let (url, peer) = (free_url(), free_url());
-        let flags = [
-            "--name=m1".to_owned(),
-            "--logger=zap".to_owned(),
-            format!("--listen-client-urls={url}"),
-            format!("--advertise-client-urls={url}"),
-            format!("--listen-peer-urls={peer}"),
-            format!("--initial-advertise-peer-urls={peer}"),
-            format!("--initial-cluster=m1={peer}"),
-        ];
-        SingleNode { dir, data, flags: flags.into(), url }
+        let mut flags = member_flags("m1", &data, &url, &peer);
+        // A test may change `data` before the start.
+        flags.retain(|flag| !flag.starts_with("--data-dir="));
+        flags.extend([format!("--initial-cluster=m1={peer}"), "--logger=zap".to_owned()]);
+        SingleNode { dir, data, flags, url }
     }
 
     pub fn process(&self, program: &Path) -> Process {
@@ -45,8 +40,7 @@ impl SingleNode {
 
     pub fn start(&self, program: &Path) -> Process {
         let mut process = self.process(program);
-        process.start().unwrap();
-        process.wait_ready(READY_MAX).unwrap();
+        process.start_and_wait(READY_MAX).unwrap();
         process
     }
 

@@ -104,13 +104,13 @@ async fn a_wal_that_starts_at_a_snapshot_is_migrated() {
         Fixture::start(Version::V3_7_4, &["--snapshot-count=50", "--snapshot-catchup-entries=5"]);
     let identity = fixture.identity().await;
     let load = Load::start(&fixture.urls, "load", None).await;
-    fixture.kill(&[2]);
+    fixture.cluster.kill(&[2]);
     load.more(400).await;
-    fixture.start_again(&[2]);
+    fixture.cluster.start_again(&[2]);
     let process = &fixture.cluster.members[2].process;
     until("a snapshot", READY_MAX, async || process.has_logged("applied snapshot")).await;
     load.more(50).await;
-    fixture.kill(&[0, 1, 2]);
+    fixture.cluster.kill(&[0, 1, 2]);
     fixture.switch_to_quorate();
     assert_eq!(fixture.identity().await, identity);
     load.more(50).await;

@@ -43,7 +43,7 @@ impl Complications {
         let leader = leader(root, &fixture.urls).await;
         let mut others: Vec<usize> = (0..3).filter(|n| *n != leader).collect();
         if self.far_behind {
-            fixture.kill(&[others.remove(0)]);
+            fixture.cluster.kill(&[others.remove(0)]);
             load.more(300).await;
         }
         if self.tail {
@@ -76,7 +76,7 @@ async fn round(version: Version, complications: Complications) {
     let load = Load::start(&fixture.urls, "k/load", complications.has_auth.then_some("part")).await;
     load.more(rand::rng().random_range(100..300)).await;
     complications.apply(&mut fixture, &load, &root).await;
-    fixture.kill(&[0, 1, 2]);
+    fixture.cluster.kill(&[0, 1, 2]);
     let (revision, hash) = fixture.hash_of_etcd(0, complications.has_auth).await;
 
     for member in &mut fixture.cluster.members {

@@ -62,8 +62,7 @@ fn acknowledged_keys_survive_kills_and_a_lost_member() {
             let process = &mut cluster.members[victim].process;
             process.kill().unwrap();
             thread::sleep(Duration::from_secs(3));
-            process.start().unwrap();
-            process.wait_ready(READY_MAX).unwrap();
+            process.start_and_wait(READY_MAX).unwrap();
         }
         cluster.members[1].process.kill().unwrap();
         thread::sleep(Duration::from_secs(2));

@@ -1,6 +1,7 @@
 //! Clusters that serve the v2 API.
 
 use std::path::Path;
+use testbed::wait::{Polling, block_until};
 use testbed::{Cluster, Version, reference};
 
 pub const SERVER: &str = env!("CARGO_BIN_EXE_quorate-server");
@@ -17,9 +18,8 @@ pub fn etcd(dir: &Path) -> Cluster {
     // Just after startup, etcd still writes its own metadata to the v2 store. Wait until it has
     // finished.
     let url = &cluster.members[0].client_url;
-    while super::client::ask(url, "GET /").header("x-etcd-index") != "3" {
-        std::thread::sleep(std::time::Duration::from_millis(50));
-    }
+    let has_finished = || super::client::ask(url, "GET /").header("x-etcd-index") == "3";
+    block_until("etcd's own writes", Polling::secs(60).every_ms(50), has_finished);
     cluster
 }
 

@@ -4,6 +4,7 @@ use super::client::{StreamingResponse, ask, wait_for_expiry};
 use super::fixture::{SERVER, ours};
 use std::path::Path;
 use testbed::Cluster;
+use testbed::wait::{Polling, block_until, require};
 
 /// The API requires `--enable-v2`, as in etcd since 3.4.
 #[test]
@@ -79,8 +80,7 @@ fn the_first_use_needs_all_members() {
     let process = &mut cluster.members[0].process;
     process.kill().unwrap();
     process.add_argument("--enable-v2=true");
-    process.start().unwrap();
-    process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
+    process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
     let url = cluster.members[0].client_url.clone();
     let refused = ask(&url, "PUT /a < value=1");
     assert_eq!(refused.status, 500, "{}", refused.body);
@@ -90,18 +90,12 @@ fn the_first_use_needs_all_members() {
         refused.body
     );
     let process = &mut cluster.members[2].process;
-    process.start().unwrap();
-    process.wait_ready(std::time::Duration::from_secs(60)).unwrap();
-    let mut answer = ask(&url, "PUT /a < value=1");
+    process.start_and_wait(std::time::Duration::from_secs(60)).unwrap();
     // Retry, because the peer connections take a moment to be re-established.
-    for _ in 0..40 {
-        if answer.status == 201 {
-            break;
-        }
-        std::thread::sleep(std::time::Duration::from_millis(250));
-        answer = ask(&url, "PUT /a < value=1");
-    }
-    assert_eq!(answer.status, 201, "{}", answer.body);
+    block_until("a write", Polling::secs(60).every_ms(250), || {
+        let answer = ask(&url, "PUT /a < value=1");
+        require(answer.status == 201, answer.body)
+    });
     cluster.members[2].process.kill().unwrap();
     // A write that is relayed to a killed leader times out. A quorum read waits for the next leader.
     assert_eq!(ask(&url, "GET /a?quorum=true").status, 200);
@@ -156,8 +150,7 @@ fn migration_does_not_drop_v2_keys_silently() {
     );
     process.kill().unwrap();
     process.add_argument("--enable-v2=false");
-    process.start().unwrap();
-    process.wait_ready(limit).unwrap();
+    process.start_and_wait(limit).unwrap();
     let taken = process.log_text();
     assert!(taken.contains("are not migrated") && taken.contains("ready to serve"), "{taken}");
 }

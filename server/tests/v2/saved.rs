@@ -46,8 +46,7 @@ fn a_kill_loses_nothing() {
         let process = &mut cluster.members[0].process;
         process.kill().unwrap();
         std::thread::sleep(Duration::from_secs(1));
-        process.start().unwrap();
-        process.wait_ready(READY_MAX).unwrap();
+        process.start_and_wait(READY_MAX).unwrap();
         let reported = ask(&url, "GET /soon?wait=true&waitIndex=14").body;
         assert!(reported.starts_with("{\"action\":\"expire\""), "{reported}");
         let after = ask(&url, ALL);
@@ -86,8 +85,7 @@ fn restored(dir: &Path, file: &Path) -> Cluster {
         .output()
         .unwrap();
     assert!(done.status.success(), "{}", String::from_utf8_lossy(&done.stderr));
-    process.start().unwrap();
-    process.wait_ready(READY_MAX).unwrap();
+    process.start_and_wait(READY_MAX).unwrap();
     cluster
 }
 

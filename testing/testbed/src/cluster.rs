@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
-use super::{Pki, Process, Usage, free_ports};
+use super::{Member, Pki, Usage, free_ports, initial_cluster};
 
 /// The startup timeout is generous, because the host may be busy. On an idle host, ten seconds are typical.
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -21,11 +21,6 @@ pub struct Plan<'a> {
     pub dir: &'a Path,
     /// Additional flags for every member.
     pub extra: &'a [String],
-}
-
-pub struct Member {
-    pub process: Process,
-    pub client_url: String,
 }
 
 pub struct Cluster {
@@ -49,11 +44,8 @@ impl Cluster {
 
     /// Like [`Cluster::start`], with extra environment variables for every member.
     pub fn start_with_variables(plan: &Plan<'_>, variables: &[(&str, &str)]) -> Result<Self> {
-        let with_variables = |mut member: Member| {
-            for (name, value) in variables {
-                member.process = member.process.with_variable(name, value);
-            }
-            member
+        let with_variables = |member: Member| {
+            variables.iter().fold(member, |member, (name, value)| member.with_variable(name, value))
         };
         let members = Self::lay_out(plan, "http")?.members.into_iter().map(with_variables);
         Self { members: members.collect() }.started()
@@ -80,23 +72,21 @@ impl Cluster {
         let ports = free_ports(2 * plan.members)?;
         let (client_ports, peer_ports) = ports.split_at(plan.members);
         let url = |port: &u16| format!("{scheme}://127.0.0.1:{port}");
-        let name = |n: usize| format!("m{}", n + 1);
-        let peers = peer_ports.iter().enumerate();
-        let initial: Vec<String> = peers.map(|(n, p)| format!("{}={}", name(n), url(p))).collect();
-        let initial = initial.join(",");
         let member = |n: usize| {
-            let (name, client, peer) = (name(n), url(&client_ports[n]), url(&peer_ports[n]));
-            let mut arguments = member_flags(&name, &plan.dir.join(&name), &client, &peer);
-            arguments.extend([
-                format!("--initial-cluster={initial}"),
-                "--initial-cluster-state=new".to_owned(),
-                "--initial-cluster-token=quorate-xtask".to_owned(),
-            ]);
-            arguments.extend_from_slice(plan.extra);
-            let process = Process::new(&name, plan.dir, plan.program, &arguments);
-            Member { process, client_url: client }
+            let (name, client, peer) =
+                (format!("m{}", n + 1), url(&client_ports[n]), url(&peer_ports[n]));
+            Member::at(plan.program, plan.dir, &name, &client, &peer)
         };
-        Ok(Self { members: (0..plan.members).map(member).collect() })
+        let members: Vec<Member> = (0..plan.members).map(member).collect();
+        let bootstrap = [
+            format!("--initial-cluster={}", initial_cluster(&members)),
+            "--initial-cluster-state=new".to_owned(),
+            "--initial-cluster-token=quorate-xtask".to_owned(),
+        ];
+        let flags = [&bootstrap, plan.extra].concat();
+        Ok(Self {
+            members: members.into_iter().map(|member| member.with_arguments(&flags)).collect(),
+        })
     }
 
     pub fn wait_ready(&mut self) -> Result<()> {
@@ -104,6 +94,19 @@ impl Cluster {
             member.process.wait_ready(READY_MAX)?;
         }
         Ok(())
+    }
+
+    /// Kills the members at these indexes. Panics on failure.
+    pub fn kill(&mut self, members: &[usize]) {
+        members.iter().for_each(|&n| self.members[n].kill());
+    }
+
+    /// Starts these members together, because they may need each other for quorum, and waits for them. Panics on failure.
+    pub fn start_again(&mut self, members: &[usize]) {
+        members.iter().for_each(|&n| self.members[n].start());
+        for &n in members {
+            self.members[n].process.wait_ready(READY_MAX).expect("the member becomes ready");
+        }
     }
 
     pub fn client_urls(&self) -> Vec<String> {
@@ -134,16 +137,4 @@ impl Cluster {
         }
         outcome
     }
-}
-
-/// The flags of a member that advertises the URLs on which it listens. The caller adds `--initial-cluster`.
-pub fn member_flags(name: &str, data_dir: &Path, client_url: &str, peer_url: &str) -> Vec<String> {
-    vec![
-        format!("--name={name}"),
-        format!("--data-dir={}", data_dir.display()),
-        format!("--listen-client-urls={client_url}"),
-        format!("--advertise-client-urls={client_url}"),
-        format!("--listen-peer-urls={peer_url}"),
-        format!("--initial-advertise-peer-urls={peer_url}"),
-    ]
 }

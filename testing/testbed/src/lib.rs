@@ -8,6 +8,7 @@ mod full_tests;
 mod guide;
 pub mod hosts;
 mod kubernetes;
+mod member;
 mod output;
 mod pki;
 mod port;
@@ -21,16 +22,19 @@ mod versitygw;
 pub mod wait;
 
 pub use clients::{Client, prometheus, prometheus_dir};
-pub use cluster::{Cluster, Member, Plan, member_flags};
+pub use cluster::{Cluster, Plan};
 pub use dns::{Dns, Service};
 pub use full_tests::{FULL_TESTS, thorough};
 pub use guide::{Block, shell_blocks};
 pub use kubernetes::{ApiServer, KUBERNETES, Kubeconfig, kubernetes, kubernetes_dir};
+pub use member::{Member, initial_cluster, member_flags};
 pub use output::output;
 pub use pki::{Leaf, Pair, Pki};
 pub use port::{free_port, free_ports, free_url};
 pub use process::Process;
-pub use reference::{Version, reference, reference_home};
+pub use reference::{
+    Version, both_servers, reference, reference_by_name, reference_home, sibling_binary,
+};
 pub use repository::repository;
 pub use skip::{SKIPPED, skip};
 pub use usage::Usage;

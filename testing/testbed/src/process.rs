@@ -24,7 +24,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(5);
 pub struct Process {
     pub name: String,
     pub log: PathBuf,
-    command: Vec<OsString>,
+    pub(crate) command: Vec<OsString>,
     environment: Vec<(String, String)>,
     child: Option<Child>,
     /// The log's length at the latest start.
@@ -94,6 +94,12 @@ impl Process {
             }
             std::thread::sleep(POLL_INTERVAL);
         }
+    }
+
+    /// Starts the process and waits until it is ready.
+    pub fn start_and_wait(&mut self, limit: Duration) -> Result<Duration> {
+        self.start()?;
+        self.wait_ready(limit)
     }
 
     /// What the process has printed since its last start.

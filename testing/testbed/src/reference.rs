@@ -1,6 +1,6 @@
-//! Locates the real etcd binaries that tests compare with. `cargo xtask reference` installs them.
+//! Locates this workspace's binaries, and the real etcd binaries that tests compare with. `cargo xtask reference` installs those.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use super::repository::repository;
 
@@ -36,8 +36,25 @@ impl Version {
 /// # Panics
 /// If the binary is missing, so that the test cannot pass without comparing.
 pub fn reference(version: Version, program: &str) -> PathBuf {
-    let path = reference_home().join(version.name()).join(program);
+    reference_by_name(version.name(), program)
+}
+
+/// Like [`reference()`], for a version written as `X.Y.Z`.
+pub fn reference_by_name(version: &str, program: &str) -> PathBuf {
+    let path = reference_home().join(version).join(program);
     assert!(path.exists(), "{} is missing. Run `cargo xtask reference` first.", path.display());
+    path
+}
+
+/// This Quorate server labelled `ours`, then etcd 3.7.4 labelled `etcd`, for a test that runs on both.
+pub fn both_servers(ours: impl Into<PathBuf>) -> [(&'static str, PathBuf); 2] {
+    [("ours", ours.into()), ("etcd", reference(Version::V3_7_4, "etcd"))]
+}
+
+/// The workspace binary `name`, which is built next to `binary`. Panics if it is missing.
+pub fn sibling_binary(binary: &str, name: &str) -> PathBuf {
+    let path = Path::new(binary).with_file_name(name);
+    assert!(path.is_file(), "{} is missing. Run `cargo build --workspace --bins`.", path.display());
     path
 }
 

@@ -3,10 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use rustix::process::Signal;
-
 use super::wait::block_until;
-use super::{Member, Process, Version, free_url, member_flags, reference};
+use super::{Member, Version, free_url, initial_cluster, reference};
 
 /// Generous, because the host may be busy with other tests.
 const START_LIMIT: Duration = Duration::from_secs(40);
@@ -21,7 +19,7 @@ pub struct Setup {
 
 /// Members `n1`, `n2`, …, which are killed on drop.
 pub struct Cluster {
-    inner: super::Cluster,
+    members: Vec<Member>,
     flags: Vec<String>,
     // Declared after the members, so the directory is deleted once nothing writes to it.
     dir: tempfile::TempDir,
@@ -45,43 +43,29 @@ impl Cluster {
     /// Prepares a cluster without starting it. `advertise` maps a member's index and client URL to its advertised URLs.
     pub fn lay_out(setup: &Setup, advertise: impl Fn(usize, &str) -> String) -> Self {
         let dir = tempfile::tempdir().expect("a temporary directory");
-        let inner = super::Cluster { members: Vec::new() };
-        let mut cluster = Self { inner, flags: setup.flags.clone(), dir };
-        let peers: Vec<_> = (1..=setup.n_members).map(|n| (format!("n{n}"), free_url())).collect();
-        let initial: Vec<_> = peers.iter().map(|(name, peer)| format!("{name}={peer}")).collect();
-        let initial = [format!("--initial-cluster={}", initial.join(","))];
-        for (at, (name, peer)) in peers.iter().enumerate() {
-            cluster.add(&setup.server, name, peer, &initial, |client| advertise(at, client));
+        let members =
+            (1..=setup.n_members).map(|n| Member::new(&setup.server, dir.path(), &format!("n{n}")));
+        let members: Vec<Member> = members.collect();
+        let initial = initial_cluster(&members);
+        let mut cluster = Self { members: Vec::new(), flags: setup.flags.clone(), dir };
+        for (at, member) in members.into_iter().enumerate() {
+            let advertised = advertise(at, &member.client_url);
+            let member = member.with_flag("advertise-client-urls", advertised);
+            cluster.add(member.with_flag("initial-cluster", &initial));
         }
         cluster
     }
 
     /// Starts a member that was already added to a running cluster, with an empty data directory.
     pub fn join(&mut self, server: &Path, name: &str, peer_url: &str, initial: &str) -> usize {
-        let bootstrap =
-            [format!("--initial-cluster={initial}"), "--initial-cluster-state=existing".to_owned()];
-        self.add(server, name, peer_url, &bootstrap, str::to_owned);
-        let at = self.inner.members.len() - 1;
+        self.add(Member::at(server, self.dir(), name, &free_url(), peer_url).joining(initial));
+        let at = self.members.len() - 1;
         self.restart(at);
         at
     }
 
-    fn add(
-        &mut self,
-        server: &Path,
-        name: &str,
-        peer_url: &str,
-        bootstrap: &[String],
-        advertise: impl Fn(&str) -> String,
-    ) {
-        let client_url = free_url();
-        let mut flags = member_flags(name, &self.dir().join(name), &client_url, peer_url);
-        flags.retain(|flag| !flag.starts_with("--advertise-client-urls="));
-        flags.push(format!("--advertise-client-urls={}", advertise(&client_url)));
-        flags.push("--logger=zap".to_owned());
-        flags.extend(bootstrap.iter().chain(&self.flags).cloned());
-        let process = Process::new(name, self.dir(), server, &flags);
-        self.inner.members.push(Member { process, client_url });
+    fn add(&mut self, member: Member) {
+        self.members.push(member.with_flag("logger", "zap").with_arguments(&self.flags));
     }
 
     /// The directory that holds each member's data directory.
@@ -91,21 +75,21 @@ impl Cluster {
 
     /// The member's client address, without a scheme.
     pub fn endpoint(&self, at: usize) -> String {
-        self.inner.members[at].client_url.replace("http://", "")
+        self.members[at].client_url.replace("http://", "")
     }
 
     pub fn endpoints(&self) -> Vec<String> {
-        (0..self.inner.members.len()).map(|at| self.endpoint(at)).collect()
+        (0..self.members.len()).map(|at| self.endpoint(at)).collect()
     }
 
     /// Kills a member as a crash would.
     pub fn kill(&mut self, at: usize) {
-        self.inner.members[at].process.kill().expect("the process can be signalled");
+        self.members[at].kill();
     }
 
     /// Stops a member gracefully.
     pub fn stop(&mut self, at: usize) {
-        self.inner.members[at].process.stop(START_LIMIT).expect("the member stops");
+        self.members[at].process.stop(START_LIMIT).expect("the member stops");
     }
 
     /// Starts a member, for the first time or again.
@@ -116,21 +100,21 @@ impl Cluster {
 
     /// Starts a member without waiting, since it only serves once a quorum is running.
     pub fn start_member(&mut self, at: usize) {
-        self.inner.members[at].process.start().expect("the server starts");
+        self.members[at].start();
     }
 
     /// Suspends a member with SIGSTOP: it stops responding, but its connections stay open.
     pub fn pause(&self, at: usize) {
-        self.inner.members[at].process.signal(Signal::STOP).expect("the process can be signalled");
+        self.members[at].pause();
     }
 
     pub fn resume(&self, at: usize) {
-        self.inner.members[at].process.signal(Signal::CONT).expect("the process can be signalled");
+        self.members[at].resume();
     }
 
     pub fn wait_until_serving(&self, at: usize) {
         // etcd 3.4 to 3.7 all log this.
-        let is_serving = || self.inner.members[at].process.has_logged("serving client traffic");
+        let is_serving = || self.members[at].process.has_logged("serving client traffic");
         block_until(&format!("n{} to serve", at + 1), START_LIMIT, is_serving);
     }
 }

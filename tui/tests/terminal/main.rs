@@ -91,13 +91,7 @@ fn quorate_server() -> PathBuf {
 
 /// Another workspace binary, built next to the dashboard.
 fn sibling_binary(name: &str) -> PathBuf {
-    let program = Path::new(env!("CARGO_BIN_EXE_quorate-tui")).with_file_name(name);
-    assert!(
-        program.is_file(),
-        "{} is missing. Run `cargo build --workspace --bins`, or `cargo xtask test`.",
-        program.display()
-    );
-    program
+    testbed::sibling_binary(env!("CARGO_BIN_EXE_quorate-tui"), name)
 }
 
 /// A Quorate cluster shows its members too, and the new leader after the old one is killed.

@@ -8,7 +8,7 @@ use anyhow::{Context, Result, bail};
 use super::environment::Environment;
 use super::mistake::{Mistake, ORDERS};
 use crate::durability::{PREFIX, nothing_lost, reads};
-use testbed::{Process, free_ports};
+use testbed::Member;
 
 const ELECTION_MAX: Duration = Duration::from_secs(15);
 const READY_MAX: Duration = Duration::from_secs(60);
@@ -85,29 +85,19 @@ async fn backup(env: &Environment) -> Result<Backup> {
 /// Restores that backup into a new directory, boots a member on it and compares every key.
 async fn restore(env: &Environment, saved: &Backup) -> Result<()> {
     let start = Instant::now();
-    let ports = free_ports(2)?;
-    let [client, peer] = [ports[0], ports[1]].map(|port| format!("http://127.0.0.1:{port}"));
-    let data = env.work_dir().join("restored").to_string_lossy().into_owned();
-    let cluster = format!("restored={peer}");
+    let Member { process: mut member, client_url: client, peer_url: peer, data_dir, .. } =
+        Member::new(&env.programs.server, env.work_dir(), "restored").single_node();
     let layout = [
         "--name=restored".to_owned(),
-        format!("--data-dir={data}"),
-        format!("--initial-cluster={cluster}"),
+        format!("--data-dir={}", data_dir.display()),
+        format!("--initial-cluster=restored={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
     ];
     let mut args = vec!["restore", saved.id.as_str()];
     args.extend(layout.iter().map(String::as_str));
     env.run_agent(&args).await?;
     let revision = saved.revision;
-    let mut flags = layout.to_vec();
-    flags.extend([
-        format!("--listen-client-urls={client}"),
-        format!("--advertise-client-urls={client}"),
-        format!("--listen-peer-urls={peer}"),
-    ]);
-    let mut member = Process::new("restored", env.work_dir(), &env.programs.server, &flags);
-    member.start()?;
-    member.wait_ready(READY_MAX)?;
+    member.start_and_wait(READY_MAX)?;
     let restored = reads::keys(&client, PREFIX, 0).await?;
     let original = reads::keys(&env.cluster.client_urls()[0], PREFIX, revision).await?;
     if restored != original || restored.is_empty() {

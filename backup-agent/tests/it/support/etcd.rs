@@ -8,60 +8,27 @@ use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{Client, Config};
 use rustix::process::Signal;
 use tempfile::TempDir;
+pub use testbed::reference_by_name as tool;
 use testbed::wait::{Polling, until};
-use testbed::{Process, free_url, member_flags};
+use testbed::{Member, initial_cluster, sibling_binary};
 
 /// Selects quorate-server in place of an etcd version.
 pub const QUORATE: &str = "quorate";
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// The path of a binary from a real etcd release, as installed by `cargo xtask reference`.
-pub fn tool(version: &str, program: &str) -> PathBuf {
-    let path = testbed::reference_home().join(version).join(program);
-    assert!(path.exists(), "{} is missing: run `cargo xtask reference`", path.display());
-    path
-}
-
 /// Path of a server: a real etcd by its version, or [`QUORATE`].
 pub fn server_binary(version: &str) -> PathBuf {
     if version != QUORATE {
         return tool(version, "etcd");
     }
-    let beside =
-        Path::new(env!("CARGO_BIN_EXE_quorate-backup-agent")).with_file_name("quorate-server");
-    let path = std::env::var_os("QUORATE_TEST_SERVER").map_or(beside, PathBuf::from);
-    assert!(path.exists(), "{} is missing: run `cargo build -p quorate-server`", path.display());
-    path
+    let built = || sibling_binary(env!("CARGO_BIN_EXE_quorate-backup-agent"), "quorate-server");
+    std::env::var_os("QUORATE_TEST_SERVER").map_or_else(built, PathBuf::from)
 }
 
 /// Ports that were free a moment ago.
 pub fn free_ports<const N: usize>() -> [u16; N] {
     testbed::free_ports(N).expect("free ports").try_into().expect("as many as asked for")
-}
-
-pub struct Member {
-    pub name: String,
-    pub client_url: String,
-    pub peer_url: String,
-    pub data_dir: PathBuf,
-    process: Option<Process>,
-}
-
-impl Member {
-    fn new(name: &str, data_dir: &Path) -> Self {
-        let (name, data_dir) = (name.to_owned(), data_dir.to_owned());
-        Self { name, client_url: free_url(), peer_url: free_url(), data_dir, process: None }
-    }
-
-    /// Stops the process with SIGSTOP. It still accepts connections.
-    pub fn pause(&self) {
-        self.process.as_ref().expect("a process").signal(Signal::STOP).expect("paused");
-    }
-
-    pub fn resume(&self) {
-        self.process.as_ref().expect("a process").signal(Signal::CONT).expect("resumed");
-    }
 }
 
 /// A cluster of real etcd members.
@@ -80,9 +47,9 @@ impl Cluster {
     /// Like `start`, with extra server flags.
     pub async fn start_with(version: &str, n: usize, extra: &[&str]) -> Self {
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let names = (1..=n).map(|number| format!("m{number}"));
-        let members = names.map(|name| Member::new(&name, &directory.path().join(&name))).collect();
-        let mut cluster = Self { members, binary: server_binary(version), directory };
+        let binary = server_binary(version);
+        let member = |number| Member::new(&binary, directory.path(), &format!("m{number}"));
+        let mut cluster = Self { members: (1..=n).map(member).collect(), binary, directory };
         for index in 0..n {
             cluster.spawn(index, extra);
         }
@@ -105,7 +72,7 @@ impl Cluster {
 
     /// Stops a member with SIGTERM, and starts it with this version.
     pub async fn restart_as(&mut self, index: usize, version: &str) {
-        let process = self.members[index].process.as_mut().expect("a process");
+        let process = &mut self.members[index].process;
         process.signal(Signal::TERM).expect("signalled");
         until("the member to stop", START_TIMEOUT, async || !process.is_running()).await;
         self.binary = server_binary(version);
@@ -122,17 +89,17 @@ impl Cluster {
 
     /// Starts a single-node cluster on an existing data directory.
     pub async fn boot(version: &str, data_dir: &Path, name: &str) -> Self {
-        let member = Member::new(name, data_dir);
         let directory = tempfile::tempdir().expect("a temporary directory");
-        let mut cluster = Self { members: vec![member], binary: server_binary(version), directory };
+        let binary = server_binary(version);
+        let member = Member::new(&binary, directory.path(), name).with_data_dir(data_dir);
+        let mut cluster = Self { members: vec![member], binary, directory };
         cluster.spawn(0, &[]);
         cluster.wait_ready().await;
         cluster
     }
 
     pub fn initial_cluster(&self) -> String {
-        let one = |member: &Member| format!("{}={}", member.name, member.peer_url);
-        self.members.iter().map(one).collect::<Vec<_>>().join(",")
+        initial_cluster(&self.members)
     }
 
     pub fn endpoints(&self) -> String {
@@ -140,19 +107,19 @@ impl Cluster {
         urls.join(",")
     }
 
+    /// Builds the command line anew, so a restart drops earlier extra flags and picks up another binary.
     fn spawn(&mut self, index: usize, extra: &[&str]) {
         let Member { name, data_dir, client_url, peer_url, .. } = &self.members[index];
-        let mut flags = member_flags(name, data_dir, client_url, peer_url);
-        flags.push(format!("--initial-cluster={}", self.initial_cluster()));
-        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
-        let mut process =
-            Process::new(&index.to_string(), self.directory.path(), &self.binary, &flags);
-        process.start().expect("etcd starts");
-        self.members[index].process = Some(process);
+        self.members[index] =
+            Member::at(&self.binary, self.directory.path(), name, client_url, peer_url)
+                .with_data_dir(data_dir)
+                .with_flag("initial-cluster", self.initial_cluster())
+                .with_arguments(extra);
+        self.members[index].start();
     }
 
     async fn wait_ready(&self) {
-        for member in self.members.iter().filter(|member| member.process.is_some()) {
+        for member in self.members.iter().filter(|member| member.process.pid().is_ok()) {
             let client = client(&member.client_url).await;
             let what = format!("{} to have a leader", member.name);
             until(&what, Polling::new(START_TIMEOUT).every_ms(30), async || {
@@ -164,9 +131,7 @@ impl Cluster {
 
     /// Kills a member as a power cut would.
     pub fn kill(&mut self, index: usize) {
-        if let Some(mut process) = self.members[index].process.take() {
-            process.kill().expect("a process to kill");
-        }
+        self.members[index].kill();
     }
 
     /// Index of the leader. Waits if an election is in progress.

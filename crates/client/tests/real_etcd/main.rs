@@ -4,7 +4,7 @@
 
 mod member;
 
-use member::{Member, free_port};
+use member::Member;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::{
     Client, ClientError, Config, Credentials, EtcdError, Patience, Tls, WatchOptions, http_get,
@@ -78,7 +78,7 @@ async fn second_put(member: &Member) {
 /// An unreachable cluster fails immediately by default, or at the timeout with `UntilTimeout`.
 #[tokio::test]
 async fn unreachable_cluster_is_reported() {
-    let endpoint = format!("127.0.0.1:{}", free_port());
+    let endpoint = format!("127.0.0.1:{}", testbed::free_port());
     let client = connect([&endpoint]).await;
     let error = client.kv().put(put("a", "")).await.unwrap_err();
     assert!(matches!(error, ClientError::Connect { .. }), "{error:?}");

@@ -1,21 +1,12 @@
 //! A real etcd member for tests, with a temporary directory and free ports. Killed on drop.
 
 use std::path::PathBuf;
-use std::time::Duration;
-use testbed::{Process, Version, free_ports, reference};
-
-/// Longest wait for a member to serve.
-const START_LIMIT: Duration = Duration::from_secs(60);
-
-/// A port that was free a moment ago.
-pub fn free_port() -> u16 {
-    free_ports(1).unwrap()[0]
-}
+use testbed::{Version, free_port, free_url, reference};
 
 /// A single-node etcd cluster.
 pub struct Member {
-    process: Process,
-    // Declared after `process`, so the directory is removed after the process is killed.
+    server: testbed::Member,
+    // Declared after `server`, so the directory is removed after the process is killed.
     dir: tempfile::TempDir,
     port: u16,
 }
@@ -33,33 +24,22 @@ impl Member {
 
     fn start_as(has_tls: bool) -> Member {
         let dir = tempfile::tempdir().unwrap();
-        let ports = free_ports(2).unwrap();
+        let port = free_port();
         let scheme = if has_tls { "https" } else { "http" };
         let socket = if has_tls { "unixs" } else { "unix" };
-        let client = format!("{scheme}://127.0.0.1:{}", ports[0]);
+        let client = format!("{scheme}://127.0.0.1:{port}");
         let listen = format!("{client},{socket}://{}/client.sock", dir.path().display());
-        let peer = format!("http://127.0.0.1:{}", ports[1]);
-        let data_dir = dir.path().join("data").display().to_string();
-        let flags = [
-            ("data-dir", data_dir),
-            ("name", "m".to_owned()),
-            ("unsafe-no-fsync", "true".to_owned()),
-            ("listen-client-urls", listen),
-            ("advertise-client-urls", client),
-            ("listen-peer-urls", peer.clone()),
-            ("initial-advertise-peer-urls", peer.clone()),
-            ("initial-cluster", format!("m={peer}")),
-            ("heartbeat-interval", "20".to_owned()),
-            ("election-timeout", "200".to_owned()),
-            ("auto-tls", has_tls.to_string()),
-        ];
-        let flags: Vec<String> =
-            flags.iter().map(|(name, value)| format!("--{name}={value}")).collect();
         let etcd = reference(Version::V3_7_4, "etcd");
-        let process = Process::new("m", dir.path(), &etcd, &flags);
-        let mut member = Member { process, dir, port: ports[0] };
-        member.run();
-        member
+        let server = testbed::Member::at(&etcd, dir.path(), "m", &client, &free_url())
+            .single_node()
+            .with_flag("listen-client-urls", listen)
+            .with_flag("auto-tls", has_tls)
+            .with_arguments(&[
+                "--unsafe-no-fsync=true",
+                "--heartbeat-interval=20",
+                "--election-timeout=200",
+            ]);
+        Member { server: server.started(), dir, port }
     }
 
     /// The Unix socket that the member also listens on.
@@ -74,12 +54,11 @@ impl Member {
 
     /// Kills the process as a crash would.
     pub fn kill(&mut self) {
-        self.process.kill().unwrap();
+        self.server.kill();
     }
 
     /// Starts or restarts the process with the same data and ports.
     pub fn run(&mut self) {
-        self.process.start().unwrap();
-        self.process.wait_ready(START_LIMIT).unwrap();
+        self.server.restart();
     }
 }

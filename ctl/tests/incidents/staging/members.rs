@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use rustix::process::Signal;
-use testbed::{Version, reference};
+use testbed::{Member, Version, reference};
 
-use crate::lab::{Lab, Member, Server, eventually, free_url, put_request};
+use crate::lab::{Lab, Server, eventually, free_url, put_request};
 use crate::network::Condition;
 use crate::operator::{Tool, text};
 

@@ -10,8 +10,7 @@ use quorate_proto::authpb::permission::Type::{Read, Readwrite, Write};
 use quorate_proto::etcdserverpb as pb;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
-use testbed::{Process, Version, free_url, member_flags, reference};
+use testbed::{Member, Version, reference};
 
 async fn save(wire: &Wire, file: &Path) {
     let request = wire.request(pb::SnapshotRequest {});
@@ -23,31 +22,21 @@ async fn save(wire: &Wire, file: &Path) {
     std::fs::write(file, bytes).unwrap();
 }
 
-/// A running server restored from a snapshot.
-struct Restored {
-    _process: Process,
-    url: String,
-}
-
-fn restore(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Restored {
-    let (url, peer) = (free_url(), free_url());
-    let data_dir = dir.join("restored");
-    tool.arg(file).arg(format!("--data-dir={}", data_dir.display()));
+/// Starts a server on the restored snapshot.
+fn restore(mut tool: Command, server: &Path, dir: &Path, file: &Path) -> Member {
+    let member = Member::new(server, dir, "m").with_data_dir(&dir.join("restored"));
+    let peer = &member.peer_url;
+    tool.arg(file).arg(format!("--data-dir={}", member.data_dir.display()));
     tool.args(["--name=m", &format!("--initial-cluster=m={peer}")]);
     tool.arg(format!("--initial-advertise-peer-urls={peer}"));
     let output = tool.output().unwrap();
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    let mut arguments = member_flags("m", &data_dir, &url, &peer);
-    arguments.extend([format!("--initial-cluster=m={peer}"), "--bcrypt-cost=4".to_owned()]);
-    let mut process = Process::new("restored", dir, server, &arguments);
-    process.start().unwrap();
-    process.wait_ready(Duration::from_secs(60)).unwrap();
-    Restored { _process: process, url }
+    member.single_node().with_flag("bcrypt-cost", 4).started()
 }
 
 /// Checks that logins and permissions are as they were saved.
-async fn check(restored: &Restored) {
-    let wire = Wire::connect(&restored.url).await;
+async fn check(restored: &Member) {
+    let wire = Wire::connect(&restored.client_url).await;
     let status = wire.call(Call::Auth(Status)).await;
     assert!(status.contains("enabled: true, auth_revision: 13"), "{status}");
     assert!(wire.login("u", "wrong").await.is_err());

@@ -1,16 +1,16 @@
 //! Writes to a member that was paused with SIGSTOP while permissions changed, compared with etcd 3.7.4.
 
-use super::pair::{add_user, grant, revoke};
+use super::pair::{accounts, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire};
-use AuthCall::{Disable, Enable, GrantRole, RoleAdd};
+use AuthCall::{Disable, Enable};
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use rustix::process::Signal;
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::time::Duration;
 use testbed::wait::{Polling, require, until};
-use testbed::{Cluster, Pair, Pki, Plan, Version, reference};
+use testbed::{Cluster, Pair, Pki, Plan, both_servers};
 use tonic::transport::{Certificate, ClientTlsConfig, Endpoint, Identity};
 
 const ROUNDS: usize = 12;
@@ -21,11 +21,6 @@ type Responses = BTreeMap<String, usize>;
 
 fn put() -> Call {
     Call::Put(pb::PutRequest { key: "k".into(), ..Default::default() })
-}
-
-fn programs() -> [(&'static str, PathBuf); 2] {
-    let quorate = Path::new(env!("CARGO_BIN_EXE_quorate-server")).to_owned();
-    [("ours", quorate), ("etcd", reference(Version::V3_7_4, "etcd"))]
 }
 
 /// Retries a change until it succeeds, because an election may be in progress.
@@ -84,7 +79,7 @@ fn check_responses(all: &[(&str, Responses)]) {
 #[tokio::test]
 async fn a_token_at_a_member_that_is_behind() {
     let mut all = Vec::new();
-    for (kind, program) in programs() {
+    for (kind, program) in both_servers(env!("CARGO_BIN_EXE_quorate-server")) {
         let dir = tempfile::tempdir().unwrap();
         let cluster = Cluster::launch(&program, dir.path(), 3, &["--bcrypt-cost=4"]);
         let mut wires = Vec::new();
@@ -113,14 +108,7 @@ async fn a_token_at_a_member_that_is_behind() {
 
 /// Creates `root`, and `u`, who has access to key `k` through role `r`.
 async fn make_accounts(wire: &Wire) {
-    for call in [
-        add_user("root", "root"),
-        add_user("u", "u"),
-        Call::Auth(RoleAdd("r")),
-        grant("r", Readwrite, "k", ""),
-        Call::Auth(GrantRole("root", "root")),
-        Call::Auth(GrantRole("u", "r")),
-    ] {
+    for call in accounts("root", "u", vec![grant("r", Readwrite, "k", "")]) {
         retry_until_ok(wire, call).await;
     }
 }
@@ -139,7 +127,7 @@ async fn secure(url: &str, pki: &Pki, pair: &Pair) -> Wire {
 #[tokio::test]
 async fn a_certificate_at_a_member_that_is_behind() {
     let mut all = Vec::new();
-    for (kind, program) in programs() {
+    for (kind, program) in both_servers(env!("CARGO_BIN_EXE_quorate-server")) {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(&dir.path().join("pki")).unwrap();
         let (root, user) = (pki.client("root").unwrap(), pki.client("u").unwrap());

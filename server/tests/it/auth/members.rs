@@ -1,8 +1,8 @@
 //! Authentication across three members: tokens and revocations apply everywhere, and users survive SIGKILL.
 
-use super::pair::{add_user, grant, revoke};
+use super::pair::{accounts, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire};
-use AuthCall::{Enable, GrantRole, RoleAdd};
+use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Readwrite;
 use quorate_proto::etcdserverpb as pb;
 use std::path::Path;
@@ -44,15 +44,9 @@ fn put(key: &'static str) -> Call {
 }
 
 async fn set_up(wire: &Wire) {
-    for call in [
-        add_user("root", "rootpw"),
-        add_user("u", "pw"),
-        Call::Auth(RoleAdd("r")),
-        grant("r", Readwrite, "k", ""),
-        Call::Auth(GrantRole("root", "root")),
-        Call::Auth(GrantRole("u", "r")),
-        Call::Auth(Enable),
-    ] {
+    let mut calls = accounts("rootpw", "pw", vec![grant("r", Readwrite, "k", "")]);
+    calls.push(Call::Auth(Enable));
+    for call in calls {
         ask(wire, call).await;
     }
 }

@@ -1,8 +1,8 @@
 //! Revokes the permission of an election observer, compared with etcd 3.7.4.
 
-use super::pair::{add_user, grant, revoke};
+use super::pair::{accounts, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire, b};
-use AuthCall::{Enable, GrantRole, RoleAdd};
+use AuthCall::Enable;
 use quorate_proto::authpb::permission::Type::Read;
 use quorate_proto::etcdserverpb as pb;
 use quorate_proto::v3electionpb::LeaderRequest;
@@ -21,15 +21,9 @@ fn proclaimed(value: &str) -> Call {
 async fn responses(program: &Path, dir: &Path) -> (String, Option<String>) {
     let cluster = Cluster::launch(program, dir, 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
-    for call in [
-        add_user("root", "root"),
-        add_user("u", "u"),
-        Call::Auth(RoleAdd("r")),
-        grant("r", Read, "e/", "e0"),
-        Call::Auth(GrantRole("root", "root")),
-        Call::Auth(GrantRole("u", "r")),
-        Call::Auth(Enable),
-    ] {
+    let mut calls = accounts("root", "u", vec![grant("r", Read, "e/", "e0")]);
+    calls.push(Call::Auth(Enable));
+    for call in calls {
         assert!(open.call(call).await.contains("header"));
     }
     let root = open.with_token(&open.login("root", "root").await.unwrap());

@@ -11,7 +11,7 @@ use testbed::{Cluster, Version, reference};
 /// Sends no token. This constant and the next two can be used in place of a user name.
 pub const ANONYMOUS: &str = "";
 /// Sends a well-formed but unknown token.
-pub const FOREIGN_TOKEN: &str = "(stranger)";
+pub const FOREIGN_TOKEN: &str = "(foreign)";
 /// Sends a malformed token.
 pub const MALFORMED_TOKEN: &str = "(nonsense)";
 
@@ -156,4 +156,16 @@ pub fn revoke(role: &str, key: &str, range_end: &str) -> Call {
 /// Auth requests by one user.
 pub fn auth(who: &'static str, calls: Vec<AuthCall>) -> Vec<Step> {
     calls.into_iter().map(|call| (who, Call::Auth(call))).collect()
+}
+
+/// Creates `root` and `u` with these passwords. `u` has the role `r`, which receives `grants`.
+pub fn accounts(root_password: &str, password: &str, grants: Vec<Call>) -> Vec<Call> {
+    let mut calls = vec![add_user("root", root_password), add_user("u", password)];
+    calls.push(Call::Auth(AuthCall::RoleAdd("r")));
+    calls.extend(grants);
+    calls.extend(
+        [("root", "root"), ("u", "r")]
+            .map(|(user, role)| Call::Auth(AuthCall::GrantRole(user, role))),
+    );
+    calls
 }

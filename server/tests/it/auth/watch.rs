@@ -1,6 +1,6 @@
 //! A watch is cancelled when its user loses permission. etcd does not do this.
 
-use super::pair::{add_user, change_password, grant, revoke};
+use super::pair::{accounts, add_user, change_password, grant, revoke};
 use crate::wire::{AuthCall, Call, Wire, b};
 use AuthCall::{Disable, Enable, GrantRole, RevokeRole, RoleAdd, UserDelete};
 use quorate_proto::authpb::permission::Type::{Read, Write};
@@ -86,16 +86,10 @@ async fn fixture() -> Fixture {
     let program = Path::new(env!("CARGO_BIN_EXE_quorate-server"));
     let cluster = Cluster::launch(program, dir.path(), 1, &["--bcrypt-cost=4"]);
     let open = Wire::connect(&cluster.client_urls()[0]).await;
-    for call in [
-        add_user("root", "rootpw"),
-        add_user("u", "pw"),
-        Call::Auth(RoleAdd("r")),
-        grant("r", Read, "k", "m"),
-        grant("r", Read, "mark", ""),
-        Call::Auth(GrantRole("root", "root")),
-        Call::Auth(GrantRole("u", "r")),
-        Call::Auth(Enable),
-    ] {
+    let mut calls =
+        accounts("rootpw", "pw", vec![grant("r", Read, "k", "m"), grant("r", Read, "mark", "")]);
+    calls.push(Call::Auth(Enable));
+    for call in calls {
         ask(&open, call).await;
     }
     let root = open.with_token(&open.login("root", "rootpw").await.unwrap());

@@ -347,8 +347,7 @@ fn peer_activity_updates_its_metrics() {
         }
         // The purge waits until the leader's pending attempt to reach the member has failed.
         std::thread::sleep(Duration::from_secs(3));
-        cluster.members[away].process.start().unwrap();
-        cluster.members[away].process.wait_ready(TIMEOUT).unwrap();
+        cluster.members[away].process.start_and_wait(TIMEOUT).unwrap();
     };
     check(
         &urls[leader],

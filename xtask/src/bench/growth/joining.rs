@@ -7,7 +7,7 @@ use anyhow::{Context, Result, ensure};
 use quorate_proto::etcdserverpb::cluster_client::ClusterClient;
 use quorate_proto::etcdserverpb::maintenance_client::MaintenanceClient;
 use quorate_proto::etcdserverpb::{MemberAddRequest, StatusRequest};
-use testbed::{Plan, Process, free_ports};
+use testbed::{Member, Plan, free_ports};
 
 use crate::bench::operation::connect;
 
@@ -24,19 +24,10 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     let first = members.iter().find(|member| !member.name.is_empty());
     let first = first.context("the existing member has no name")?;
     let first_peer = first.peer_ur_ls.first().context("the existing member has no peer URL")?;
-    let flags = [
-        ("name", "joining".to_owned()),
-        ("data-dir", plan.dir.join("joining").to_string_lossy().into_owned()),
-        ("listen-client-urls", client.clone()),
-        ("advertise-client-urls", client.clone()),
-        ("listen-peer-urls", peer.clone()),
-        ("initial-advertise-peer-urls", peer.clone()),
-        ("initial-cluster", format!("{}={first_peer},joining={peer}", first.name)),
-        ("initial-cluster-state", "existing".to_owned()),
-    ];
-    let flags = flags.map(|(flag, value)| format!("--{flag}={value}"));
-    let arguments: Vec<_> = flags.into_iter().chain(plan.extra.iter().cloned()).collect();
-    let mut process = Process::new("joining", plan.dir, plan.program, &arguments);
+    let mut process = Member::at(plan.program, plan.dir, "joining", &client, &peer)
+        .joining(&format!("{}={first_peer},joining={peer}", first.name))
+        .with_arguments(plan.extra)
+        .process;
     let mut maintenance = MaintenanceClient::new(channel);
     let target = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
     let start = Instant::now();

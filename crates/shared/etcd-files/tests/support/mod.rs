@@ -2,26 +2,13 @@
 //! command-line tools.
 
 use std::net::TcpStream;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
+pub use testbed::reference_by_name as binary_path;
 use testbed::wait::block_until;
-use testbed::{Process, free_url, member_flags};
-
-/// The path of a binary from one etcd release.
-///
-/// Looked up in `$QUORATE_REFERENCE_DIR/<version>/<name>`, by default under `target/reference`
-/// of the workspace.
-pub fn binary_path(version: &str, name: &str) -> PathBuf {
-    let path = testbed::reference_home().join(version).join(name);
-    assert!(
-        path.exists(),
-        "{} is missing: run `cargo xtask reference` once, or set QUORATE_REFERENCE_DIR",
-        path.display()
-    );
-    path
-}
+use testbed::{Member, Process, free_url};
 
 /// A tool with longer timeouts than the default 5 s, because the host may be busy.
 pub fn tool(version: &str, name: &str) -> Command {
@@ -67,15 +54,15 @@ impl Etcd {
         extra: &[&str],
         credentials: &[&str],
     ) -> Etcd {
-        let client_url = free_url();
-        let mut flags = member_flags("m1", data_dir, &client_url, PEER_URL);
-        flags.retain(|flag| !flag.starts_with("--listen-peer-urls="));
-        flags.push(format!("--listen-peer-urls={}", free_url()));
-        flags.extend([format!("--initial-cluster=m1={PEER_URL}"), "--logger=zap".to_owned()]);
-        flags.extend(extra.iter().map(|&flag| flag.to_owned()));
-        let mut process = Process::new("m1", data_dir, &binary_path(version, "etcd"), &flags)
-            .with_variable("ETCD_VERIFY", "all")
-            .with_variable("ETCD_UNSUPPORTED_ARCH", std::env::consts::ARCH);
+        let Member { mut process, client_url, .. } =
+            Member::at(&binary_path(version, "etcd"), data_dir, "m1", &free_url(), PEER_URL)
+                .with_data_dir(data_dir)
+                .with_flag("listen-peer-urls", free_url())
+                .single_node()
+                .with_flag("logger", "zap")
+                .with_arguments(extra)
+                .with_variable("ETCD_VERIFY", "all")
+                .with_variable("ETCD_UNSUPPORTED_ARCH", std::env::consts::ARCH);
         process.log = data_dir.with_extension("log");
         process.start().unwrap();
         block_until(&format!("etcd {version} to listen"), Duration::from_secs(60), || {
