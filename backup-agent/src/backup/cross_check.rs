@@ -102,10 +102,7 @@ fn compare(
     };
     let answer = match answer {
         Ok(answer) => answer,
-        Err(error) => {
-            result.detail = Some(error.to_string());
-            return result;
-        }
+        Err(error) => return HashAnswer { detail: Some(error.to_string()), ..result },
     };
     result.hash = Some(answer.hash);
     result.compact_revision = Some(answer.compact_revision);

@@ -23,7 +23,9 @@ use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::Packing;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::selector;
-use crate::snapshot::{SnapshotContent, SnapshotHistory, blocking, hash_after_compaction, inspect};
+use crate::snapshot::{
+    SnapshotContent, SnapshotHistory, blocking, file_error, hash_after_compaction, inspect,
+};
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
@@ -136,7 +138,7 @@ impl Context<'_> {
         let (streamed, content) = stream_and_verify(&source, state, at_least, file).await?;
         let provenance = Provenance::of_stream(survey, state, file, &content)?;
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
-        let after = |compact_revision| hash_after_compaction(file, &content, compact_revision);
+        let after = |at| hash_after_compaction(file, content.revision, at).map_err(file_error);
         manifest.proof =
             cross_check_hash(client, survey, state.member_id, &manifest.snapshot, &after).await;
         report_proof(&manifest);

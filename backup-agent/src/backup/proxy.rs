@@ -6,6 +6,7 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use quorate_client::proto::etcdserverpb::StatusResponse;
 use quorate_client::{Client, MaintenanceClient};
 use quorate_cluster::model::ClusterId;
 
@@ -18,16 +19,11 @@ const CATCH_UP_PAUSE: Duration = Duration::from_millis(100);
 /// The combined state of the members behind `endpoint`, or `None` if it is not a gRPC proxy.
 pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<MemberState> {
     let proxy = client.at(endpoint).ok()?.with_timeout(Some(STATUS_TIMEOUT));
-    let maintenance = proxy.maintenance();
-    let statuses = join_all((0..STATUS_REQUESTS).map(|_| maintenance.status())).await;
-    let statuses: Vec<_> = statuses.into_iter().flatten().collect();
+    let statuses = statuses(&proxy.maintenance()).await;
     let newest = statuses.iter().max_by_key(|status| status.raft_applied_index)?;
     let header = newest.header?;
-    if statuses
-        .iter()
-        .filter_map(|status| status.header)
-        .all(|other| other.member_id == header.member_id)
-    {
+    let mut headers = statuses.iter().filter_map(|status| status.header);
+    if headers.all(|other| other.member_id == header.member_id) {
         // A proxy with an advertised URL lists itself, without an ID, in place of the members.
         let members = proxy.cluster().member_list_local().await.ok()?.members;
         members.first().filter(|member| member.id == 0)?;
@@ -52,19 +48,15 @@ pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<Membe
 /// Gives all members some time to apply `revision`, because the proxy may pick any of them for the snapshot.
 pub(super) async fn await_members(proxy: &MaintenanceClient, revision: i64) {
     let caught_up = async {
-        loop {
-            let statuses = join_all((0..STATUS_REQUESTS).map(|_| proxy.status())).await;
-            if statuses
-                .iter()
-                .flatten()
-                .filter_map(|status| status.header)
-                .all(|header| header.revision >= revision)
-            {
-                return;
-            }
+        let lags = |status: &StatusResponse| status.header.is_some_and(|at| at.revision < revision);
+        while statuses(proxy).await.iter().any(lags) {
             tokio::time::sleep(CATCH_UP_PAUSE).await;
         }
     };
     // The snapshot's own revision is checked afterwards.
     let _ = tokio::time::timeout(STATUS_TIMEOUT, caught_up).await;
+}
+
+async fn statuses(proxy: &MaintenanceClient) -> Vec<StatusResponse> {
+    join_all((0..STATUS_REQUESTS).map(|_| proxy.status())).await.into_iter().flatten().collect()
 }

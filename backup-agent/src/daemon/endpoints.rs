@@ -64,171 +64,126 @@ fn problem(status: &Status) -> Option<&str> {
     status.problem.as_deref().or(stale)
 }
 
-/// A metric's name, help text and value, if it has one yet.
-type Metric = (&'static str, &'static str, Option<f64>);
+struct Page(Registry);
 
-fn status_metrics(status: &Status) -> [Metric; 14] {
-    let time = |at: Option<Timestamp>| at.map(|at| at.as_duration().as_secs_f64());
-    [
-        (
-            "last_success_timestamp_seconds",
-            "Start of the newest valid backup.",
-            time(status.last_success_at),
-        ),
-        ("next_run_timestamp_seconds", "When the next run is due.", time(status.next_run_at)),
-        ("running", "1 while a backup is running.", flag(status.state == DaemonState::Running)),
-        ("failing", "1 while the last run has failed.", flag(status.is_failing())),
-        ("failures", "Failed runs since the last success.", Some(f64::from(status.n_failures))),
-        (
-            "prune_failing",
-            "1 while old backups cannot be deleted.",
-            flag(status.last_prune_error.is_some()),
-        ),
-        (
-            "corrupt_members",
-            "Members whose data differs from the majority.",
-            Some(status.corrupt_members.len() as f64),
-        ),
-        (
-            "last_proved_timestamp_seconds",
-            "When a backup was last restored, booted and compared.",
-            time(status.last_proved_at),
-        ),
-        (
-            "drill_failing",
-            "1 while the last drill has failed.",
-            flag(status.last_drill_error.is_some()),
-        ),
-        (
-            "heartbeat_failing",
-            "1 while the heartbeat URL is unreachable.",
-            flag(status.last_heartbeat_error.is_some()),
-        ),
-        (
-            "recorded_timestamp_seconds",
-            "Time up to which all changes are stored (--delta-every).",
-            time(status.recorded_at),
-        ),
-        (
-            "recorded_revision",
-            "The last revision whose changes are stored.",
-            status.recorded_revision.map(|revision| revision as f64),
-        ),
-        (
-            "recording_failing",
-            "1 while no store accepts deltas.",
-            flag(status.recording_error.is_some()),
-        ),
-        (
-            "recording_incomplete",
-            "1 while a store lacks the newest changes that another one has.",
-            flag(status.recording_lacks.is_some()),
-        ),
-    ]
+impl Page {
+    fn gauge(&self, name: &str, help: &str) -> Metric<'_> {
+        Metric(self, Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name"))
+    }
 }
 
-fn backup_metrics(status: &Status) -> [Metric; 6] {
-    let last = status.last_backup.as_ref();
-    [
-        ("stored_total", "Backups stored since the start.", Some(status.n_stored as f64)),
-        ("failed_total", "Runs that failed since the start.", Some(status.n_failed as f64)),
-        ("last_revision", "Revision of the newest backup.", last.map(|last| last.revision as f64)),
-        (
-            "last_bytes",
-            "Snapshot size of the newest backup.",
-            last.map(|last| last.size_bytes as f64),
-        ),
-        (
-            "last_stored_bytes",
-            "Stored size of the newest backup.",
-            last.map(|last| last.stored_bytes as f64),
-        ),
-        ("last_duration_seconds", "Duration of the newest backup.", last.map(|last| last.seconds)),
-    ]
-}
+/// A gauge that appears on the page once it has a value.
+struct Metric<'a>(&'a Page, Gauge);
 
-fn health_metrics(status: &Status) -> [Metric; 8] {
-    let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
-    let timeline = status.timeline.as_deref();
-    [
-        ("healthy", "1 while /health reports true.", flag(problem(status).is_none())),
-        (
-            "starting",
-            "1 until the agent has read its store and a backup exists, or something fails.",
-            flag(status.starting),
-        ),
-        (
-            "active",
-            "1 while this agent does the work, 0 on a standby.",
-            flag(status.role.is_working()),
-        ),
-        ("overdue", "1 while a backup is late.", flag(status.overdue.is_some())),
-        (
-            "key_loss",
-            "1 from the loss of most keys until it is acknowledged with unpin.",
-            flag(status.key_loss.is_some()),
-        ),
-        (
-            "timeline",
-            "Number of the cluster's current timeline.",
-            timeline.map(|name| f64::from(number(name))),
-        ),
-        (
-            "timeline_changed_timestamp_seconds",
-            "When the current timeline replaced an earlier one, else 0.",
-            timeline.map(|_| changed_at),
-        ),
-        (
-            "notification_failing",
-            "1 while the last webhook call or notification command has failed.",
-            flag(status.last_notification_error.is_some()),
-        ),
-    ]
-}
-
-fn defrag_metrics(status: &Status) -> [Metric; 4] {
-    let defrag = status.defrag.as_ref();
-    let last_was = |outcome| defrag.and_then(|defrag| flag(defrag.outcome() == Some(outcome)));
-    let last_run = defrag.and_then(|defrag| defrag.last_run.as_ref());
-    [
-        (
-            "defrag_running",
-            "1 while members are being defragmented.",
-            defrag.and_then(|defrag| flag(defrag.running)),
-        ),
-        (
-            "defrag_failing",
-            "1 while the last defragmentation has failed.",
-            last_was(DefragOutcome::Failed),
-        ),
-        (
-            "defrag_skipped",
-            "1 while the last defragmentation was skipped.",
-            last_was(DefragOutcome::Skipped),
-        ),
-        (
-            "defrag_last_run_timestamp_seconds",
-            "End of the last scheduled defragmentation, whatever its outcome.",
-            last_run.map(|run| run.at.as_duration().as_secs_f64()),
-        ),
-    ]
-}
-
-fn flag(is_so: bool) -> Option<f64> {
-    Some(f64::from(u8::from(is_so)))
-}
-
-fn metrics_text(status: &Status) -> Vec<u8> {
-    let registry = Registry::new();
-    let all = status_metrics(status).into_iter().chain(backup_metrics(status));
-    for (name, help, value) in all.chain(health_metrics(status)).chain(defrag_metrics(status)) {
-        let Some(value) = value else { continue };
-        let gauge = Gauge::new(format!("quorate_backup_{name}"), help).expect("a plain name");
+impl Metric<'_> {
+    fn set(self, value: impl Into<Option<f64>>) {
+        let (Self(Page(registry), gauge), Some(value)) = (self, value.into()) else { return };
         gauge.set(value);
         registry.register(Box::new(gauge)).expect("names differ");
     }
+
+    fn flag(self, is_so: bool) {
+        self.set(f64::from(is_so));
+    }
+
+    fn time(self, at: Option<Timestamp>) {
+        self.set(at.map(|at| at.as_duration().as_secs_f64()));
+    }
+}
+
+fn backup_metrics(page: &Page, status: &Status) {
+    let last = status.last_backup.as_ref();
+    page.gauge("last_success_timestamp_seconds", "Start of the newest valid backup.")
+        .time(status.last_success_at);
+    page.gauge("next_run_timestamp_seconds", "When the next run is due.").time(status.next_run_at);
+    page.gauge("running", "1 while a backup is running.")
+        .flag(status.state == DaemonState::Running);
+    page.gauge("failing", "1 while the last run has failed.").flag(status.is_failing());
+    page.gauge("failures", "Failed runs since the last success.").set(f64::from(status.n_failures));
+    page.gauge("prune_failing", "1 while old backups cannot be deleted.")
+        .flag(status.last_prune_error.is_some());
+    page.gauge("corrupt_members", "Members whose data differs from the majority.")
+        .set(status.corrupt_members.len() as f64);
+    page.gauge(
+        "last_proved_timestamp_seconds",
+        "When a backup was last restored, booted and compared.",
+    )
+    .time(status.last_proved_at);
+    page.gauge("drill_failing", "1 while the last drill has failed.")
+        .flag(status.last_drill_error.is_some());
+    page.gauge("heartbeat_failing", "1 while the heartbeat URL is unreachable.")
+        .flag(status.last_heartbeat_error.is_some());
+    page.gauge(
+        "recorded_timestamp_seconds",
+        "Time up to which all changes are stored (--delta-every).",
+    )
+    .time(status.recorded_at);
+    page.gauge("recorded_revision", "The last revision whose changes are stored.")
+        .set(status.recorded_revision.map(|revision| revision as f64));
+    page.gauge("recording_failing", "1 while no store accepts deltas.")
+        .flag(status.recording_error.is_some());
+    page.gauge(
+        "recording_incomplete",
+        "1 while a store lacks the newest changes that another one has.",
+    )
+    .flag(status.recording_lacks.is_some());
+    page.gauge("stored_total", "Backups stored since the start.").set(status.n_stored as f64);
+    page.gauge("failed_total", "Runs that failed since the start.").set(status.n_failed as f64);
+    page.gauge("last_revision", "Revision of the newest backup.")
+        .set(last.map(|last| last.revision as f64));
+    page.gauge("last_bytes", "Snapshot size of the newest backup.")
+        .set(last.map(|last| last.size_bytes as f64));
+    page.gauge("last_stored_bytes", "Stored size of the newest backup.")
+        .set(last.map(|last| last.stored_bytes as f64));
+    page.gauge("last_duration_seconds", "Duration of the newest backup.")
+        .set(last.map(|last| last.seconds));
+}
+
+fn health_metrics(page: &Page, status: &Status) {
+    let changed_at = status.timeline_changed_at.map_or(0.0, |at| at.as_duration().as_secs_f64());
+    let timeline = status.timeline.as_deref();
+    page.gauge("healthy", "1 while /health reports true.").flag(problem(status).is_none());
+    page.gauge(
+        "starting",
+        "1 until the agent has read its store and a backup exists, or something fails.",
+    )
+    .flag(status.starting);
+    page.gauge("active", "1 while this agent does the work, 0 on a standby.")
+        .flag(status.role.is_working());
+    page.gauge("overdue", "1 while a backup is late.").flag(status.overdue.is_some());
+    page.gauge("key_loss", "1 from the loss of most keys until it is acknowledged with unpin.")
+        .flag(status.key_loss.is_some());
+    page.gauge("timeline", "Number of the cluster's current timeline.")
+        .set(timeline.map(|name| f64::from(number(name))));
+    page.gauge(
+        "timeline_changed_timestamp_seconds",
+        "When the current timeline replaced an earlier one, else 0.",
+    )
+    .set(timeline.map(|_| changed_at));
+    page.gauge(
+        "notification_failing",
+        "1 while the last webhook call or notification command has failed.",
+    )
+    .flag(status.last_notification_error.is_some());
+    let Some(defrag) = &status.defrag else { return };
+    page.gauge("defrag_running", "1 while members are being defragmented.").flag(defrag.running);
+    page.gauge("defrag_failing", "1 while the last defragmentation has failed.")
+        .flag(defrag.outcome() == Some(DefragOutcome::Failed));
+    page.gauge("defrag_skipped", "1 while the last defragmentation was skipped.")
+        .flag(defrag.outcome() == Some(DefragOutcome::Skipped));
+    page.gauge(
+        "defrag_last_run_timestamp_seconds",
+        "End of the last scheduled defragmentation, whatever its outcome.",
+    )
+    .time(defrag.last_run.as_ref().map(|run| run.at));
+}
+
+fn metrics_text(status: &Status) -> Vec<u8> {
+    let page = Page(Registry::new());
+    backup_metrics(&page, status);
+    health_metrics(&page, status);
     let mut text = Vec::new();
-    TextEncoder::new().encode(&registry.gather(), &mut text).expect("gauges can be written");
+    TextEncoder::new().encode(&page.0.gather(), &mut text).expect("gauges can be written");
     text
 }
 

@@ -99,7 +99,7 @@ async fn boot(
         data_dir,
         name: NAME.into(),
         is_force_new_cluster: false,
-        log_file: log_file(directory),
+        log_file: directory.join("server.log"),
         credentials,
     })
     .await?;
@@ -108,11 +108,6 @@ async fn boot(
     let report = compared?;
     stopped?;
     Ok(report)
-}
-
-/// The server's log file, for error messages.
-pub fn log_file(directory: &Path) -> PathBuf {
-    directory.join("server.log")
 }
 
 async fn compare(

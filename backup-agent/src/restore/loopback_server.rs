@@ -109,7 +109,7 @@ impl LoopbackServer {
         let mut config = Config::new([self.client_url.as_str()]);
         config.credentials = self.credentials.clone();
         let connected = Client::connect(config).await;
-        connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
+        connected.map_err(|error| AgentError::request(error.to_string(), &error))
     }
 
     pub async fn status(&self) -> Result<pb::StatusResponse> {

@@ -11,6 +11,7 @@ use quorate_etcd_files::rows::{bucket, meta};
 use quorate_etcd_files::snapfile::{self, SnapshotFile};
 use quorate_etcd_files::{Error as FileError, Result as FileResult};
 
+use super::download::blocking;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::SnapshotFacts;
 use crate::system::file_hash::hex;
@@ -82,16 +83,8 @@ pub fn compare(content: &SnapshotContent, expected: &SnapshotFacts) -> Result<()
     Ok(())
 }
 
-/// HashKV of a verified file at its revision, as it would be after a compaction at `compact_revision`.
-pub fn hash_after_compaction(
-    path: &Path,
-    content: &SnapshotContent,
-    compact_revision: i64,
-) -> Result<u32> {
-    hash_compacted(path, content.revision, compact_revision).map_err(file_error)
-}
-
-fn hash_compacted(path: &Path, revision: i64, compact_revision: i64) -> FileResult<u32> {
+/// HashKV of a verified file at `revision`, as it would be after a compaction at `compact_revision`.
+pub fn hash_after_compaction(path: &Path, revision: i64, compact_revision: i64) -> FileResult<u32> {
     let database = SnapshotFile::open(path)?.database()?;
     let Some(keys) = database.bucket(bucket::KEY)? else { return Ok(0) };
     let not_a_row = || FileError::unsupported(path, "invalid revision in bucket key");
@@ -122,8 +115,7 @@ async fn read_blocking<T: Send + 'static>(
     read: fn(SnapshotFile) -> FileResult<T>,
 ) -> Result<T> {
     let path = path.to_owned();
-    let task = tokio::task::spawn_blocking(move || read(SnapshotFile::open(&path)?));
-    task.await.map_err(|_| AgentError::Cancelled)?.map_err(file_error)
+    blocking(move || SnapshotFile::open(&path).and_then(read).map_err(file_error)).await
 }
 
 fn read_content(database: &Database) -> FileResult<SnapshotContent> {
@@ -158,39 +150,29 @@ pub(crate) fn file_error(error: FileError) -> AgentError {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::format::manifest::tests::sample;
 
     /// The error names the first value that differs from the manifest.
     #[test]
     fn an_intact_file_that_differs_from_its_manifest_is_rejected() {
         let content = SnapshotContent {
             revision: 7,
-            compact_revision: 3,
+            compact_revision: -1,
             total_keys: 2,
-            status_hash: 11,
-            hash_kv: 12,
+            status_hash: 1,
+            hash_kv: 2,
             cluster_version: String::new(),
             storage_version: String::new(),
             database_sha256: String::new(),
         };
-        let facts = SnapshotFacts {
-            object: "c1/x.snapshot.db".into(),
-            stored: None,
-            size_bytes: 0,
-            sha256: String::new(),
-            database_sha256: String::new(),
-            revision: 7,
-            compact_revision: 3,
-            total_keys: 2,
-            status_hash: 11,
-            hash_kv: 12,
-        };
+        let facts = sample("20261121T085857Z-7-0123abcd").snapshot;
         compare(&content, &facts).expect("the same");
         type Change = fn(&mut SnapshotContent);
         let others: [(&str, Change); 4] = [
             ("revision 8", |content| content.revision = 8),
             ("compact revision 4", |content| content.compact_revision = 4),
-            ("hash 1,", |content| content.status_hash = 1),
-            ("HashKV 1,", |content| content.hash_kv = 1),
+            ("hash 9,", |content| content.status_hash = 9),
+            ("HashKV 9,", |content| content.hash_kv = 9),
         ];
         for (named, change) in others {
             let mut other = content.clone();

@@ -7,7 +7,7 @@ use std::str::FromStr;
 use clap::ValueEnum;
 
 use super::location::StoreLocation;
-use super::options::{LockMode, ObjectLock, S3Checksum, S3Options};
+use super::options::{ObjectLock, S3Options};
 use crate::error::{AgentError, Result};
 use crate::policy::{RetentionPolicy, parse_duration};
 
@@ -111,19 +111,12 @@ impl StoreSpec {
                 "path-style" => all.path_style = Some(parsed(name, value)?),
                 "sse" => all.sse = text(),
                 "sse-kms-key-id" => all.sse_kms_key_id = text(),
-                "checksum" => {
-                    all.checksum = S3Checksum::from_str(value, true)
-                        .map_err(|_| invalid(format!("invalid option {name}={value}")))?;
-                }
+                "checksum" => all.checksum = chosen(name, value)?,
                 "cacert" => all.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
                 "secret-access-key-file" => secret_file = Some(PathBuf::from(value)),
                 "object-lock-days" => lock_days = Some(parsed(name, value)?),
-                "object-lock-mode" => {
-                    let mode = LockMode::from_str(value, true);
-                    lock_mode =
-                        Some(mode.map_err(|_| invalid(format!("invalid option {name}={value}")))?);
-                }
+                "object-lock-mode" => lock_mode = Some(chosen(name, value)?),
                 _ => {}
             }
         }
@@ -158,6 +151,10 @@ impl StoreSpec {
 
 fn parsed<T: FromStr>(name: &str, value: &str) -> Result<T> {
     value.parse().map_err(|_| invalid(format!("invalid option {name}={value}")))
+}
+
+fn chosen<T: ValueEnum>(name: &str, value: &str) -> Result<T> {
+    T::from_str(value, true).map_err(|_| invalid(format!("invalid option {name}={value}")))
 }
 
 #[cfg(test)]

@@ -74,7 +74,7 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
     };
     reject_temporary_files(&config, &temporary)?;
     let client = Client::connect(config.clone()).await;
-    let client = client.map_err(|error| AgentError::Cluster { what: error.to_string() })?;
+    let client = client.map_err(|error| AgentError::request(error.to_string(), &error))?;
     let survey = Survey::make(&client).await?;
     let (responding, all) = (survey.states.len(), survey.members.len());
     let id = survey.states.first().map(|state| state.cluster_id.to_string()).unwrap_or_default();
