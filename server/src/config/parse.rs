@@ -305,7 +305,7 @@ fn check_syntax(
             "new or existing"
         }
         ("discovery-fallback", _) if !matches!(value, "exit" | "proxy") => "exit",
-        ("v2-deprecation", _) if !value.split(',').all(|it| V2_PHASES.contains(&it)) => {
+        ("v2-deprecation", _) if !value.split(',').all(|phase| V2_PHASES.contains(&phase)) => {
             return Err(syntax_error(name, value, source, &format!("invalid value {value:?}")));
         }
         (_, Kind::Switch) if parse_bool(value).is_none() => "true or false",

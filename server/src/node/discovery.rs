@@ -8,6 +8,7 @@ use crate::config::DiscoveryService;
 use crate::tls::{DialError, Pair, UnverifiedDialer};
 use hyper_util::rt::TokioIo;
 use quorate_etcd_files::datadir::{InitialCluster, InitialUrls};
+use quorate_host::MemberUrl;
 use quorate_proto::etcdserverpb::auth_client::AuthClient;
 use quorate_proto::etcdserverpb::kv_client::KvClient;
 use quorate_proto::etcdserverpb::{AuthenticateRequest, PutRequest, RangeRequest};
@@ -117,7 +118,7 @@ fn connect_unverified(service: &DiscoveryService) -> Result<Channel> {
     };
     let dialer = UnverifiedDialer::new(pair.as_ref())
         .context("invalid TLS settings for the discovery service")?;
-    let address = |url: &String| url.split_once("://").map_or(url.as_str(), |it| it.1).to_owned();
+    let address = |url: &String| MemberUrl::new(url).address.to_owned();
     let addresses: Arc<[String]> = service.endpoints.iter().map(address).collect();
     let limit = service.dial_timeout;
     let connect = tower::service_fn(move |_: Uri| {

@@ -72,7 +72,7 @@ fn source(config: &Config) -> Option<IpAddr> {
     let urls = &config.initial_advertise_peer_urls;
     let hosts = urls.iter().filter_map(ListenUrl::host_and_port).map(|(host, _)| host);
     let mut addresses = hosts.filter_map(|host| host.parse::<IpAddr>().ok());
-    let source = addresses.find(|it| !it.is_loopback() && !it.is_unspecified());
+    let source = addresses.find(|ip| !ip.is_loopback() && !ip.is_unspecified());
     match source {
         Some(address) => tracing::info!(%address, "setting member local address"),
         None => tracing::warn!(

@@ -27,7 +27,7 @@ impl Revoked {
         let list = CertificateRevocationList::from_der(der);
         let (_, list) = list.map_err(|error| unusable(error.to_string()))?;
         let serials = list.iter_revoked_certificates();
-        Ok(Revoked(serials.map(|it| strip_leading_zeros(it.raw_serial()).to_vec()).collect()))
+        Ok(Revoked(serials.map(|cert| strip_leading_zeros(cert.raw_serial()).to_vec()).collect()))
     }
 
     /// `serial` must have no leading zeros.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub(super) fn versions(options: &TlsOptions) -> Vec<&'static SupportedProtocolVersion> {
     let all = [(Version::Tls13, &version::TLS13), (Version::Tls12, &version::TLS12)];
     let is_asked = |it: &Version| (options.min_version..=options.max_version).contains(it);
-    all.iter().filter(|(it, _)| is_asked(it)).map(|(_, version)| *version).collect()
+    all.iter().filter(|(known, _)| is_asked(known)).map(|(_, version)| *version).collect()
 }
 
 /// A provider with the configured TLS 1.2 suites. As in Go, TLS 1.3 suites are not configurable. Fails if no suite remains.

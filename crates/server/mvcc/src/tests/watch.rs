@@ -410,7 +410,7 @@ fn a_compacted_snapshot_cancels_watchers() {
         leader.run_compactions();
     });
     for stream in [synced, unsynced] {
-        let bodies: Vec<_> = receive(&harness, &stream).into_iter().map(|it| it.body).collect();
+        let bodies: Vec<_> = receive(&harness, &stream).into_iter().map(|got| got.body).collect();
         assert_eq!(
             bodies,
             [DeliveryBody::Created, DeliveryBody::Compacted { compact_revision: 5 }]

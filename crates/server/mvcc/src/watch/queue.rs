@@ -200,7 +200,7 @@ impl Queue {
     /// Discards all messages.
     pub(super) fn clear(&self) {
         let mut state = self.state.lock();
-        let n_events: usize = state.deliveries.iter().map(|(it, _)| it.n_events()).sum();
+        let n_events: usize = state.deliveries.iter().map(|(queued, _)| queued.n_events()).sum();
         self.counters.pending_events.add(-(n_events as i64));
         self.counters.pending_event_bytes.add(-(state.bytes as i64));
         self.release(&mut state);

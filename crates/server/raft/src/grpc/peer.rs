@@ -102,7 +102,7 @@ impl PeerLink {
             Lane::Control => control,
             Lane::Bulk => bulk,
         };
-        if let Some(connection) = slot.as_ref().filter(|it| !it.closed.is_cancelled()) {
+        if let Some(connection) = slot.as_ref().filter(|cached| !cached.closed.is_cancelled()) {
             return Ok((connection.clone(), Route(*current)));
         }
         let url = urls.get(*current % urls.len().max(1)).ok_or_else(|| {

@@ -170,7 +170,7 @@ impl Membership {
     /// etcd 3.5 does not always store a member's published attributes in its database.
     fn record_attributes(&mut self, entry: &Entry) {
         let data = entry.data.clone().unwrap_or_default();
-        let published = decode_request(data).ok().and_then(|it| it.cluster_member_attr_set);
+        let published = decode_request(data).ok().and_then(|entry| entry.cluster_member_attr_set);
         let Some(published) = published else { return };
         let attributes = published.member_attributes.unwrap_or_default();
         if let Some(member) = self.members.get_mut(&published.member_id) {

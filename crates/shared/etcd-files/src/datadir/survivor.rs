@@ -89,7 +89,8 @@ impl Survivor {
             let n_voters = members.values().filter(|member| !member.is_learner).count();
             let mut pending = self.range(self.consistent_index + 1, self.replay.last_index());
             n_voters == 1
-                && pending.all(|entry| entry.is_ok_and(|it| it.r#type() == EntryType::EntryNormal))
+                && pending
+                    .all(|entry| entry.is_ok_and(|read| read.r#type() == EntryType::EntryNormal))
         })
     }
 

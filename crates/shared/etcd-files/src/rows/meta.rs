@@ -25,9 +25,6 @@ pub const AUTH_ENABLED: &[u8] = b"authEnabled";
 /// The only row of bucket `etcd_v2`.
 pub const V2_STORE: &[u8] = b"store";
 
-/// The storage version that Quorate writes, that of etcd 3.7.
-pub const STORAGE_VERSION_WRITTEN: &str = "3.7.0";
-
 /// Reads a be64 number.
 pub fn decode_number(bytes: &[u8]) -> Option<u64> {
     bytes.try_into().ok().map(u64::from_be_bytes)

@@ -30,4 +30,4 @@ pub use reader::{Reader, Tail};
 pub use replay::{EntryRef, Repair, Replay};
 pub(crate) use salvage::SalvagedLog;
 pub use segment::{Segment, list_segments};
-pub use writer::{Options, SEGMENT_BYTES, SEGMENTS_KEPT, Writer};
+pub use writer::{Options, SEGMENT_BYTES, Writer};

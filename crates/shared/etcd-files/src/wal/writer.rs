@@ -22,8 +22,6 @@ use crate::error::{Error, Result};
 
 /// Segment size in bytes, as in etcd (`wal.SegmentSizeBytes`).
 pub const SEGMENT_BYTES: u64 = 64_000_000;
-/// Segments that etcd keeps (`--max-wals`); the usual `keep` of [`Writer::purge`].
-pub const SEGMENTS_KEPT: usize = 5;
 /// Buffer capacity retained between writes.
 const BUFFER_KEPT: usize = 4 << 20;
 
