@@ -118,7 +118,7 @@ pub async fn split_members(
                 ));
             }
             (false, _) => {
-                let state = state.map_or("unknown", MemberState::word);
+                let state = state.map_or("unknown", MemberState::label);
                 return Err(AgentError::refused(
                     format!("cannot tell whether member {} works: it is {state}", describe(member)),
                     "Run `quoratectl doctor`, and run this command again when that member is up or down.",
