@@ -217,7 +217,7 @@ impl AgentError {
                 });
                 Some(&HINT)
             }
-            Self::Cluster { what } => Some(cluster_hint(refusal_in(what))),
+            Self::Cluster { .. } => Some(cluster_hint(Refusal::Other)),
             Self::Denied { refusal, .. } => Some(cluster_hint(*refusal)),
             Self::NoQuorum => {
                 static HINT: LazyLock<String> = LazyLock::new(|| {
@@ -351,15 +351,4 @@ fn cluster_hint(refusal: Refusal) -> &'static str {
         }
     };
     on_host_or_in_pod(on_host, advice::CHART_WAITING)
-}
-
-/// For errors that were not built with [`AgentError::request`].
-fn refusal_in(what: &str) -> Refusal {
-    let known = [
-        ("permission denied", Refusal::NotAllowed),
-        ("authentication failed", Refusal::WrongPassword),
-        ("user name is empty", Refusal::LoginNeeded),
-        ("InvalidContentType", Refusal::SpeaksPlain),
-    ];
-    known.iter().find(|(text, _)| what.contains(text)).map_or(Refusal::Other, |known| known.1)
 }

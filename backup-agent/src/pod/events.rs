@@ -25,8 +25,9 @@ pub struct Delay {
 
 impl From<AgentError> for Delay {
     fn from(error: AgentError) -> Self {
+        use AgentError::{Cluster, Denied, Io};
         // These hints are about the flags and services of a host.
-        let is_for_hosts = matches!(error, AgentError::Cluster { .. } | AgentError::Io { .. });
+        let is_for_hosts = matches!(error, Cluster { .. } | Denied { .. } | Io { .. });
         let advice = error.hint().filter(|_| !is_for_hosts).map(str::to_owned);
         Self { advice, ..Self::problem(error.to_string()) }
     }

@@ -37,13 +37,13 @@ impl Access {
         urls: impl IntoIterator<Item = S>,
     ) -> Result<Client> {
         let connected = Client::connect(self.config(urls)).await;
-        connected.map_err(|error| AgentError::Cluster { what: error.to_string() })
+        connected.map_err(|error| AgentError::request(error.to_string(), &error))
     }
 }
 
 /// Completes "cannot ...".
 pub fn cannot(action: &str) -> impl FnOnce(ClientError) -> AgentError {
-    move |error| AgentError::Cluster { what: format!("cannot {action}: {error}") }
+    move |error| AgentError::request(format!("cannot {action}: {error}"), &error)
 }
 
 pub async fn accepts_connections(url: &str) -> bool {

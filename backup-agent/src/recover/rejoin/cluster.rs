@@ -23,13 +23,13 @@ pub struct LiveCluster {
 /// The one cluster with a quorum behind these client URLs.
 pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluster> {
     let lists = urls.iter().map(|url| async move {
-        let listed = member_list(&access.connect([url]).await?).await;
+        let client = access.connect([url]).await.map_err(|error| error.to_string())?;
         let (id, members) =
-            listed.map_err(|error| AgentError::Cluster { what: format!("{url}: {error}") })?;
+            member_list(&client).await.map_err(|error| format!("{url}: {error}"))?;
         // etcd 3.4 returns its list without asking the other members.
         match probe(access, url).await.has_quorum {
             true => Ok(LiveCluster { id, endpoint: url.clone(), members }),
-            false => Err(AgentError::Cluster { what: format!("{url} has no quorum") }),
+            false => Err(format!("{url} has no quorum")),
         }
     });
     let (mut found, mut errors) = (Vec::<LiveCluster>::new(), Vec::new());
@@ -37,7 +37,7 @@ pub async fn find_cluster(access: &Access, urls: &[String]) -> Result<LiveCluste
         match result {
             Ok(cluster) if found.iter().any(|known| known.id == cluster.id) => {}
             Ok(cluster) => found.push(cluster),
-            Err(error) => errors.push(error.to_string()),
+            Err(error) => errors.push(error),
         }
     }
     if let [one, other, ..] = &found[..] {

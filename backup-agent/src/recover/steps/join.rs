@@ -21,11 +21,14 @@ use crate::system::waiting::Waiting;
 
 impl From<MembershipError> for AgentError {
     fn from(error: MembershipError) -> Self {
+        let what = error.to_string();
         match error {
             MembershipError::Running { .. } => {
-                Self::refused(error.to_string(), "Stop it, and run this command again.")
+                Self::refused(what, "Stop it, and run this command again.")
             }
-            _ => Self::Cluster { what: error.to_string() },
+            MembershipError::Removed { .. } => Self::Cluster { what },
+            MembershipError::AccessDenied { refusal, .. } => Self::Denied { what, refusal },
+            MembershipError::Rejected(error) => Self::request(what, &error),
         }
     }
 }

@@ -79,11 +79,9 @@ async fn ensure_quota(workspace: &Workspace, status: &StatusResponse) -> Result<
     }
     let quota = reported.or(workspace.request.quota_bytes).unwrap_or(QUOTA_DEFAULT);
     if size + size / 10 >= quota {
+        let name = &first.name;
         return Err(AgentError::refused(
-            format!(
-                "{} rejects writes: its database has {size} bytes, its quota is {quota}",
-                first.name
-            ),
+            format!("{name} rejects writes: its database has {size} bytes, its quota is {quota}"),
             on_host_or_in_pod(
                 &format!(
                     "Stop it and start it with a larger --quota-backend-bytes, for example {}. \
@@ -160,13 +158,14 @@ pub async fn wait_for(
 ) -> Result<StatusResponse> {
     let mut waiting = workspace.waiting(format!("{} to {goal}", member.name));
     loop {
-        let condition = match workspace.client(member).await?.maintenance().status().await {
+        match workspace.client(member).await?.maintenance().status().await {
             Ok(status) => {
                 reject_old_data(workspace, member, &status)?;
                 if is_expected(&status) {
                     return Ok(status);
                 }
-                format!("it has applied {} entries", status.raft_applied_index)
+                let applied = status.raft_applied_index;
+                waiting.pause(&format!("it has applied {applied} entries")).await?;
             }
             // The member is running but needs credentials, so waiting would not help.
             Err(error) if is_auth_error(&error) || error.etcd() == Some(EtcdError::AuthFailed) => {
@@ -174,9 +173,9 @@ pub async fn wait_for(
             }
             Err(error) => {
                 workspace.hook_processes.borrow_mut().check(&member.name)?;
-                error.to_string()
+                let paused = waiting.pause(&error.to_string()).await;
+                paused.map_err(|timeout| AgentError::request(timeout.to_string(), &error))?;
             }
-        };
-        waiting.pause(&condition).await?;
+        }
     }
 }
