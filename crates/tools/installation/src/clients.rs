@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::detection::host_root;
 use crate::host::{Host, file_name};
-use crate::installation::{Product, SettingSource};
+use crate::installation::Product;
 use crate::launch::Launch;
 use crate::sources::{ProductSettings, Service, start_command, unit_files};
 use crate::syntax::parse_flags;
@@ -88,9 +88,5 @@ fn file_with(host: &Host, launch: &Launch, text: &str) -> Option<PathBuf> {
     let is_literal = launch.args.iter().any(|arg| arg.contains(text))
         && launch.file.as_ref().is_some_and(|unit| host.read_untrusted(unit).contains(text));
     let variable = launch.environment.values().find(|variable| variable.value.contains(text));
-    match variable.filter(|_| !is_literal).map(|variable| &variable.source) {
-        Some(SettingSource::Variable { file }) => file.clone(),
-        Some(SettingSource::EnvironmentFile { file }) => Some(file.clone()),
-        _ => launch.file.clone(),
-    }
+    variable.filter(|_| !is_literal).map_or(launch.file.clone(), |set| set.source.file())
 }

@@ -30,6 +30,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     if peer_urls.is_empty() {
         peer_urls = endpoints::peer_urls(&urls("listen-peer-urls", DEFAULT_PEER_URL), &advertised);
     }
+    let quota = member.value("quota-backend-bytes").map(quorate_input::parse_int);
     Installation {
         kind: member.kind,
         server: member.server,
@@ -43,10 +44,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
         data_dir: member.data_dir(host),
         wal_dir: member.file(host, "wal-dir"),
         owner: member.launch.owner,
-        quota_bytes: member
-            .value("quota-backend-bytes")
-            .and_then(|quota| quorate_input::parse_int(quota).ok())
-            .filter(|quota| *quota != 0),
+        quota_bytes: quota.and_then(Result::ok).filter(|quota| *quota != 0),
         pid: member.pid,
         mounts: used_mounts(&member),
         control: member.control,
@@ -77,11 +75,10 @@ fn warn(host: &Host, member: &Candidate, endpoints: &[String]) {
 fn evidence(member: &Candidate) -> Vec<String> {
     let mut evidence = member.evidence.clone();
     for setting in member.settings.values() {
-        if let SettingSource::ConfigFile { file } = &setting.source {
-            let file = file.display().to_string();
-            if !evidence.contains(&file) {
-                evidence.push(file);
-            }
+        let SettingSource::ConfigFile { file } = &setting.source else { continue };
+        let file = file.display().to_string();
+        if !evidence.contains(&file) {
+            evidence.push(file);
         }
     }
     evidence

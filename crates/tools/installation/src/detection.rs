@@ -14,10 +14,7 @@ const ROOT_VARIABLE: &str = "QUORATE_HOST_ROOT";
 
 /// Finds the members on this host, or under `$QUORATE_HOST_ROOT`. Only Linux hosts are examined.
 pub fn detect() -> Detection {
-    if !cfg!(target_os = "linux") {
-        return Detection::default();
-    }
-    detect_in(&host_root())
+    if cfg!(target_os = "linux") { detect_in(&host_root()) } else { Detection::default() }
 }
 
 /// `$QUORATE_HOST_ROOT`, or `/`.
@@ -157,10 +154,9 @@ impl Detection {
             return found.ok_or(DetectError::NotFound(problems));
         }
         problems.retain(Problem::may_hide_a_member);
-        Err(if problems.iter().any(is_denied) {
-            DetectError::PermissionDenied(problems)
-        } else {
-            DetectError::Uncertain(problems)
-        })
+        if problems.iter().any(is_denied) {
+            return Err(DetectError::PermissionDenied(problems));
+        }
+        Err(DetectError::Uncertain(problems))
     }
 }

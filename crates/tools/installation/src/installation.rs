@@ -195,6 +195,15 @@ pub enum SettingSource {
     },
 }
 
+impl SettingSource {
+    pub fn file(&self) -> Option<PathBuf> {
+        match self {
+            Self::Flag { file } | Self::Variable { file } => file.clone(),
+            Self::EnvironmentFile { file } | Self::ConfigFile { file } => Some(file.clone()),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Mount {
     pub host: PathBuf,

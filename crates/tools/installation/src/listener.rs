@@ -23,11 +23,8 @@ pub struct UntrustedListener {
 
 impl fmt::Display for UntrustedListener {
     fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            formatter,
-            "a process of the ordinary user {} listens at {}",
-            self.user, self.endpoint
-        )
+        let Self { endpoint, user } = self;
+        write!(formatter, "a process of the ordinary user {user} listens at {endpoint}")
     }
 }
 
@@ -117,10 +114,8 @@ mod tests {
         let uid = |n_rows: usize, address: &str| {
             listener_uid(&rows[..n_rows].join("\n"), address.parse().unwrap())
         };
-        assert_eq!(
-            [2, 3, 4, 5].map(|n| uid(n, "127.0.0.1:2379")),
-            [None, Some(3), Some(4), Some(5)]
-        );
+        let found = [2, 3, 4, 5].map(|n_rows| uid(n_rows, "127.0.0.1:2379"));
+        assert_eq!(found, [None, Some(3), Some(4), Some(5)]);
         assert_eq!(uid(5, "[::1]:2379"), Some(3));
     }
 }

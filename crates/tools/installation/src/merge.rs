@@ -213,17 +213,15 @@ fn without_second_manifests(host: &Host, candidates: Vec<Candidate>) -> Vec<Cand
 
 /// A trusted process that matches no other candidate counts as a separate member.
 fn unmanaged(host: &Host, process: &Process) -> Option<Candidate> {
-    let (kind, reason) = match () {
-        () if process.server.is_none() => return None,
-        () if !process.is_trusted(host, None) => {
-            (ProblemKind::Ignored, "it belongs neither to root nor to the service's account")
-        }
-        () if process.is_in_pod() => (
-            ProblemKind::Ignored,
-            "it runs in a Kubernetes pod, and no static pod manifest matches",
-        ),
-        () if !process.is_readable => (ProblemKind::PermissionDenied, "permission denied"),
-        () => return process.candidate(host),
+    process.server?;
+    let (kind, reason) = if !process.is_trusted(host, None) {
+        (ProblemKind::Ignored, "it belongs neither to root nor to the service's account")
+    } else if process.is_in_pod() {
+        (ProblemKind::Ignored, "it runs in a Kubernetes pod, and no static pod manifest matches")
+    } else if !process.is_readable {
+        (ProblemKind::PermissionDenied, "permission denied")
+    } else {
+        return process.candidate(host);
     };
     host.report(kind, process, reason);
     None
@@ -281,9 +279,7 @@ fn drop_where(
 ) -> Vec<Candidate> {
     let is_kept = |candidate: &&Candidate| {
         let mut others = candidates.iter().filter(|other| !std::ptr::eq(*other, *candidate));
-        let Some(reason) = others.find_map(|other| reason(candidate, other)) else {
-            return true;
-        };
+        let Some(reason) = others.find_map(|other| reason(candidate, other)) else { return true };
         host.report(kind, candidate.origin(), reason);
         false
     };

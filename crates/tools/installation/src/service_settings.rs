@@ -27,14 +27,11 @@ pub fn read_service(root: &Path, unit: &str) -> Result<Option<ServiceSettings>, 
     let settings = Service::load(&host, unit, &[]).and_then(|service| {
         let launch = service.launch(&host)?;
         let environment_files = service.environment_files(&host).into_iter().map(|(file, _)| file);
+        let variables = launch.environment.into_iter();
         Some(ServiceSettings {
             files: service.files.iter().cloned().chain(environment_files).collect(),
             command: launch.args,
-            environment: launch
-                .environment
-                .into_iter()
-                .map(|(name, setting)| (name, setting.value))
-                .collect(),
+            environment: variables.map(|(name, setting)| (name, setting.value)).collect(),
             credentials: service.credentials(&host),
         })
     });

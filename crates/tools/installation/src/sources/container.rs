@@ -14,7 +14,7 @@ use super::process::environment;
 use crate::candidate::{Candidate, is_named_for_server, server_in_image, server_named};
 use crate::detection::ProblemKind;
 use crate::endpoints::Network;
-use crate::host::{Host, ReadError};
+use crate::host::Host;
 use crate::installation::{Control, Kind, Mount, Owner, Server, Setting, SettingSource};
 use crate::launch::Launch;
 
@@ -34,16 +34,11 @@ const TOOLS: [&str; 6] = ["backup", "snapshot", "restore", "etcdctl", "etcdutl",
 pub(crate) fn containers(host: &Host) -> Vec<Candidate> {
     let mut found = Vec::new();
     for runtime in Runtime::installed(host) {
-        match runtime.inspect_all() {
-            Ok(all) => {
-                found.extend(all.iter().filter_map(|json| candidate(host, runtime.name, json)))
-            }
-            Err(reason) => {
-                // A failing runtime must not stop the recovery of a member that has nothing to do with it.
-                let subject = format!("the containers of {}", runtime.name);
-                host.report(ProblemKind::Ignored, subject, reason);
-            }
-        }
+        // A failing runtime must not stop the recovery of a member that has nothing to do with it.
+        let subject = format!("the containers of {}", runtime.name);
+        let ignore = |reason: &String| host.report(ProblemKind::Ignored, subject, reason);
+        let all = runtime.inspect_all().inspect_err(ignore).unwrap_or_default();
+        found.extend(all.iter().filter_map(|json| candidate(host, runtime.name, json)));
     }
     found
 }
@@ -64,9 +59,7 @@ impl Runtime {
             let paths = PROGRAM_DIRS.map(|dir| host.path(dir).join(name));
             let program =
                 paths.into_iter().find(|path| host.exists(&state) && host.exists(path))?;
-            let ignore = |error: &ReadError| {
-                host.report(ProblemKind::Ignored, program.display(), error);
-            };
+            let ignore = |error: &_| host.report(ProblemKind::Ignored, program.display(), error);
             host.trusted(&program, None).inspect_err(ignore).ok()?;
             Some(Runtime { name, program, flags })
         };
@@ -110,8 +103,12 @@ impl Runtime {
     }
 }
 
+fn items(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
 fn strings(list: &Value) -> Vec<String> {
-    list.as_array().into_iter().flatten().filter_map(Value::as_str).map(str::to_owned).collect()
+    items(list).filter_map(Value::as_str).map(str::to_owned).collect()
 }
 
 fn text(value: &Value) -> Option<&str> {
@@ -146,25 +143,19 @@ fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate>
     let binary = if let Program::Server(binary) = &program { Some(binary) } else { None };
     let named = binary.and_then(server_named).filter(|server| *server == Server::Quorate);
     let id = text(&container["Id"]).unwrap_or_default();
+    let writable = items(&container["Mounts"]).filter(|mount| mount["RW"] != false);
+    let roots = writable.filter_map(|mount| text(&mount["Destination"]).map(PathBuf::from));
     Some(Candidate {
         server: named.or(server_in_image(image)).unwrap_or(Server::Unknown),
         network: network(container),
         is_enabled,
         is_tentative: binary.is_none(),
-        data_roots: writable_mounts(container)
-            .filter(|_| binary.is_some() || may_hide_server)
-            .collect(),
+        data_roots: roots.filter(|_| binary.is_some() || may_hide_server).collect(),
         container: pid.map(|pid| (id.to_owned(), pid)),
         // This stands in for the server's process if that is hidden. A script can outlive the server.
         pid: pid.filter(|_| binary.is_some() && launch.script.is_none()),
         ..Candidate::new(host, Kind::Container, control, origin, launch)?
     })
-}
-
-fn writable_mounts(container: &Value) -> impl Iterator<Item = PathBuf> {
-    let mounts = container["Mounts"].as_array().into_iter().flatten();
-    let writable = mounts.filter(|mount| mount["RW"] != false);
-    writable.filter_map(|mount| text(&mount["Destination"]).map(PathBuf::from))
 }
 
 fn launch(host: &Host, container: &Value) -> Option<Launch> {
@@ -175,7 +166,7 @@ fn launch(host: &Host, container: &Value) -> Option<Launch> {
     if words.get(1) == words.first() {
         words.remove(0);
     }
-    let mounts = container["Mounts"].as_array().into_iter().flatten().filter_map(|mount| {
+    let mounts = items(&container["Mounts"]).filter_map(|mount| {
         let (source, target) = (text(&mount["Source"])?, text(&mount["Destination"])?);
         Some(Mount { host: host.path(source), container: target.into() })
     });
@@ -229,7 +220,7 @@ fn network(container: &Value) -> Network {
     let tables = [&settings["Ports"], &container["HostConfig"]["PortBindings"]];
     let mut published = Vec::new();
     for (port, bindings) in tables.into_iter().filter_map(Value::as_object).flatten() {
-        published.extend(bindings.as_array().into_iter().flatten().filter_map(|binding| {
+        published.extend(items(bindings).filter_map(|binding| {
             let ip = text(&binding["HostIp"]).and_then(|ip| ip.parse().ok());
             let ip: IpAddr = ip.unwrap_or(Ipv4Addr::UNSPECIFIED.into());
             let to = SocketAddr::new(ip, text(&binding["HostPort"])?.parse().ok()?);

@@ -88,8 +88,7 @@ impl ProductSettings {
         let default = format!("/etc/rancher/{}/config.yaml", self.program);
         let config = self.get("config").map_or(default, str::to_owned);
         let mut files = host.list(&host.path(format!("{config}.d"))).unwrap_or_default();
-        files
-            .retain(|file| file_name(file).ends_with(".yaml") || file_name(file).ends_with(".yml"));
+        files.retain(|file| [".yaml", ".yml"].iter().any(|end| file_name(file).ends_with(end)));
         files.insert(0, host.path(config));
         for file in files {
             match host.read(&file, None) {
@@ -97,10 +96,8 @@ impl ProductSettings {
                     let parsed = serde_yaml_ng::from_str::<Option<BTreeMap<String, Value>>>(&text);
                     self.is_known_server &= parsed.is_ok();
                     let entries = parsed.ok().flatten().into_iter().flatten();
-                    self.configured
-                        .extend(entries.filter_map(|(key, value)| {
-                            Some((key, (first(&value)?, file.clone())))
-                        }));
+                    let entry = |(key, value)| Some((key, (first(&value)?, file.clone())));
+                    self.configured.extend(entries.filter_map(entry));
                 }
                 Err(ReadError::Missing) => {}
                 Err(error) => {
@@ -163,11 +160,8 @@ fn find(host: &Host, product: Product) -> Option<Candidate> {
 /// Whether a host without an etcd config file can take a cluster reset: its server has never run, or has lost its data.
 fn will_run_etcd(host: &Host, settings: &ProductSettings, data_dir: &Path) -> bool {
     if host.exists(&data_dir.join("server/db/state.db")) {
-        host.report(
-            ProblemKind::Ignored,
-            settings.program,
-            "it stores its data in SQLite, not in etcd",
-        );
+        let reason = "it stores its data in SQLite, not in etcd";
+        host.report(ProblemKind::Ignored, settings.program, reason);
         return false;
     }
     // RKE2's archive installs the server's unit on agents too.

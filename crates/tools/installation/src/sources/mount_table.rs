@@ -19,9 +19,7 @@ impl MountTable {
         let bytes = std::fs::read(process_dir.join("mountinfo")).unwrap_or_default();
         let path = |field: &str| {
             let escapes = [("\\040", " "), ("\\011", "\t"), ("\\012", "\n"), ("\\134", "\\")];
-            PathBuf::from(
-                escapes.iter().fold(field.to_owned(), |text, (from, to)| text.replace(from, to)),
-            )
+            escapes.iter().fold(field.to_owned(), |text, (from, to)| text.replace(from, to)).into()
         };
         let entry = |line: &str| {
             let mut fields = line.split(' ').skip(2);

@@ -82,15 +82,14 @@ impl Process {
             mounts.push(Mount { host: dir.join("root"), container: "/".into() });
         }
         let network = |dir: &Path| dir.join("ns/net").read_link().ok();
+        let networks = network(dir).zip(network(reference));
         let process = Process {
             pid,
             lineage: ancestry::lineage(host, pid),
             server,
             is_readable: variables.is_some() && dir.join("exe").read_link().is_ok(),
             is_contained,
-            is_isolated: network(dir)
-                .zip(network(reference))
-                .is_some_and(|(theirs, ours)| theirs != ours),
+            is_isolated: networks.is_some_and(|(theirs, ours)| theirs != ours),
             launch: Launch {
                 args: words[1..].to_vec(),
                 environment: environment(&variables.unwrap_or_default()),
@@ -171,11 +170,8 @@ impl Process {
     fn confirm_data_dir(&self, host: &Host, running: &mut Candidate) {
         let descriptors = fs::read_dir(self.dir.join("fd")).into_iter().flatten().flatten();
         let mut files = descriptors.filter_map(|entry| entry.path().read_link().ok());
-        let Some(dir) =
-            files.find_map(|file| Some(file.to_str()?.strip_suffix(DATABASE)?.to_owned()))
-        else {
-            return;
-        };
+        let dir = files.find_map(|file| Some(file.to_str()?.strip_suffix(DATABASE)?.to_owned()));
+        let Some(dir) = dir else { return };
         let database = |dir: &str| running.launch.host_path(host, &format!("{dir}{DATABASE}"));
         let (open, configured) = (database(&dir), running.data_dir_setting());
         if !host.exists(&open) || host.is_same_file(&open, &database(&configured)) {

@@ -32,11 +32,7 @@ const DIRECTORIES: [(&str, &str, &str); 5] = [
 const COMMAND_PREFIXES: [char; 5] = ['@', '-', ':', '+', '!'];
 
 type Environment = BTreeMap<String, Setting>;
-
-/// The entries of all unit directories, highest priority first.
-fn unit_dir_entries(host: &Host) -> Vec<PathBuf> {
-    UNIT_DIRS.iter().flat_map(|dir| host.list(&host.path(dir)).unwrap_or_default()).collect()
-}
+type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
 
 /// The links that make units start at boot.
 pub(super) fn enabling_links(host: &Host) -> Vec<PathBuf> {
@@ -56,8 +52,8 @@ pub(crate) fn unit_files(host: &Host) -> Vec<(String, PathBuf)> {
     let is_service = |path: &PathBuf| {
         file_name(path).ends_with(".service") && !file_name(path).ends_with("@.service")
     };
-    let paths = unit_dir_entries(host).into_iter().chain(enabling_links(host));
-    paths.filter(is_service).map(named).collect()
+    let entries = UNIT_DIRS.iter().flat_map(|dir| host.list(&host.path(dir)).unwrap_or_default());
+    entries.chain(enabling_links(host)).filter(is_service).map(named).collect()
 }
 
 /// The words of `ExecStart=` in one file that may be untrusted. Only for choosing the units to load.
@@ -152,23 +148,20 @@ impl Service {
 
     /// The command of `ExecStart=`, including the program. Returns `None`, and reports why, if an environment file is unusable.
     pub fn launch(&self, host: &Host) -> Option<Launch> {
-        self.launch_with(host, Environment::new(), |words, environment| {
-            expand_command(words, |name| environment.get(name).map(|setting| setting.value.clone()))
-        })
+        self.launch_with(host, Environment::new(), |words, lookup| expand_command(words, lookup))
     }
 
     /// Like [`Self::launch`], but adds the variables that systemd sets, and marks unknown ones.
     pub fn launch_server(&self, host: &Host) -> Option<Launch> {
-        self.launch_with(host, self.own_variables(host), |words, environment| {
-            expand_or_mark(words, |name| environment.get(name).map(|setting| setting.value.clone()))
-        })
+        let environment = self.own_variables(host);
+        self.launch_with(host, environment, |words, lookup| expand_or_mark(words, lookup))
     }
 
     fn launch_with(
         &self,
         host: &Host,
         mut environment: Environment,
-        expand: impl Fn(&[String], &Environment) -> Vec<String>,
+        expand: fn(&[String], Lookup<'_>) -> Vec<String>,
     ) -> Option<Launch> {
         let owner = self.owner(host);
         environment.extend(self.environment(host, owner)?);
@@ -180,7 +173,7 @@ impl Service {
             args.remove(1);
         }
         if !prefixes.contains(':') {
-            args = expand(&args, &environment);
+            args = expand(&args, &|name| Some(environment.get(name)?.value.clone()));
         }
         let working_dir = self.last(host, "WorkingDirectory").unwrap_or_default();
         Some(Launch {

@@ -62,9 +62,8 @@ impl<'a> Shell<'a> {
     pub fn expand(&self, statement: &[String]) -> Vec<String> {
         let is_operator =
             |word: &String| word.trim_start_matches(['1', '2']).starts_with(['|', '>', '<', '&']);
-        let statement =
-            &statement[..statement.iter().take_while(|word| !is_operator(word)).count()];
-        let words = statement.iter().zip(unquote(statement)).map(|(written, word)| {
+        let words = statement.iter().take_while(|word| !is_operator(word)).map(|written| {
+            let word = unquote(written);
             // Only an unquoted `$NAME` is split into several words.
             let is_bare = written.strip_prefix('$').is_some_and(is_name);
             if is_bare { word } else { with_braces(&word.replace("$(hostname)", "${HOSTNAME}")) }
@@ -167,10 +166,8 @@ pub(super) fn statements(script: &str) -> Vec<Vec<String>> {
     all
 }
 
-fn unquote(words: &[String]) -> Vec<String> {
-    let unquoted =
-        |word: &String| shlex::split(word).map_or_else(|| word.clone(), |parts| parts.join(" "));
-    words.iter().map(unquoted).collect()
+fn unquote(word: &str) -> String {
+    shlex::split(word).map_or_else(|| word.to_owned(), |parts| parts.join(" "))
 }
 
 /// Rewrites `--name=$NAME` to `--name=${NAME}`. A shell expands both, but systemd expands only the second.

@@ -53,8 +53,7 @@ mod tests {
         let args = "--name=a=b -data-dir /d --auto-tls --quota-backend-bytes -1 --pre-vote";
         let args: Vec<_> = args.split(' ').map(str::to_owned).collect();
         let flags = parse_flags(&args);
-        let flags: Vec<_> =
-            flags.iter().map(|flag| (&*flag.name, &*flag.value, flag.args.clone())).collect();
+        let flags = flags.iter().map(|flag| (&*flag.name, &*flag.value, flag.args.clone()));
         let expected = [
             ("name", "a=b", 0..1),
             ("data-dir", "/d", 1..3),
@@ -62,6 +61,6 @@ mod tests {
             ("quota-backend-bytes", "-1", 4..6),
             ("pre-vote", "true", 6..7),
         ];
-        assert_eq!(flags, expected);
+        assert_eq!(Vec::from_iter(flags), expected);
     }
 }

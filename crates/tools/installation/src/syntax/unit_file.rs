@@ -26,11 +26,8 @@ pub fn parse_unit(text: &str) -> Vec<Directive> {
             joined.extend(lines.next());
         }
         if let Some((key, value)) = joined.split_once('=') {
-            directives.push(Directive {
-                section: section.to_owned(),
-                key: key.trim().to_owned(),
-                value: value.trim().to_owned(),
-            });
+            let (key, value) = (key.trim().to_owned(), value.trim().to_owned());
+            directives.push(Directive { section: section.to_owned(), key, value });
         }
     }
     directives
@@ -88,9 +85,8 @@ pub fn expand_command(words: &[String], lookup: impl Fn(&str) -> Option<String>)
         let (mut text, mut rest) = (String::new(), word.as_str());
         while let Some((before, after)) = rest.split_once('$') {
             text.push_str(before);
-            if let Some((name, tail)) =
-                after.strip_prefix('{').and_then(|braced| braced.split_once('}'))
-            {
+            let braced = after.strip_prefix('{').and_then(|inner| inner.split_once('}'));
+            if let Some((name, tail)) = braced {
                 text.push_str(&lookup(name).unwrap_or_default());
                 rest = tail;
             } else {

@@ -10,8 +10,7 @@ const COMMAND: &str = "etcd --listen-client-urls=https://0.0.0.0:2379 --advertis
 
 #[test]
 fn only_a_certificate_that_the_server_accepts_is_chosen() {
-    let host = Fixture::new();
-    host.run(Running { command: COMMAND, ..Running::default() });
+    let host = Fixture::running(Running { command: COMMAND, ..Running::default() });
     let (pki, other) = (host.ca("/tls/clients.crt"), host.ca("/other/ca.crt"));
     host.issue(&pki, "/tls/server.crt", Leaf { calls: false, ..Leaf::default() });
     assert_eq!(host.tls(), ["/tls/clients.crt", "", ""]);
@@ -25,8 +24,7 @@ fn only_a_certificate_that_the_server_accepts_is_chosen() {
 
 #[test]
 fn the_endpoint_and_the_ca_match_the_servers_certificate() {
-    let host = Fixture::new();
-    host.run(Running { command: COMMAND, ..Running::default() });
+    let host = Fixture::running(Running { command: COMMAND, ..Running::default() });
     host.ca("/tls/clients.crt");
     let servers = host.ca("/tls/ca.crt");
     for name in ["127.0.0.1", "localhost", "0.0.0.0", "kv.example"] {

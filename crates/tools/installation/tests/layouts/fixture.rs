@@ -49,11 +49,15 @@ impl Fixture {
     pub fn new() -> Self {
         let host = Self(TempDir::new().unwrap());
         host.write("/etc/hostname", "node1\n");
-        host.write(
-            "/etc/passwd",
-            "root:x:0:0::/root:\netcd:x:113:120::/:\nmallory:x:4242:4242::/:\n",
-        );
+        let passwd = "root:x:0:0::/root:\netcd:x:113:120::/:\nmallory:x:4242:4242::/:\n";
+        host.write("/etc/passwd", passwd);
         host.run(Running { pid: 1, exe: "/sbin/init", command: "init", ..Running::default() });
+        host
+    }
+
+    pub fn running(process: Running<'_>) -> Self {
+        let host = Self::new();
+        host.run(process);
         host
     }
 
@@ -118,11 +122,8 @@ impl Fixture {
             text.split_whitespace().map(|word| format!("{word}\0")).collect::<String>()
         };
         let ids = process.uids.map(|uid| uid.to_string()).join("\t");
-        let parent = process.parent;
-        self.write(
-            &file("status"),
-            &format!("Name:\tetcd\nPPid:\t{parent}\nUid:\t{ids}\nGid:\t{ids}\n"),
-        );
+        let status = format!("Name:\tetcd\nPPid:\t{}\nUid:\t{ids}\nGid:\t{ids}\n", process.parent);
+        self.write(&file("status"), &status);
         self.write(&file("comm"), "etcd\n");
         self.write(&file("cmdline"), &words(process.command));
         self.write(&file("environ"), &words(process.environment));

@@ -91,8 +91,7 @@ fn a_server_in_another_network_does_not_compete() {
 
 #[test]
 fn a_process_with_unknown_settings_needs_more_permissions() {
-    let host = Fixture::new();
-    host.run(Running::default());
+    let host = Fixture::running(Running::default());
     fs::remove_file(host.path("/proc/500/environ")).unwrap();
     assert_contains(
         &host.error(),
@@ -102,8 +101,7 @@ fn a_process_with_unknown_settings_needs_more_permissions() {
 
 #[test]
 fn a_process_that_exits_while_it_is_read_is_not_a_problem() {
-    let host = Fixture::new();
-    host.run(Running::default());
+    let host = Fixture::running(Running::default());
     // A pipe makes the reader wait until the process is gone.
     let pipe = host.path("/proc/500/environ");
     fs::remove_file(&pipe).unwrap();

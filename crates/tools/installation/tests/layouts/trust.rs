@@ -2,7 +2,7 @@
 
 use crate::fixture::{Fixture, Running, assert_contains};
 use crate::kubeadm::{FLAGS, MANIFEST, control_plane};
-use crate::units::add_debian_package;
+use crate::units::debian;
 
 const MALLORY: u32 = 4242;
 
@@ -10,23 +10,20 @@ const MALLORY: u32 = 4242;
 fn an_ordinary_users_process_is_ignored() {
     // The second is a setuid program that the user started.
     for uids in [[MALLORY; 4], [MALLORY, 0, 0, 0]] {
-        let host = Fixture::new();
-        host.run(Running { uids, ..Running::default() });
+        let host = Fixture::running(Running { uids, ..Running::default() });
         assert_contains(&host.error(), "ignored process 500: it belongs neither to root nor");
     }
 }
 
 #[test]
 fn the_service_accounts_process_is_used() {
-    let host = Fixture::new();
-    host.run(Running { uids: [113; 4], ..Running::default() });
+    let host = Fixture::running(Running { uids: [113; 4], ..Running::default() });
     assert_eq!(host.single().data_dir, host.path("/srv/default.etcd"));
 }
 
 #[test]
 fn a_root_process_that_only_calls_itself_etcd_is_not_a_server() {
-    let host = Fixture::new();
-    host.run(Running { exe: "/usr/bin/sudo", ..Running::default() });
+    let host = Fixture::running(Running { exe: "/usr/bin/sudo", ..Running::default() });
     assert_contains(&host.error(), "no etcd or Quorate member was found");
 }
 
@@ -34,9 +31,7 @@ fn a_root_process_that_only_calls_itself_etcd_is_not_a_server() {
 fn an_imitation_does_not_become_the_members_process() {
     let command = &format!("etcd {FLAGS}");
     let cgroup = "/system.slice/etcd.service";
-    let debian = Fixture::new();
-    add_debian_package(&debian);
-    for host in [control_plane(), debian] {
+    for host in [control_plane(), debian()] {
         host.run(Running { uids: [MALLORY; 4], command, cgroup, ..Running::default() });
         assert_eq!(host.single().pid, None);
     }
@@ -53,8 +48,7 @@ fn files_that_others_can_replace_are_ignored() {
 
 #[test]
 fn a_links_target_must_be_trusted_too() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     host.write("/shared/etcd", "ETCD_NAME=linked\n");
     host.link("/etc/default/etcd", "/shared/etcd");
     host.chmod("/shared", 0o1777);

@@ -19,6 +19,12 @@ pub fn add_debian_package(host: &Fixture) {
     host.enable("etcd.service");
 }
 
+pub fn debian() -> Fixture {
+    let host = Fixture::new();
+    add_debian_package(&host);
+    host
+}
+
 pub fn add_kubespray(host: &Fixture) {
     let unit =
         "[Service]\nUser=root\nEnvironmentFile=-/etc/etcd.env\nExecStart=/usr/local/bin/etcd\n";
@@ -41,8 +47,7 @@ fn systemd(unit: &str) -> Control {
 
 #[test]
 fn debians_package_is_found_once_despite_its_alias() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     let found = host.single();
     assert_eq!((found.kind, &*found.name, found.tls), (Kind::Debian, "node1", None));
     assert_eq!(found.endpoints, ["http://127.0.0.1:2379"]);
@@ -54,8 +59,7 @@ fn debians_package_is_found_once_despite_its_alias() {
 
 #[test]
 fn environment_files_override_drop_ins_which_override_the_unit() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     let drop_in = "/etc/systemd/system/etcd2.service.d/10-x.conf";
     host.write(drop_in, "[Service]\nEnvironment=\"ETCD_DATA_DIR=my data\" \\\n  ETCD_NAME=no\nWorkingDirectory=/srv\n");
     host.write(
@@ -74,8 +78,7 @@ fn environment_files_override_drop_ins_which_override_the_unit() {
 
 #[test]
 fn a_config_file_replaces_flags_and_variables() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     let drop_in = "[Service]\nExecStart=\nExecStart=-/usr/bin/etcd --wal-dir=/no --config-file /etc/etcd.yml\n";
     host.write("/etc/systemd/system/etcd.service.d/override.conf", drop_in);
     host.write(
@@ -115,19 +118,16 @@ fn kubespray_uses_its_admin_certificate() {
 #[test]
 fn an_instance_of_a_template_is_found_and_a_proxy_is_not() {
     let host = Fixture::new();
-    host.write("/lib/systemd/system/kv@.service", "[Service]\nExecStart=/opt/etcd --name %i\n");
-    host.link(
-        "/etc/systemd/system/multi-user.target.wants/kv@a.service",
-        "/lib/systemd/system/kv@.service",
-    );
-    host.write(
-        "/lib/systemd/system/proxy.service",
-        "[Service]\nExecStart=/opt/etcd grpc-proxy start\n",
-    );
-    host.write(
-        "/lib/systemd/system/copy.service",
-        "[Service]\nExecStart=/bin/tar cf /b /var/lib/etcd\n",
-    );
+    for (name, command) in [
+        ("kv@", "/opt/etcd --name %i"),
+        ("proxy", "/opt/etcd grpc-proxy start"),
+        ("copy", "/bin/tar cf /b /var/lib/etcd"),
+    ] {
+        let unit = format!("[Service]\nExecStart={command}\n");
+        host.write(&format!("/lib/systemd/system/{name}.service"), &unit);
+    }
+    let link = "/etc/systemd/system/multi-user.target.wants/kv@a.service";
+    host.link(link, "/lib/systemd/system/kv@.service");
     let found = host.single();
     assert_eq!(
         (found.kind, &*found.name, found.control),
@@ -137,8 +137,7 @@ fn an_instance_of_a_template_is_found_and_a_proxy_is_not() {
 
 #[test]
 fn after_a_migration_the_active_unit_controls_the_data() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     host.write("/lib/systemd/system/quorate-server.service", QUORATE_UNIT);
     host.write("/etc/default/quorate-server", "ETCD_DATA_DIR=/var/lib/etcd/default\n");
     host.add_data("/var/lib/etcd/default");
@@ -160,8 +159,7 @@ fn after_a_migration_the_active_unit_controls_the_data() {
 
 #[test]
 fn a_unit_does_not_control_a_process_that_was_started_by_hand() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     host.write("/run/systemd/system/.keep", "");
     host.run(Running { command: "etcd --data-dir /var/lib/etcd/default", ..Running::default() });
     assert_eq!(host.single().control, Control::Unmanaged);
@@ -169,8 +167,7 @@ fn a_unit_does_not_control_a_process_that_was_started_by_hand() {
 
 #[test]
 fn a_masked_unit_and_conflicting_settings_are_reported() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     host.link("/etc/systemd/system/etcd.service", "/dev/null");
     host.write("/etc/default/etcd", "DAEMON_ARGS=--name=flag\n");
     assert_eq!(host.single().name, "flag");
@@ -242,8 +239,7 @@ fn settings_that_are_not_understood_do_not_become_defaults() {
 
 #[test]
 fn a_byte_order_mark_hides_the_first_assignment_as_in_systemd() {
-    let host = Fixture::new();
-    add_debian_package(&host);
+    let host = debian();
     host.write("/etc/default/etcd", "\u{feff}ETCD_DATA_DIR=/data\nETCD_NAME=m1\n");
     let found = host.single();
     assert_eq!((&*found.name, found.data_dir), ("m1", host.path("/var/lib/etcd/default")));
