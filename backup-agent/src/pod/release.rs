@@ -56,12 +56,9 @@ impl Release {
         let EtcdctlVariables { tls, credentials, .. } = EtcdctlVariables::from_env();
         let endpoints = Config::new(ordinals.into_iter().map(|ordinal| self.client_url(ordinal)));
         let request_timeout = Some(REQUEST_TIMEOUT);
-        Client::connect(Config { tls, credentials, request_timeout, ..endpoints }).await.map_err(
-            |error| {
-                let hint = "The TLS Secret needs the keys ca.crt, tls.crt and tls.key.";
-                AgentError::configuration(error.to_string(), hint)
-            },
-        )
+        let connected = Client::connect(Config { tls, credentials, request_timeout, ..endpoints });
+        let hint = "The TLS Secret needs the keys ca.crt, tls.crt and tls.key.";
+        connected.await.map_err(|error| AgentError::configuration(error.to_string(), hint))
     }
 
     /// The command that an operator types on their own computer.

@@ -35,17 +35,15 @@ pub enum Unconfirmed {
 
 impl From<&ClientError> for Unconfirmed {
     fn from(error: &ClientError) -> Self {
+        use EtcdError::{AuthFailed, UserNameIsEmpty};
         use Obstacle::{CertificateExpired, CertificateName, CertificateUntrusted};
-        match (error, error.etcd()) {
-            (_, Some(EtcdError::AuthFailed | EtcdError::UserNameIsEmpty)) => Self::AuthFailed,
-            (ClientError::Timeout { last: Some(last), .. }, _) => Self::from(&**last),
-            (
-                ClientError::Connect {
-                    obstacle: CertificateExpired | CertificateName | CertificateUntrusted,
-                    ..
-                },
-                _,
-            ) => Self::CertificateRejected,
+        match error {
+            _ if matches!(error.etcd(), Some(AuthFailed | UserNameIsEmpty)) => Self::AuthFailed,
+            ClientError::Timeout { last: Some(last), .. } => Self::from(&**last),
+            ClientError::Connect {
+                obstacle: CertificateExpired | CertificateName | CertificateUntrusted,
+                ..
+            } => Self::CertificateRejected,
             _ => Self::NoResponse,
         }
     }

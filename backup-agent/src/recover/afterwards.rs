@@ -7,7 +7,7 @@ use super::k3s::reset_procedure;
 use super::member::MemberSetup;
 use super::steps::prepared_snapshot;
 use super::text::{list, quote};
-use super::{InPlace, Mode, Workspace};
+use super::{InPlace, MemberTarget, Mode, Workspace};
 use crate::advice;
 use crate::error::Result;
 
@@ -79,11 +79,8 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
     let mut lines = Vec::new();
     for old in inventory.members() {
         let (name, urls) = (&old.name, old.peer_urls.join(","));
-        let is_back = request
-            .members
-            .iter()
-            .any(|new| new.name == *name || new.has_peer_urls(&old.peer_urls));
-        lines.extend(match (old.is_learner, is_back) {
+        let is_same = |new: &MemberTarget| new.name == *name || new.has_peer_urls(&old.peer_urls);
+        lines.extend(match (old.is_learner, request.members.iter().any(is_same)) {
             (true, true) => Some(format!("{name} was a learner and is now a voter.")),
             (true, false) => {
                 Some(format!("Add the learner {name} again, with an empty data directory."))
@@ -112,20 +109,17 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
 pub fn leftovers(workspace: &Workspace) -> Vec<String> {
     match workspace.request.mode() {
         Mode::Manual => vec!["Keep the old data until a fresh backup has passed a drill.".into()],
-        Mode::InPlace(hosts) if hosts.first().is_pod() => Vec::new(),
-        Mode::InPlace(hosts) => {
+        Mode::InPlace(hosts) if !hosts.first().is_pod() => {
             hosts.members().map(|(_, member)| leftovers_of(&hosts.id, member)).collect()
         }
-        Mode::Embedded(_) => Vec::new(),
+        Mode::InPlace(_) | Mode::Embedded(_) => Vec::new(),
     }
 }
 
 pub fn leftovers_of(id: &str, member: &MemberSetup) -> String {
     let (name, kept) = (member.name(), kept_path(id, member).display().to_string());
-    let other = member
-        .supervisor()
-        .leftover(id)
-        .map_or(String::new(), |leftover| format!(", and {leftover}"));
+    let other = member.supervisor().leftover(id);
+    let other = other.map_or(String::new(), |leftover| format!(", and {leftover}"));
     format!(
         "Once a fresh backup has passed a drill, remove the old data of {name} in {kept}{other}. If a \
          tool generates its settings, make the same edits there."

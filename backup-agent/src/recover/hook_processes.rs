@@ -51,13 +51,12 @@ impl HookProcesses {
         let failed = &mut self.failed;
         self.alive.retain(|process| match waitpid(Some(process.pid), WaitOptions::NOHANG) {
             Ok(Some((_, status))) => {
-                if status.exit_status() != Some(0) {
-                    let how = match status.exit_status() {
-                        Some(code) => format!("exit code {code}"),
-                        None => format!("signal {}", status.terminating_signal().unwrap_or(0)),
-                    };
-                    failed.push((process.clone(), how));
-                }
+                let how = match status.exit_status() {
+                    Some(0) => return false,
+                    Some(code) => format!("exit code {code}"),
+                    None => format!("signal {}", status.terminating_signal().unwrap_or(0)),
+                };
+                failed.push((process.clone(), how));
                 false
             }
             Ok(None) => true,
@@ -70,9 +69,8 @@ impl HookProcesses {
             Some(path) => format!("log {}:\n{}", path.display(), log_tail(path)),
             None => "see its output above, or wherever the start hook redirected it".to_owned(),
         };
-        Err(AgentError::Server {
-            what: format!("{member} exited with {how} after starting; {log}"),
-        })
+        let what = format!("{member} exited with {how} after starting; {log}");
+        Err(AgentError::Server { what })
     }
 }
 

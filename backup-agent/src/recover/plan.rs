@@ -68,10 +68,11 @@ impl fmt::Display for Plan {
             steps.extend(step.equivalent.iter().map(|line| format!("     = {line}")));
             steps.extend([format!("   check: {}", step.check), format!("   undo:  {}", step.undo)]);
         }
-        let sections = [("Found", &self.found), ("Lost", &self.losses), ("Edits", &self.edits)];
-        let mut sections =
-            sections.into_iter().chain([("Steps", &steps), ("Afterwards", &self.afterwards)]);
-        sections.try_for_each(|(title, lines)| f.write_str(&section(title, lines)))
+        f.write_str(&section("Found", &self.found))?;
+        f.write_str(&section("Lost", &self.losses))?;
+        f.write_str(&section("Edits", &self.edits))?;
+        f.write_str(&section("Steps", &steps))?;
+        f.write_str(&section("Afterwards", &self.afterwards))
     }
 }
 
@@ -118,10 +119,8 @@ fn found(workspace: &Workspace) -> Vec<String> {
     for member in inventory.members() {
         let learner = if member.is_learner { " (learner)" } else { "" };
         let (peers, clients) = (member.peer_urls.join(","), member.client_urls.join(","));
-        lines.push(format!(
-            "member {} {}{learner}: peers {peers}, clients {clients}",
-            member.id, member.name
-        ));
+        let (id, name) = (&member.id, &member.name);
+        lines.push(format!("member {id} {name}{learner}: peers {peers}, clients {clients}"));
     }
     lines
 }

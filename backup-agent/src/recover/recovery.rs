@@ -9,7 +9,7 @@ use super::steps::{StepId, check_dropped, execute, steps_of};
 use super::workspace::{JOURNAL, Workspace};
 use super::{Journal, Mode, Options, Phase, Progress};
 use crate::error::{AgentError, Result};
-use crate::system::config_file::remove;
+use crate::system::config_file::{remove, with_suffix};
 use crate::system::durable::{create_private_dir, seal_file};
 use crate::system::progress::print_line;
 
@@ -53,13 +53,10 @@ impl Recovery {
 
     pub async fn run(mut self, plan: &Plan, is_verbose: bool) -> Result<Outcome> {
         let workspace = &mut self.workspace;
-        if self.earlier.is_some() {
+        if let Some(earlier) = self.earlier.take() {
             free_volume(workspace)?;
+            archive(&workspace.directory, &earlier)?;
         }
-        self.earlier
-            .take()
-            .iter()
-            .try_for_each(|earlier| archive(&workspace.directory, earlier))?;
         create_private_dir(&workspace.directory)?;
         check_dropped(workspace).await?;
         if let Some(examined) = self.examined {
@@ -97,9 +94,8 @@ fn free_volume(workspace: &Workspace) -> Result<()> {
 }
 
 fn archive(work_dir: &Path, earlier: &Journal) -> Result<()> {
-    // Collecting the components drops a trailing slash.
-    let mut name = work_dir.components().collect::<PathBuf>().into_os_string();
-    name.push(earlier.started_at().strftime(".%Y%m%dT%H%M%SZ").to_string());
+    let suffix = earlier.started_at().strftime(".%Y%m%dT%H%M%SZ").to_string();
+    let mut name = with_suffix(work_dir, &suffix).into_os_string();
     while Path::new(&name).exists() {
         name.push("+");
     }

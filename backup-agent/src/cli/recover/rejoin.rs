@@ -117,11 +117,8 @@ impl RejoinCommand {
 
     fn options(&self) -> Options {
         let items = |lists: &[String]| -> Vec<String> {
-            lists
-                .iter()
-                .flat_map(|list| quorate_input::split_list(list))
-                .map(str::to_owned)
-                .collect()
+            let items = lists.iter().flat_map(|list| quorate_input::split_list(list));
+            items.map(str::to_owned).collect()
         };
         Options {
             endpoints: items(&self.endpoints),

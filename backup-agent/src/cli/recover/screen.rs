@@ -54,8 +54,7 @@ pub fn comparison_text(compared: &Comparison) -> String {
     let shown: Vec<_> = compared.sources.iter().enumerate().take(SHOWN_MAX).map(row).collect();
     let header = ["", "SOURCE", "REVISION", "WRITTEN", "CONTENT", "WOULD BE LOST"];
     let mut text = table_text(header, &shown);
-    if compared.sources.len() > SHOWN_MAX {
-        let n_more = compared.sources.len() - SHOWN_MAX;
+    if let n_more @ 1.. = compared.sources.len() - shown.len() {
         text.push_str(&format!("and {n_more} more backups: `list` shows them\n"));
     }
     text.push_str(&format!("Recommended: source 1, because {}.\n", compared.reason));

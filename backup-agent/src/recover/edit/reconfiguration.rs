@@ -119,11 +119,8 @@ impl Reconfiguration {
     pub fn diff(&self, member: &MemberSetup) -> Vec<String> {
         let mut lines = Vec::new();
         for FileEdit { path, before, after } in &self.files {
-            lines.push(format!(
-                "--- {}{}",
-                path.display(),
-                before.as_ref().map_or(" (new)", |_| "")
-            ));
+            let remark = if before.is_none() { " (new)" } else { "" };
+            lines.push(format!("--- {}{remark}", path.display()));
             let split = |text: &str| Vec::from_iter(text.lines().map(str::to_owned));
             lines.extend(changed_lines(&split(before.as_deref().unwrap_or("")), &split(after)));
         }

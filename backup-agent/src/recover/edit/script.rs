@@ -26,10 +26,6 @@ fn edit_variable(text: &str, change: &Change) -> Option<String> {
 fn add_flag(text: &str, change: &Change) -> Option<String> {
     let anchor = "--data-dir";
     let line = text.lines().rfind(|line| line.contains(anchor) && !line.trim().starts_with('#'))?;
-    Some(
-        text.replace(
-            line,
-            &line.replacen(anchor, &format!("{} {anchor}", flags::word(change)?), 1),
-        ),
-    )
+    let flags = format!("{} {anchor}", flags::word(change)?);
+    Some(text.replace(line, &line.replacen(anchor, &flags, 1)))
 }

@@ -86,19 +86,11 @@ fn a_unit_is_edited_in_etc_and_overridden_elsewhere() {
     );
     let edit =
         |path: &str| service(SettingSource::Flag { file: Some(path.into()) }, &names, path, text);
-    assert_eq!(
-        edit("/etc/systemd/system/etcd.service").after,
-        format!("[Service]\n{command}User=etcd\n")
-    );
-    let drop_in = edit("/lib/systemd/system/etcd.service");
-    assert!(
-        drop_in.path.starts_with("/etc/systemd/system/etcd.service.d") && drop_in.before.is_none()
-    );
-    assert!(
-        drop_in.after.ends_with(&format!("[Service]\nExecStart=\n{command}")),
-        "{}",
-        drop_in.after
-    );
+    let in_place = edit("/etc/systemd/system/etcd.service").after;
+    assert_eq!(in_place, format!("[Service]\n{command}User=etcd\n"));
+    let FileEdit { path, before, after } = edit("/lib/systemd/system/etcd.service");
+    assert!(path.starts_with("/etc/systemd/system/etcd.service.d") && before.is_none());
+    assert!(after.ends_with(&format!("[Service]\nExecStart=\n{command}")), "{after}");
 }
 
 #[test]

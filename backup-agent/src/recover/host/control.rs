@@ -1,11 +1,10 @@
 //! Selects a member's supervisor, and reads, edits, stops and starts the member through it.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
 use quorate_etcd_files::datadir::resolve;
-use quorate_installation::{Control, Installation, SettingSource};
+use quorate_installation::{Control, Installation};
 
 use super::by_hand::ByHand;
 use super::container::Container;
@@ -53,16 +52,16 @@ impl MemberSetup {
         let observed = setup.supervisor().observe()?;
         (setup.was_started, setup.container) = (observed.was_started, observed.container);
         setup.launcher = observed.launcher;
-        let sources = setup.installation.settings.values().map(|setting| &setting.source);
-        for path in sources.filter_map(source_file).chain(observed.file).collect::<Vec<_>>() {
+        let settings = setup.installation.settings.values();
+        for path in settings.filter_map(|setting| setting.source.file()).chain(observed.file) {
             let text = config_file::read(&setup.supervisor().location(&path))?;
             setup.files.extend(text.map(|text| (path, text)));
         }
         // A script is only shown, so it need not be readable.
-        let script = setup.installation.start_script.clone();
-        setup
-            .files
-            .extend(script.and_then(|path| Some(path.clone()).zip(config_file::read(&path).ok()?)));
+        if let Some(path) = &setup.installation.start_script {
+            let text = config_file::read(path).unwrap_or_default();
+            setup.files.extend(text.map(|text| (path.clone(), text)));
+        }
         Ok(setup)
     }
 
@@ -79,15 +78,6 @@ impl MemberSetup {
             member.installation.parked_manifest.get_or_insert_with(|| static_pod::parked(manifest));
         }
         member
-    }
-}
-
-fn source_file(source: &SettingSource) -> Option<PathBuf> {
-    match source {
-        SettingSource::Flag { file } | SettingSource::Variable { file } => file.clone(),
-        SettingSource::EnvironmentFile { file } | SettingSource::ConfigFile { file } => {
-            Some(file.clone())
-        }
     }
 }
 

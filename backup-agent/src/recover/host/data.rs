@@ -48,6 +48,11 @@ fn moves(member: &MemberSetup, label: &str) -> Vec<(PathBuf, PathBuf)> {
     [own].into_iter().chain(wal).collect()
 }
 
+/// The moves of the old data to [`kept_path`].
+fn kept_moves(id: &str, member: &MemberSetup) -> Vec<(PathBuf, PathBuf)> {
+    moves(member, &format!("{BEFORE}-{id}"))
+}
+
 fn separate_wal(member: &MemberSetup) -> Option<PathBuf> {
     let data_dir = member.data_dir();
     data_dir.wal_in_member().is_none().then(|| data_dir.wal())
@@ -66,29 +71,24 @@ pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) ->
         }
         create_data_dir(member)?;
         create_private_dir(&kept)?;
-        move_all(moves(member, &format!("{BEFORE}-{id}")))?;
+        move_all(kept_moves(id, member))?;
         write_atomic(&kept.join(NOTE), NOTE_TEXT.as_bytes())?;
     }
-    Ok(match kept.join("member").exists() {
-        true => {
-            let paths = moves(member, &format!("{BEFORE}-{id}")).into_iter().skip(1);
-            let wal: String =
-                paths.map(|(_, wal)| format!(", and its WAL in {}", wal.display())).collect();
-            format!("the old data is in {}{wal}", kept.display())
-        }
-        false => "there was no old data".to_owned(),
-    })
+    if !kept.join("member").exists() {
+        return Ok("there was no old data".to_owned());
+    }
+    let wal = kept_moves(id, member).into_iter().nth(1);
+    let wal = wal.map(|(_, wal)| format!(", and its WAL in {}", wal.display()));
+    Ok(format!("the old data is in {}{}", kept.display(), wal.unwrap_or_default()))
 }
 
 fn check_unchanged(member: &MemberSetup, log_end: (u64, u64)) -> Result<()> {
     if read_log_end(&member.data_dir())? == log_end {
         return Ok(());
     }
+    let name = member.name();
     Err(AgentError::refused(
-        format!(
-            "{} has new log entries since this recovery stopped it: it was started again",
-            member.installation.name
-        ),
+        format!("{name} has new log entries since this recovery stopped it: it was started again"),
         "To recover them too, roll back with --undo and start over. To continue without them, add --without-later-writes.",
     ))
 }
@@ -116,12 +116,9 @@ fn move_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
 /// Checks that the old data still exists, so that [`move_back`] can restore it. The operator may have deleted it, as the report advises.
 pub fn check_kept(id: &str, member: &MemberSetup, had_data: bool) -> Result<String> {
     let kept = kept_path(id, member);
-    let moved = moves(member, &format!("{BEFORE}-{id}")).into_iter().map(|(_, to)| to);
-    match [kept.join(NOTE)]
-        .into_iter()
-        .chain(moved.filter(|_| had_data))
-        .find(|path| !path.exists())
-    {
+    let moved = kept_moves(id, member).into_iter().map(|(_, to)| to);
+    let mut needed = [kept.join(NOTE)].into_iter().chain(moved.filter(|_| had_data));
+    match needed.find(|path| !path.exists()) {
         None => Ok(format!("{} is there", kept.display())),
         Some(missing) => Err(AgentError::refused(
             format!(
@@ -146,8 +143,7 @@ pub fn move_back(id: &str, member: &MemberSetup) -> Result<String> {
         move_all(moves(member, &label))?;
         remove(&kept.join(NOTE))?;
     }
-    let moved = moves(member, &format!("{BEFORE}-{id}"));
-    move_all(moved.into_iter().map(|(from, to)| (to, from)))?;
+    move_all(kept_moves(id, member).into_iter().map(|(from, to)| (to, from)))?;
     // Ignore errors: the directory may not exist, or may contain the operator's own files.
     let _ = fs::remove_dir(&kept);
     Ok(format!("{} has its old data and settings again", member.name()))
@@ -171,11 +167,9 @@ impl StagedRestore {
             None => with_suffix(&target.wal(), &format!(".{STAGING}")),
         };
         if target.member().exists() {
+            let path = target.root().display();
             return Err(AgentError::refused(
-                format!(
-                    "{} has data again: the member was started during the recovery",
-                    target.root().display()
-                ),
+                format!("{path} has data again: the member was started during the recovery"),
                 "Roll back with --undo, which keeps that data too, and start over.",
             ));
         }

@@ -91,19 +91,17 @@ impl ControlPlane {
         let file = |flag| pod.flag(flag).map(PathBuf::from).filter(|path| path.exists());
         let (cert, key) =
             file("kubelet-client-certificate").zip(file("kubelet-client-key")).unzip();
-        let mut problem = None;
+        let mut status = 0;
         for (cert, key) in [(None, None), (cert, key)] {
             let tls = Tls { cert, key, skip_verify: true, ..Tls::default() };
             let config = Config { tls: Some(tls), ..Config::default() };
             let request = http_get(&config, &url, "/readyz", PROBE_TIMEOUT);
             match tokio::runtime::Handle::current().block_on(request) {
                 Ok(response) if response.status == 200 => return Ok(None),
-                Ok(response) => {
-                    problem = Some(format!("{url}/readyz returns HTTP {}", response.status))
-                }
+                Ok(response) => status = response.status,
                 Err(error) => return Ok(Some(error.to_string())),
             }
         }
-        Ok(problem)
+        Ok(Some(format!("{url}/readyz returns HTTP {status}")))
     }
 }

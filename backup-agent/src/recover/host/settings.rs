@@ -64,7 +64,6 @@ pub fn is_edited(member: &MemberSetup, changes: &[Change]) -> Result<bool> {
     let now = MemberSetup::read(found.unwrap_or_else(|| (*member.installation).clone()))?;
     // Detection cannot interpret every script, so it is enough that the values are written there.
     let is_opaque = now.installation.has_unknown_settings || now.installation.pid.is_some();
-    Ok(changes
-        .iter()
-        .all(|change| change.holds_for(&now) || (is_opaque && change.is_written(&now))))
+    let is_made = |edit: &Change| edit.holds_for(&now) || (is_opaque && edit.is_written(&now));
+    Ok(changes.iter().all(is_made))
 }

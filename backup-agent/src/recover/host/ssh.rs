@@ -171,9 +171,8 @@ impl Ssh {
         let own =
             format!("{} {}", own.sysname().to_string_lossy(), own.machine().to_string_lossy());
         if platform != own {
-            return Err(
-                self.needs_release(&format!("it runs {platform}, and this binary is for {own}"))
-            );
+            let reason = format!("it runs {platform}, and this binary is for {own}");
+            return Err(self.needs_release(&reason));
         }
         self.upload(sudo, &copy).await?;
         match self.is_this_release(&format!("{sudo}{copy}")).await? {

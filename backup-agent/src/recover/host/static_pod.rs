@@ -120,9 +120,7 @@ pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     if active.is_empty() && processes(&commands(manifests)?).is_empty() {
         return Ok(());
     }
-    active
-        .into_iter()
-        .try_for_each(|manifest| config_file::move_file(manifest, &parked(manifest)))?;
+    active.iter().try_for_each(|manifest| config_file::move_file(manifest, &parked(manifest)))?;
     end_processes(manifests)
 }
 

@@ -64,11 +64,11 @@ impl MemberSurvey {
 pub fn detect_members() -> Detection {
     let mut detection = quorate_installation::detect();
     let found = &mut detection.installations;
-    found.retain(
-        |installation| !matches!(&installation.control, Control::Container { name, .. } if name.contains(OLD_INFIX)),
-    );
-    let is_missing =
-        |held: &Installation| found.iter().all(|installation| installation.control != held.control);
+    found.retain(|member| match &member.control {
+        Control::Container { name, .. } => !name.contains(OLD_INFIX),
+        _ => true,
+    });
+    let is_missing = |held: &Installation| found.iter().all(|own| own.control != held.control);
     found.extend(state::held_member().filter(is_missing));
     detection
 }
@@ -80,9 +80,7 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
         }
         None => detect_members(),
     };
-    detection
-        .installations
-        .retain(|installation| name.is_none_or(|name| installation.name == name));
+    detection.installations.retain(|member| name.is_none_or(|name| member.name == name));
     if detection.installations.len() > 1 {
         let names = detection.installations.iter().map(ToString::to_string);
         return Err(AgentError::refused(
@@ -90,9 +88,8 @@ pub fn survey(name: Option<&str>) -> Result<Survey> {
             "Run the command on that host, and select one with --member NAME.",
         ));
     }
-    if let Some(conflict) =
-        detection.problems.iter().find(|problem| problem.kind == ProblemKind::Conflict)
-    {
+    let is_conflict = |problem: &&Problem| problem.kind == ProblemKind::Conflict;
+    if let Some(conflict) = detection.problems.iter().find(is_conflict) {
         return Err(AgentError::refused(
             format!("cannot stop and restart this host's member safely: {conflict}"),
             "Correct that, then run this command again.",
@@ -133,13 +130,10 @@ fn identity() -> String {
 
 /// Conditions under which the member could not be edited or started.
 fn reject_obstacles(member: &MemberSetup) -> Result<()> {
-    let installation = &*member.installation;
-    let (name, own) = (&installation.name, std::slice::from_ref(installation));
-    let mut urls = installation
-        .endpoints
-        .iter()
-        .chain(&installation.advertised_client_urls)
-        .chain(&installation.peer_urls);
+    let Installation { name, endpoints, advertised_client_urls, peer_urls, .. } =
+        &*member.installation;
+    let mut urls = endpoints.iter().chain(advertised_client_urls).chain(peer_urls);
+    let own = std::slice::from_ref(&*member.installation);
     if let Some(listener) = urls.find_map(|url| untrusted_listener(url, own)) {
         return Err(AgentError::refused(
             format!("{name} cannot use its own address: {listener}"),
@@ -149,10 +143,8 @@ fn reject_obstacles(member: &MemberSetup) -> Result<()> {
     // Renaming a mount point fails. Renaming a link would leave the new data on another disk.
     let data_dir = member.data_dir();
     let is_fixed = |path: &PathBuf| path.is_symlink() || is_mount_point(path);
-    match [data_dir.member(), data_dir.snap(), data_dir.wal()]
-        .into_iter()
-        .find(|path| !member.is_embedded() && is_fixed(path))
-    {
+    let paths = [data_dir.member(), data_dir.snap(), data_dir.wal()];
+    match paths.iter().find(|path| !member.is_embedded() && is_fixed(path)) {
         None => Ok(()),
         Some(path) => Err(AgentError::refused(
             format!(

@@ -163,9 +163,8 @@ fn network(found: &Value) -> Result<Vec<String>, &'static str> {
     let address =
         settings["IPAMConfig"]["IPv4Address"].as_str().filter(|address| !address.is_empty());
     options.extend(address.map(|address| format!("--ip={address}")));
-    options.extend(
-        items(&settings["Aliases"]).map(|alias| format!("--network-alias={}", text(alias))),
-    );
+    let aliases = items(&settings["Aliases"]).map(text);
+    options.extend(aliases.map(|alias| format!("--network-alias={alias}")));
     for (port, bindings) in entries(&found["HostConfig"]["PortBindings"]) {
         for binding in items(bindings) {
             let address = match text(&binding["HostIp"]) {

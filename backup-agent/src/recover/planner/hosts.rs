@@ -121,9 +121,8 @@ fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a M
 /// The host's control plane, if it uses the host's member or one of `others`.
 pub fn control_plane_of(survey: &Survey, others: &[MemberFacts]) -> Option<ControlPlane> {
     let own = survey.member.as_ref().map(|member| &*member.setup.installation);
-    let own_urls = own.into_iter().flat_map(|installation| {
-        installation.endpoints.iter().chain(&installation.advertised_client_urls)
-    });
+    let own_urls =
+        own.iter().flat_map(|own| own.endpoints.iter().chain(&own.advertised_client_urls));
     let urls: Vec<_> =
         own_urls.chain(others.iter().flat_map(|member| &member.client_urls)).collect();
     survey.control_plane.clone().filter(|control_plane| {
@@ -218,12 +217,10 @@ pub fn candidates(
         let reason = format!("{}: {reason}", member.setup.name());
         Some(Unreadable { path: member.setup.installation.data_dir.clone(), reason })
     });
+    let files = members().take(1).flat_map(|local| k3s::snapshots(&local.setup.installation));
     Candidates {
         survivors: survivors.collect(),
         unreadable: unreadable.collect(),
-        files: members()
-            .take(1)
-            .flat_map(|local| k3s::snapshots(&local.setup.installation))
-            .collect(),
+        files: files.collect(),
     }
 }

@@ -71,7 +71,9 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
         Box::pin(choose(options, found, (history, planner.scratch_dir()), |_| Ok(0))).await?;
 
     let source_member = choice.source.log_end.map(|_| choice.source.member.clone());
-    let members = surveyed.iter().filter_map(|host| Some((host, host.survey.member.as_ref()?)));
+    let describe = |host: &SurveyedHost| {
+        Some(describe_member(host.ssh.as_ref(), host.survey.member.as_ref()?))
+    };
     let in_place = InPlace {
         id: new_id(),
         hosts: surveyed.iter().map(|host| host_plan(host, &survivors, &choice.inventory)).collect(),
@@ -79,16 +81,13 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
         ssh_config,
         old_members: old_members(&choice.inventory, &surveyed, catalogue.as_ref()),
         pods: Vec::new(),
-        findings: members
-            .map(|(host, member)| describe_member(host.ssh.as_ref(), member))
-            .collect(),
+        findings: surveyed.iter().filter_map(describe).collect(),
         inventory: choice.inventory.clone(),
         source_member,
     };
     check_lost(&planner.operator.access_to(local)?, &in_place, options.others_are_off).await?;
-    let source = survivors
-        .iter()
-        .find(|own| Some(own.member.setup.name()) == in_place.source_member.as_deref());
+    let source_name = in_place.source_member.as_deref();
+    let source = survivors.iter().find(|own| Some(own.member.setup.name()) == source_name);
     let access = check_credentials(planner, local, source.map(|own| &own.member.data))?;
     check_hosts(planner, &access, &surveyed, &in_place)?;
 
@@ -177,14 +176,12 @@ fn host_plan(host: &SurveyedHost, survivors: &[WithData<'_>], source: &Inventory
         own.chain(source.members().iter().flat_map(|old| &old.client_urls)).collect();
     let mut clients = survey.clients.clone();
     clients.retain(|client| client.endpoints.iter().any(|url| urls.contains(&url)));
+    let survivor = survivors.iter().find(|own| own.host.ssh == host.ssh);
     HostPlan {
         ssh: host.ssh.clone(),
         member: member.map(|member| member.setup.clone()),
         control_plane: control_plane_of(survey, source.members()),
-        log_end: survivors
-            .iter()
-            .find(|own| own.host.ssh == host.ssh)
-            .map(|own| own.facts.log_end()),
+        log_end: survivor.map(|own| own.facts.log_end()),
         is_standalone,
         clients,
         has_backup_service: survey.has_backup_service,
@@ -252,10 +249,9 @@ fn host_warnings(
 
 /// The quota that all members get: this host's, unless the data leaves less than 25% headroom.
 fn quota(in_place: &InPlace) -> Option<u64> {
-    let (size, configured) =
-        (in_place.inventory.size_bytes(), in_place.first().installation.quota_bytes);
-    let configured =
-        configured.and_then(|bytes| u64::try_from(bytes).ok()).filter(|bytes| *bytes > 0);
+    let size = in_place.inventory.size_bytes();
+    let configured = in_place.first().installation.quota_bytes;
+    let configured = configured.filter(|bytes| *bytes > 0).map(i64::cast_unsigned);
     match size + size / 4 > configured.unwrap_or(QUOTA_DEFAULT) {
         true => quota_for(size).or(Some(2 * size)),
         false => configured,

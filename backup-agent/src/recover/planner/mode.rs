@@ -57,12 +57,8 @@ fn named_mode(options: &Options) -> Option<bool> {
     if has_directory || texts.iter().any(|flag| flag.is_some()) {
         return Some(false);
     }
-    if options.in_place
-        || options.abandon
-        || has_hosts
-        || options.member.is_some()
-        || Pod::is_inside()
-    {
+    let is_asked_for = options.in_place || options.abandon || options.member.is_some();
+    if is_asked_for || has_hosts || Pod::is_inside() {
         return Some(true);
     }
     let open = [false, true].into_iter().find(|mode| open_request(options, *mode).is_some());

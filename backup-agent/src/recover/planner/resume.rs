@@ -26,12 +26,10 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
         }
         Phase::Finished if !options.names_backup() => {
             request.is_fenced = options.others_are_off;
-            return match report_finished(&workspace(planner, request, None)?).await? {
-                Some(text) => {
-                    Ok(Task::Nothing(format!("The recovery of {began:.0} is finished. {text}")))
-                }
-                None => new(Some(journal)).await,
+            let Some(text) = report_finished(&workspace(planner, request, None)?).await? else {
+                return new(Some(journal)).await;
             };
+            return Ok(Task::Nothing(format!("The recovery of {began:.0} is finished. {text}")));
         }
         Phase::Preparing | Phase::Finished | Phase::RolledBack => return new(Some(journal)).await,
         Phase::Serving if options.abandon => return new(Some(journal)).await,
@@ -81,8 +79,8 @@ fn hosts_of(request: &RecoverRequest) -> &InPlace {
 
 fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Result<Workspace> {
     let in_place = hosts_of(&request);
-    let (access, hosts) =
-        (planner.operator.access_to(in_place.first())?, Hosts::new(in_place.ssh_config.clone()));
+    let access = planner.operator.access_to(in_place.first())?;
+    let hosts = Hosts::new(in_place.ssh_config.clone());
     let inventory = in_place.inventory.clone();
     planner.workspace(request, inventory, (store, access, hosts))
 }

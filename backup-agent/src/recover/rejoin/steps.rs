@@ -64,10 +64,8 @@ impl Rejoin {
     /// Whether the cluster has been replaced since, or the member became a voter and lost its data.
     pub(super) async fn is_stale(&self, access: &Access) -> bool {
         match self.added(access).await {
-            Ok(added) => {
-                added.is_some_and(|own| !own.is_learner)
-                    && !self.member.data_dir().member().exists()
-            }
+            Ok(Some(own)) => !own.is_learner && !self.member.data_dir().member().exists(),
+            Ok(None) => false,
             Err(error) => matches!(error, AgentError::Refused { .. }),
         }
     }
@@ -78,16 +76,13 @@ impl Rejoin {
         let mut lines = vec![format!("stop {label}, and keep any data in {}", kept.display())];
         let edits = self.reconfiguration(&self.remaining)?;
         lines.extend(edits.summary());
-        lines.extend(
-            (!edits.by_hand.is_empty()).then(|| "wait until you have changed its settings".into()),
-        );
-        lines.extend(
-            self.removed.iter().map(|old| format!("remove member {} for good", describe(old))),
-        );
+        let by_hand = "wait until you have changed its settings";
+        lines.extend((!edits.by_hand.is_empty()).then(|| by_hand.to_owned()));
+        let removed = self.removed.iter().map(describe);
+        lines.extend(removed.map(|old| format!("remove member {old} for good")));
         lines.push(format!("add {} as a learner, and promote it", self.member.name()));
-        lines.extend(
-            self.control_plane.iter().map(|_| "restart the Kubernetes control plane".into()),
-        );
+        let restart = "restart the Kubernetes control plane";
+        lines.extend(self.control_plane.iter().map(|_| restart.to_owned()));
         Ok(lines)
     }
 
@@ -272,19 +267,15 @@ impl<'a> Run<'a> {
 
     async fn promote(self) -> Result<String> {
         let (member, membership) = (&self.rejoin.member, self.membership().await?);
-        let removed =
-            || AgentError::Cluster { what: format!("{} has been removed again", member.name()) };
+        let name = member.name();
+        let removed = || AgentError::Cluster { what: format!("{name} has been removed again") };
         let id = MemberId(self.rejoin.added(self.access).await?.ok_or_else(removed)?.numeric_id());
-        let goal = format!(
-            "{} to catch up (its log: {})",
-            member.name(),
-            member.supervisor().commands().log
-        );
+        let goal = format!("{name} to catch up (its log: {})", member.supervisor().commands().log);
         retry(self.waiting(&goal), async || Ok(membership.promote(id).await?)).await?;
         let mut waiting = self.waiting(&goal);
         while !probe(self.access, member.client_url().map_or("", String::as_str)).await.has_quorum {
             waiting.pause("it is a voter, but does not serve reads yet").await?;
         }
-        Ok(format!("{} is a voter and serves reads", member.name()))
+        Ok(format!("{name} is a voter and serves reads"))
     }
 }

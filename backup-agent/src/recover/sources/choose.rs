@@ -56,15 +56,8 @@ pub async fn choose(
     let (mut warnings, mut objection) = (Vec::new(), None);
     if let Some(path) = &options.from_file {
         let source = file_source(path).await?;
-        let inventory = inventory_of(&source.origin, None)?;
-        return Ok(Choice {
-            source,
-            inventory,
-            examined: None,
-            compared: None,
-            warnings,
-            objection,
-        });
+        let (inventory, examined, compared) = (inventory_of(&source.origin, None)?, None, None);
+        return Ok(Choice { source, inventory, examined, compared, warnings, objection });
     }
     identify_cluster(&mut candidates.survivors, history)?;
     let alarms = candidates.survivors.iter().flat_map(|own| own.facts.corrupt_members.clone());
@@ -277,10 +270,8 @@ async fn file_source(path: &Path) -> Result<Source> {
     let spool = Spool::open(&temp_dir())?;
     let manifest = Box::pin(ExternalSnapshot::open(path, spool.path(), None)).await?.manifest;
     let source = Source::of_manifest(&manifest);
-    Ok(Source {
-        origin: Origin::File { path: absolute(path)?, manifest: Box::new(manifest) },
-        ..source
-    })
+    let origin = Origin::File { path: absolute(path)?, manifest: Box::new(manifest) };
+    Ok(Source { origin, ..source })
 }
 
 /// What the plan needs to know of a backup or a file.

@@ -13,6 +13,11 @@ use serde::Serialize;
 
 use super::source::{Origin, Source, Trust};
 
+const NEWEST_LOG: &str =
+    "it has the most up-to-date log, with every acknowledged write that any survivor has";
+const ONLY_LOG: &str = "replaying its log recovers everything that this survivor has";
+const ONLY_SOURCE: &str = "it is the only source, but its data may be damaged";
+
 /// All sources, the recommended one first.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct Comparison {
@@ -51,27 +56,20 @@ impl Comparison {
         });
         let n_survivors = sources.iter().filter(|source| source.log_end.is_some()).count();
         let (best, reason) = match (survivor, stored) {
-            (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => {
-                (Some(stored), format!("the survivors reach only revision {}", survivor.revision_max))
-            }
+            (Some(survivor), Some(stored)) if stored.revision > survivor.revision_max => (
+                Some(stored),
+                format!("the survivors reach only revision {}", survivor.revision_max),
+            ),
             (Some(survivor), Some(stored))
-                if survivor.trust == Trust::Salvaged && stored.revision == survivor.revision_max =>
+                if survivor.trust == Trust::Salvaged
+                    && stored.revision == survivor.revision_max =>
             {
                 (Some(stored), "the survivor is damaged and has nothing newer".to_owned())
             }
-            (Some(survivor), _) if n_survivors > 1 => (
-                Some(survivor),
-                "it has the most up-to-date log, with every acknowledged write that any survivor has".to_owned(),
-            ),
-            (Some(survivor), _) => {
-                (Some(survivor), "replaying its log recovers everything that this survivor has".to_owned())
-            }
-            (None, Some(stored)) => {
-                (Some(stored), "no survivor is usable".to_owned())
-            }
-            (None, None) => {
-                (sources.first(), "it is the only source, but its data may be damaged".to_owned())
-            }
+            (Some(_), _) if n_survivors > 1 => (survivor, NEWEST_LOG.to_owned()),
+            (Some(_), _) => (survivor, ONLY_LOG.to_owned()),
+            (None, Some(_)) => (stored, "no survivor is usable".to_owned()),
+            (None, None) => (sources.first(), ONLY_SOURCE.to_owned()),
         };
         let best = best.cloned();
         sources.sort_by_key(|source| {
@@ -118,10 +116,8 @@ fn revisions(n: i64) -> String {
 mod tests {
     use super::*;
 
-    const NOW: &str = "2026-06-01T12:00:00Z";
-
     fn now() -> Timestamp {
-        NOW.parse().expect("a time")
+        "2026-06-01T12:00:00Z".parse().expect("a time")
     }
 
     fn survivor(name: &str, log_end: (u64, u64), revisions: (i64, i64), trust: Trust) -> Source {
@@ -161,10 +157,8 @@ mod tests {
         assert_eq!(order(&sources), ["late (late)", "long (long)", "backup b"]);
         let compared = Comparison::of(sources.to_vec(), Vec::new());
         assert_eq!(compared.loss(&late, now()), "no known loss");
-        assert_eq!(
-            compared.loss(&compared.sources[2], now()),
-            "writes since 60m ago, up to 25 revisions"
-        );
+        let loss = compared.loss(&compared.sources[2], now());
+        assert_eq!(loss, "writes since 60m ago, up to 25 revisions");
         // The log with the later term may have entries that the longer log lacks.
         assert_eq!(compared.revision_beyond(&long), 860);
         assert_eq!(compared.revision_beyond(&late), 855);
@@ -174,10 +168,8 @@ mod tests {
     #[test]
     fn the_store_wins_if_it_has_a_higher_revision() {
         let old = survivor("old", (2, 100), (90, 95), Trust::Read);
-        let recorded = Source {
-            origin: Origin::Recorded { id: "b".into(), revision: 400 },
-            ..backup("b", 400, Trust::Confirmed)
-        };
+        let origin = Origin::Recorded { id: "b".into(), revision: 400 };
+        let recorded = Source { origin, ..backup("b", 400, Trust::Confirmed) };
         let (full, doubtful) =
             (backup("b", 300, Trust::Proved), backup("d", 500, Trust::Contradicted));
         assert_eq!(

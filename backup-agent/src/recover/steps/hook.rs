@@ -33,11 +33,9 @@ pub fn join(workspace: &Workspace, index: usize) -> Step<'_> {
 pub async fn reject_running(workspace: &Workspace) -> Result<()> {
     for member in workspace.request.members.iter().filter(|member| member.client_url.is_some()) {
         if is_running(workspace, member).await.unwrap_or(false) {
+            let name = &member.name;
             return Err(AgentError::refused(
-                format!(
-                    "{} is still running: writes made since the recovery would be lost",
-                    member.name
-                ),
+                format!("{name} is still running: writes made since the recovery would be lost"),
                 "To keep those writes, take a backup with `backup now` first. Then stop all members \
                  and run --undo again.",
             ));

@@ -97,10 +97,8 @@ async fn rename_aside(request: &RecoverRequest) -> Result<String> {
     let (path, now) = (&request.data_dir, jiff::Timestamp::now().as_second());
     let data_dir = DataDir::new(path, None);
     if !is_ours(request, &data_dir)? {
-        return Ok(format!(
-            "{} has no data of this recovery and is left unchanged",
-            path.display()
-        ));
+        let path = path.display();
+        return Ok(format!("{path} has no data of this recovery and is left unchanged"));
     }
     let (from, to) = match is_volume_root(path) {
         true => (data_dir.member(), path.join(format!("{UNDONE_PREFIX}{now}"))),

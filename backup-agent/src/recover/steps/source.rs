@@ -46,12 +46,8 @@ pub fn download(workspace: &Workspace) -> Option<Step<'_>> {
 }
 
 async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
-    let missing = || {
-        AgentError::refused(
-            "no store was specified",
-            on_host_or_in_pod("Pass --store.", "Omit --no-store."),
-        )
-    };
+    let hint = on_host_or_in_pod("Pass --store.", "Omit --no-store.");
+    let missing = || AgentError::refused("no store was specified", hint);
     let (store, base) = (workspace.store.as_deref().ok_or_else(missing)?, &backup.manifest);
     // Restore by revision, so that an older backup can replace a damaged one and still give the
     // state that the operator confirmed.
@@ -68,11 +64,9 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
     if backup.recorded.is_none() {
         compare(&state.content, &base.snapshot)?;
     } else if state.content.revision != backup.revision() {
-        return Err(AgentError::damaged(format!(
-            "the backup and its deltas end at revision {}, not at {}",
-            state.content.revision,
-            backup.revision()
-        )));
+        let (found, planned) = (state.content.revision, backup.revision());
+        let what = format!("the backup and its deltas end at revision {found}, not at {planned}");
+        return Err(AgentError::damaged(what));
     }
     state.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
     adopt(workspace, &state.file, state.content)
@@ -132,10 +126,8 @@ pub fn rescue<'a>(
     );
     let command = format!("quoratectl snapshot export{with_tail} {} WORK/snapshot.db", quote(path));
     let step = step.equivalent([command]).brief("saved {}");
-    Some(
-        step.recheck(reject_growth(workspace, path))
-            .undo("the snapshot is deleted", discard(workspace)),
-    )
+    let step = step.recheck(reject_growth(workspace, path));
+    Some(step.undo("the snapshot is deleted", discard(workspace)))
 }
 
 /// The planner's export is used if the survivor's log has not changed since.
@@ -154,11 +146,9 @@ async fn export(workspace: &Workspace, host: Host, operation: Operation) -> Resu
     let is_worse = |planned: &Exported| exported.revision < planned.revision;
     let is_stated = |line| planned.is_some_and(|planned| planned.missing.contains(line));
     if planned.is_some_and(is_worse) || !exported.missing.iter().all(is_stated) {
+        let damage = exported.damage.join("; ");
         return Err(AgentError::Integrity {
-            what: format!(
-                "the survivor lacks data that the plan has: {}",
-                exported.damage.join("; ")
-            ),
+            what: format!("the survivor lacks data that the plan has: {damage}"),
             hint: "Roll back with --undo, and run this command again for a new plan.".into(),
         });
     }

@@ -68,11 +68,8 @@ pub fn backup(workspace: &Workspace) -> Option<Step<'_>> {
             }
         },
     );
-    Some(
-        step.equivalent(["quorate-backup-agent backup now"])
-            .brief("took a new backup")
-            .leaves(RETAINED),
-    )
+    let step = step.equivalent(["quorate-backup-agent backup now"]);
+    Some(step.brief("took a new backup").leaves(RETAINED))
 }
 
 impl<'a> Rescued<'a> {
