@@ -27,10 +27,8 @@ impl Address {
 
     pub fn url(&self) -> String {
         let scheme = if self.is_secure { "https" } else { "http" };
-        match self.host.contains(':') {
-            true => format!("{scheme}://[{}]:{}", self.host, self.port),
-            false => format!("{scheme}://{}:{}", self.host, self.port),
-        }
+        let host = if self.host.contains(':') { &format!("[{}]", self.host) } else { &self.host };
+        format!("{scheme}://{host}:{}", self.port)
     }
 
     fn is_unspecified(&self) -> bool {

@@ -40,9 +40,8 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
     json(&mut save).await.map_err(|error| error.context("cannot download the snapshot"))?;
     let status = json(session.tool("quoratectl").args(["snapshot", "status"]).arg(&snapshot)).await;
     let status = status.map_err(|error| error.context("the snapshot is damaged"))?;
-    std::fs::rename(&snapshot, file)
-        .and_then(|()| File::open(dir)?.sync_all())
-        .map_err(unwritable)?;
+    std::fs::rename(&snapshot, file).map_err(unwritable)?;
+    File::open(dir).and_then(|dir| dir.sync_all()).map_err(unwritable)?;
     let (keys, revision) = (&status["totalKey"], &status["revision"]);
     let noun = if *keys == 1 { "key" } else { "keys" };
     println!("Saved and verified {}: {keys} {noun} at revision {revision}", file.display());

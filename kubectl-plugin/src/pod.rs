@@ -107,9 +107,8 @@ pub fn command_line(container: &Value) -> impl Iterator<Item = &str> {
 fn runs_server(container: &Value) -> bool {
     let is_server = |path: &str| path.rsplit('/').next().is_some_and(|end| SERVERS.contains(&end));
     let words = Vec::from_iter(command_line(container).flat_map(str::split_whitespace));
-    let after_server = words.windows(2).filter(|pair| is_server(pair[0]));
-    let mut after_server = after_server.map(|pair| pair[1]);
-    if after_server.any(|word| matches!(word, "grpc-proxy" | "gateway")) {
+    let mut after_server = words.windows(2).filter(|pair| is_server(pair[0]));
+    if after_server.any(|pair| matches!(pair[1], "grpc-proxy" | "gateway")) {
         return false;
     }
     let image = text(&container["image"]).rsplit('/').next().unwrap_or_default();

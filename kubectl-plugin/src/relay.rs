@@ -19,6 +19,7 @@ use crate::discovery::{Cluster, clusters};
 use crate::error::{Error, Result};
 use crate::kubectl::Kubectl;
 use crate::pod::Pod;
+use crate::process::Group;
 use crate::tunnel::{Failure, Tunnel};
 use crate::volumes::Objects;
 
@@ -44,22 +45,17 @@ pub struct Relay {
 
 impl Relay {
     pub fn new(
-        kubectl: Kubectl,
-        cluster: Cluster,
-        members: Vec<Member>,
-        group: i32,
+        kubectl: &Kubectl,
+        cluster: &Cluster,
+        members: &[Member],
+        group: &Group,
         outside: Vec<String>,
     ) -> Self {
+        let (kubectl, group) = (kubectl.clone(), group.id());
+        let cluster = watch::Sender::new(cluster.clone());
+        let members = watch::Sender::new(members.to_vec());
         let (tunnels, unknown_address) = Default::default();
-        Self {
-            kubectl,
-            group,
-            outside,
-            cluster: watch::Sender::new(cluster),
-            members: watch::Sender::new(members),
-            tunnels,
-            unknown_address,
-        }
+        Self { kubectl, group, outside, cluster, members, tunnels, unknown_address }
     }
 
     /// Starts the tunnels in advance, so that the tools' timeouts do not include kubectl's start.
@@ -73,8 +69,8 @@ impl Relay {
             let peer_port = is_audit.then_some(member.peer_port);
             for port in peer_port.into_iter().chain([member.client_port]) {
                 let (tunnel, is_client) = (self.tunnel(member, port), port == member.client_port);
-                starting
-                    .push(async move { (is_client, async { tunnel?.local_port().await }.await) });
+                let local_port = async { tunnel?.local_port().await };
+                starting.push(async move { (is_client, local_port.await) });
             }
         }
         let (mut deadline, mut is_open, mut broken) = (Instant::now() + START_TIMEOUT, false, None);

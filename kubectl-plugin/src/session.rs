@@ -42,14 +42,7 @@ impl Session {
             Error::new(format!("cannot create a socket for the tools: {error}"))
                 .hint("set TMPDIR to a writable directory with a short path")
         })?;
-        let relay = Relay::new(
-            kubectl.clone(),
-            cluster.clone(),
-            members.clone(),
-            group.id(),
-            outside(arguments),
-        );
-        let relay = Arc::new(relay);
+        let relay = Arc::new(Relay::new(&kubectl, cluster, &members, &group, outside(arguments)));
         let is_audit = matches!(arguments.command(), None | Some("doctor"));
         let credentials = Credentials::find(&kubectl, &members[0], objects.clone(), arguments);
         let (credentials, opened) = tokio::join!(credentials, relay.open(is_audit));

@@ -113,9 +113,8 @@ impl Objects {
     pub async fn load(&mut self, kubectl: &Kubectl, wanted: impl IntoIterator<Item = Object>) {
         let missing = wanted.into_iter().filter(|object| !self.0.contains_key(object));
         let missing = BTreeSet::from_iter(missing);
-        let found = join_all(missing.iter().map(async |object| kubectl.get(&[&object.0]).await));
-        let found = found.await;
-        self.0.extend(missing.into_iter().zip(found));
+        let load = async |object: Object| (object.clone(), kubectl.get(&[&object.0]).await);
+        self.0.extend(join_all(missing.into_iter().map(load)).await);
     }
 
     pub fn failure(&self, object: &Object) -> Option<Error> {

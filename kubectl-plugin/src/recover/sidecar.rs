@@ -58,9 +58,6 @@ pub async fn run(command: &mut Command, pod: &str) -> Result<String, Failure> {
         _ if output.status.success() => Ok(String::from_utf8_lossy(&output.stdout).trim().into()),
         // 130 is the operator's own cancellation, and higher codes are other signals.
         Some(code @ ..=130) => Err(Failure::Agent(code.into())),
-        _ => {
-            let error = Error::new(format!("the command in {pod} was interrupted"));
-            Err(error.hint(RESUME).into())
-        }
+        _ => Err(Error::new(format!("the command in {pod} was interrupted")).hint(RESUME).into()),
     }
 }

@@ -20,9 +20,8 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
     loop {
         let (pods, with_volume) = pod_names(kubectl, release, leave_out).await?;
         let (mut surveys, mut unread) = (Vec::new(), BTreeMap::new());
-        for (pod, result) in
-            join_all(pods.iter().map(async |pod| (pod, survey(kubectl, pod).await))).await
-        {
+        let results = join_all(pods.iter().map(|pod| survey(kubectl, pod))).await;
+        for (pod, result) in pods.iter().zip(results) {
             match result {
                 Ok(survey) => surveys.push(survey),
                 Err(error) if error.is_forbidden => return Err(error),
@@ -72,9 +71,8 @@ async fn pod_names(
     let owners = bound.filter_map(|claim| text(&claim["metadata"]["name"]).strip_prefix("data-"));
     let own = owners.filter(|pod| pod.rsplit_once('-').is_some_and(|(name, _)| name == release));
     let mut with_volume: Vec<_> = own.map(str::to_owned).collect();
-    if let Some(unknown) =
-        leave_out.iter().find(|pod| !pods.contains(pod) && !with_volume.contains(pod))
-    {
+    let is_unknown = |pod: &&String| !pods.contains(pod) && !with_volume.contains(pod);
+    if let Some(unknown) = leave_out.iter().find(is_unknown) {
         let error = Error::new(format!("cannot leave out {unknown}: {release} has no such pod"));
         return Err(error.hint(format!("its pods are {}", pods.join(", "))));
     }
