@@ -34,7 +34,7 @@ impl Session {
         if flags.metrics_urls.is_empty() {
             flags.metrics_urls = target.metrics_urls().to_vec();
         }
-        let client = Client::connect(target.apply(config)).await?;
+        let client = connect(target.apply(config)).await?;
         Ok(Session { flags, client, target, printer, program })
     }
 
@@ -49,6 +49,15 @@ impl Session {
     pub fn endpoints(&self) -> Vec<String> {
         self.client.endpoints()
     }
+}
+
+/// Creates a client. As in etcdctl, an empty endpoint list is a connection error, not an invalid
+/// argument.
+pub async fn connect(config: Config) -> Outcome<Client> {
+    if config.endpoints.iter().all(|list| quorate_input::split_list(list).next().is_none()) {
+        return Err(Failure::new(exit::BAD_CONNECTION, "etcdclient: no available endpoints"));
+    }
+    Ok(Client::connect(config).await?)
 }
 
 async fn target(flags: &Global, config: &Config) -> Outcome<Target> {

@@ -16,12 +16,8 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
     if !discovered.is_empty() {
         return Ok(discovered);
     }
-    Ok(flags
-        .endpoints
-        .iter()
-        .flat_map(|text| quorate_input::split_list(text))
-        .map(str::to_owned)
-        .collect())
+    let given = flags.endpoints.iter().flat_map(|list| quorate_input::split_list(list));
+    Ok(given.map(str::to_owned).collect())
 }
 
 /// Looks up a domain's endpoints. A non-empty `name` is appended to both service names.

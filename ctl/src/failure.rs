@@ -24,7 +24,7 @@ pub mod exit {
     pub const SIGNALED: u8 = 255;
 }
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub struct Failure {
     pub code: u8,
     /// Printed after `Error: `. Empty if the error was already reported.
@@ -39,13 +39,7 @@ pub struct Failure {
 
 impl Failure {
     pub fn new(code: u8, text: impl Into<String>) -> Failure {
-        Failure {
-            code,
-            text: text.into(),
-            cause: String::new(),
-            hint: String::new(),
-            is_timeout: false,
-        }
+        Failure { code, text: text.into(), ..Failure::default() }
     }
 
     pub fn of_request(code: u8, error: &ClientError) -> Failure {
@@ -76,10 +70,6 @@ impl Failure {
 impl From<ClientError> for Failure {
     fn from(error: ClientError) -> Failure {
         let code = match &error {
-            // The client has no variant for this case, and keeps the text of Go's client.
-            ClientError::Config(text) if text.contains("no available endpoints") => {
-                exit::BAD_CONNECTION
-            }
             ClientError::Config(_) => exit::BAD_ARGS,
             // etcdctl authenticates while connecting, so a wrong password is a connection error.
             error if error.etcd() == Some(EtcdError::AuthFailed) => exit::BAD_CONNECTION,

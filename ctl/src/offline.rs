@@ -1,29 +1,13 @@
-//! Export and error reporting shared by the commands that read a stopped member's data directory.
+//! Warnings and errors shared by the commands that read a stopped member's data directory.
 
 use crate::failure::{Failure, exit};
 use crate::terminal::log;
-use quorate_etcd_files::datadir::TailPolicy;
-use quorate_storage::{Exported, StoppedError, StoppedMember};
-use std::path::Path;
-
-/// Exports a stopped member, including its log, as a snapshot file. Warns about lost log entries.
-pub fn export(
-    member: &StoppedMember,
-    policy: TailPolicy,
-    target: &Path,
-) -> Result<Exported, Failure> {
-    let exported = member.export(policy, target).map_err(stopped_failure)?;
-    warn_of_lost(&exported);
-    Ok(exported)
-}
+use quorate_storage::{Exported, StoppedError};
 
 pub fn warn_of_lost(exported: &Exported) {
     if let Some(lost) = &exported.lost {
-        log(
-            "warn",
-            "the write-ahead log has lost entries; using the remaining ones",
-            &[("error", lost)],
-        );
+        let text = "the write-ahead log has lost entries; using the remaining ones";
+        log("warn", text, &[("error", lost)]);
     }
 }
 

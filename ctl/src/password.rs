@@ -1,16 +1,16 @@
 //! Password prompts. Passwords never appear on screen, in logs or in error messages.
 
 use crate::failure::{Failure, Outcome, exit};
-use crate::terminal::{print_text, read_password, stdin_is_terminal};
+use crate::terminal::{print_text, read_password};
 use crossterm::event::{self, Event, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
 use crossterm::terminal::{disable_raw_mode, enable_raw_mode};
-use std::io;
+use std::io::{self, IsTerminal};
 
 /// Prints `prompt` and reads a line, without echo if stdin is a terminal. As in etcdctl, Ctrl-C
 /// restores the terminal and exits silently.
 pub fn read_from_user(prompt: &str) -> Outcome<String> {
     print_text(prompt);
-    let line = match stdin_is_terminal() {
+    let line = match io::stdin().is_terminal() {
         true => read_hidden().map_err(|error| Failure::new(exit::IO, error.to_string()))?,
         false => Some(read_password()?),
     };

@@ -19,9 +19,7 @@ pub fn print_bytes(bytes: &[u8]) {
 }
 
 pub fn print_line(line: impl AsRef<str>) {
-    let mut text = line.as_ref().to_owned();
-    text.push('\n');
-    print_bytes(text.as_bytes());
+    print_text(format!("{}\n", line.as_ref()));
 }
 
 /// Writes text to stdout without ending the line.
@@ -88,10 +86,6 @@ fn read_line_bytes() -> Vec<u8> {
     let mut bytes = Vec::new();
     let _ = io::stdin().lock().read_until(b'\n', &mut bytes);
     bytes
-}
-
-pub fn stdin_is_terminal() -> bool {
-    io::stdin().is_terminal()
 }
 
 /// Writes a JSON log line to stderr, as etcdctl does for diagnostics.

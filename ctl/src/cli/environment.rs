@@ -25,10 +25,8 @@ pub(super) fn complete(
         deepest = below;
     }
     for flag in definition.get_arguments() {
-        let (Some(name), Some((variable, value))) = (flag.get_long(), lookup(flag.get_long()))
-        else {
-            continue;
-        };
+        let Some(name) = flag.get_long() else { continue };
+        let Some((variable, value)) = lookup(name) else { continue };
         if deepest.value_source(flag.get_id().as_str()) == Some(ValueSource::CommandLine) {
             let text =
                 "conflicting environment variable is shadowed by corresponding command-line flag";
@@ -60,12 +58,12 @@ fn clean_value<'a>(flag: &str, value: &'a OsStr) -> &'a OsStr {
 
 /// The value of a flag's environment variable, unless it is unset or empty.
 pub fn variable_of(flag: &str) -> Option<OsString> {
-    lookup(Some(flag)).map(|(_, value)| value)
+    lookup(flag).map(|(_, value)| value)
 }
 
 /// Like [`variable_of`], but also returns the variable's name.
-fn lookup(flag: Option<&str>) -> Option<(String, OsString)> {
-    let upper = flag?.to_uppercase().replace('-', "_");
+fn lookup(flag: &str) -> Option<(String, OsString)> {
+    let upper = flag.to_uppercase().replace('-', "_");
     PREFIXES.iter().find_map(|prefix| {
         let variable = format!("{prefix}{upper}");
         let value = std::env::var_os(&variable).filter(|value| !value.is_empty())?;

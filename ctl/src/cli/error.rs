@@ -101,9 +101,8 @@ fn with_plain_arguments(command: &Command, mut help: String) -> String {
 
 /// Returns the deepest command that the arguments name, and whether that is the root.
 fn find_command(definition: &Command, arguments: &[OsString]) -> (Command, bool) {
-    let mut built = definition.clone();
-    built.build();
-    let mut command = built;
+    let mut command = definition.clone();
+    command.build();
     let mut is_root = true;
     for word in arguments.iter().skip(1).filter_map(|word| word.to_str()) {
         let exact = command.find_subcommand(word).cloned();
@@ -139,11 +138,7 @@ fn unknown_flag(flag: &str, arguments: &[OsString]) -> String {
 /// Go's message for a trailing flag that lacks its value.
 fn missing_value(command: &Command, shown: &str, arguments: &[OsString]) -> String {
     let long = long_name(shown);
-    let short = command
-        .get_arguments()
-        .find(|arg| arg.get_long() == Some(long))
-        .and_then(clap::Arg::get_short);
-    match (short, arguments.last().and_then(|word| word.to_str())) {
+    match (short_name(command, long), arguments.last().and_then(|word| word.to_str())) {
         (Some(short), Some(last)) if !last.starts_with("--") => {
             format!("flag needs an argument: '{short}' in {last}")
         }
@@ -154,11 +149,14 @@ fn missing_value(command: &Command, shown: &str, arguments: &[OsString]) -> Stri
 /// The names of a flag as Go shows them: `-w, --write-out`.
 fn flag_names(command: &Command, shown: &str) -> String {
     let long = long_name(shown);
-    let arg = command.get_arguments().find(|arg| arg.get_long() == Some(long));
-    match arg.and_then(clap::Arg::get_short) {
+    match short_name(command, long) {
         Some(short) => format!("-{short}, --{long}"),
         None => format!("--{long}"),
     }
+}
+
+fn short_name(command: &Command, long: &str) -> Option<char> {
+    command.get_arguments().find(|arg| arg.get_long() == Some(long))?.get_short()
 }
 
 /// clap shows a flag as `--limit <LIMIT>` or `--prefix[=<PREFIX>]`.

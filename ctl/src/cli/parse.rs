@@ -2,7 +2,7 @@
 
 use super::{Cli, CliError, Command, Utl, adapt, environment, examples};
 use clap::parser::ValueSource;
-use clap::{CommandFactory, FromArgMatches};
+use clap::{ArgMatches, CommandFactory, FromArgMatches};
 use std::ffi::OsString;
 
 /// The clap definition for the binary when it is invoked as `program`.
@@ -38,12 +38,7 @@ fn without(command: clap::Command, names: &[&str]) -> clap::Command {
 
 /// Parses an etcdutl command line. Fails like [`parse`].
 pub fn parse_utl(program: &'static str, arguments: &[OsString]) -> Result<Utl, CliError> {
-    let definition = definition(program);
-    definition
-        .clone()
-        .try_get_matches_from(arguments)
-        .and_then(|matches| Utl::from_arg_matches(&matches))
-        .map_err(|error| CliError::from_clap(&error, &definition, arguments))
+    Ok(parse_with(&definition(program), arguments)?.0)
 }
 
 /// Parses a command line and the environment. The first argument is the program name.
@@ -57,17 +52,9 @@ pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliEr
         matches!(arguments, [_, word] if program == crate::PROGRAM && word == "--version");
     let version = [OsString::from(program), OsString::from("version")];
     let arguments = if asks_version { &version } else { arguments };
-    let matches = definition
-        .clone()
-        .try_get_matches_from(arguments)
-        .map_err(|error| CliError::from_clap(&error, &definition, arguments))?;
+    let (_, matches) = parse_with::<Cli>(&definition, arguments)?;
     let arguments = environment::complete(&definition, &matches, arguments)?;
-    let matches = definition
-        .clone()
-        .try_get_matches_from(&arguments)
-        .map_err(|error| CliError::from_clap(&error, &definition, &arguments))?;
-    let mut cli = Cli::from_arg_matches(&matches)
-        .map_err(|error| CliError::from_clap(&error, &definition, &arguments))?;
+    let (mut cli, matches) = parse_with::<Cli>(&definition, &arguments)?;
     cli.global.has_endpoints = matches.value_source("endpoints") == Some(ValueSource::CommandLine)
         || !cli.global.discovery_srv.is_empty();
     cli.global.detects = matches.subcommand_name().is_some_and(|name| DETECTING.contains(&name));
@@ -76,13 +63,15 @@ pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliEr
 
 /// Parses one input line of `txn` or `watch -i` as a command. Ignores the environment.
 pub fn parse_line(program: &'static str, words: &[OsString]) -> Result<Command, CliError> {
-    let definition = definition(program);
-    let arguments: Vec<OsString> =
-        std::iter::once(OsString::from(program)).chain(words.iter().cloned()).collect();
-    let cli = definition
-        .clone()
-        .try_get_matches_from(&arguments)
-        .and_then(|matches| Cli::from_arg_matches(&matches))
-        .map_err(|error| CliError::from_clap(&error, &definition, &arguments))?;
-    Ok(cli.command)
+    let arguments = [&[OsString::from(program)], words].concat();
+    Ok(parse_with::<Cli>(&definition(program), &arguments)?.0.command)
+}
+
+fn parse_with<T: FromArgMatches>(
+    definition: &clap::Command,
+    arguments: &[OsString],
+) -> Result<(T, ArgMatches), CliError> {
+    let matches = definition.clone().try_get_matches_from(arguments);
+    let parsed = matches.and_then(|matches| Ok((T::from_arg_matches(&matches)?, matches)));
+    parsed.map_err(|error| CliError::from_clap(&error, definition, arguments))
 }

@@ -1,6 +1,7 @@
 //! `alarm`: list and disarm.
 
 use super::guard::{self, Guard};
+use super::key::no_arguments;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::Output;
@@ -42,12 +43,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let maintenance = session.client.maintenance();
     match args.action {
         Action::List { rest } => {
-            no_arguments(&rest, "list")?;
+            no_arguments(&rest, "alarm list command accepts no arguments")?;
             let response = maintenance.alarm_list().await?;
             session.printer.print(&Output::Alarm(response))
         }
         Action::Disarm { reclaim, guard, rest } => {
-            no_arguments(&rest, "disarm")?;
+            no_arguments(&rest, "alarm disarm command accepts no arguments")?;
             if guard.is_enabled() {
                 let operation = if reclaim {
                     Operation::RecoverNospace
@@ -73,11 +74,4 @@ async fn disarm_guarded(guard: Guard, operation: &Operation, session: &Session) 
     let confirmed = guard.confirm(session, |cluster| plan::plan(cluster, operation)).await?;
     let Some(confirmed) = confirmed else { return Ok(()) };
     guard::run_steps(confirmed, session).await
-}
-
-fn no_arguments(rest: &[OsString], verb: &str) -> Outcome {
-    if rest.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::bad_args(format!("alarm {verb} command accepts no arguments")))
 }

@@ -1,7 +1,8 @@
 //! `auth`: enable, disable, status.
 
+use super::key::no_arguments;
 use crate::connect::Session;
-use crate::failure::{Failure, Outcome};
+use crate::failure::Outcome;
 use crate::print::Output;
 use quorate_client::EtcdError;
 use std::ffi::OsString;
@@ -36,17 +37,17 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     let auth = session.client.auth();
     match args.action {
         Action::Enable { rest } => {
-            no_arguments(&rest, "enable")?;
+            no_arguments(&rest, "auth enable command does not accept any arguments")?;
             enable(session).await?;
             done(true, session)
         }
         Action::Disable { rest } => {
-            no_arguments(&rest, "disable")?;
+            no_arguments(&rest, "auth disable command does not accept any arguments")?;
             auth.disable().await?;
             done(false, session)
         }
         Action::Status { rest } => {
-            no_arguments(&rest, "status")?;
+            no_arguments(&rest, "auth status command does not accept any arguments")?;
             session.printer.print(&Output::AuthStatus(auth.status().await?))
         }
     }
@@ -77,11 +78,4 @@ async fn enable(session: &Session) -> Outcome {
             Err(error) => return Err(error.into()),
         }
     }
-}
-
-fn no_arguments(rest: &[OsString], verb: &str) -> Outcome {
-    if rest.is_empty() {
-        return Ok(());
-    }
-    Err(Failure::bad_args(format!("auth {verb} command does not accept any arguments")))
 }

@@ -7,6 +7,7 @@ use crate::failure::{Failure, Outcome, exit};
 use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::range_request::{SortOrder, SortTarget};
+use quorate_client::proto::mvccpb::event::EventType;
 use quorate_client::{Client, WatchOptions, prefix_end};
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
@@ -140,12 +141,15 @@ pub fn prefix(name: &[u8]) -> Bytes {
 
 pub async fn wait_for_delete(client: &Client, key: Bytes, start_revision: i64) -> Outcome {
     let options = WatchOptions { key, start_revision, ..Default::default() };
+    wait_for(EventType::Delete, client, options).await
+}
+
+/// Watches until an event of this kind arrives, or the watch ends.
+pub async fn wait_for(kind: EventType, client: &Client, options: WatchOptions) -> Outcome {
     let mut watcher = client.watch().start(options);
     while let Some(message) = watcher.next().await {
-        let events = message?.events;
-        let delete = quorate_client::proto::mvccpb::event::EventType::Delete as i32;
-        if events.iter().any(|event| event.r#type == delete) {
-            return Ok(());
+        if message?.events.iter().any(|event| event.r#type == kind as i32) {
+            break;
         }
     }
     Ok(())

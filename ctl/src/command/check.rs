@@ -112,9 +112,8 @@ async fn perf(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let stats = work.run(clients, prefix, session, Some(PERF_TIME)).await?;
     clean_up_after(&stats, common, prefix, session).await?;
     let verdict = Verdict::of(&stats, rate);
-    session
-        .printer
-        .print(&Output::Plain { lines: verdict.lines(&stats), fields: verdict.fields() })?;
+    let (lines, fields) = (verdict.lines(&stats), verdict.fields());
+    session.printer.print(&Output::Plain { lines, fields })?;
     if verdict.is_good() { Ok(()) } else { Err(Failure::silent(exit::ERROR)) }
 }
 
@@ -236,8 +235,8 @@ async fn resident_bytes(session: &Session) -> Outcome<f64> {
     let text = response.text();
     let line = text.lines().find(|line| line.starts_with("process_resident_memory_bytes"));
     let value = line.and_then(|line| line.split(' ').nth(1)).and_then(|value| value.parse().ok());
-    let missing = || "could not find process_resident_memory_bytes in the metrics";
-    value.ok_or_else(|| Failure::new(exit::ERROR, missing()))
+    let missing = "could not find process_resident_memory_bytes in the metrics";
+    value.ok_or_else(|| Failure::new(exit::ERROR, missing))
 }
 
 /// Deletes the test keys, even after an interrupt. A second interrupt leaves them in place.

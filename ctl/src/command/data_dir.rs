@@ -42,12 +42,11 @@ pub fn run_defrag(args: &DefragArgs, files: &OfflineContext) -> Outcome {
     };
     require_database(&stopped).map_err(named)?;
     let sizes = stopped.defragment().map_err(stopped_failure).map_err(named)?;
-    let fields = [
-        ("data-dir", data_dir.display().to_string()),
-        ("db-size-before-bytes", sizes.before.to_string()),
-        ("db-size-bytes", sizes.after.to_string()),
+    let fields: [(&str, &str); 3] = [
+        ("data-dir", &data_dir.display().to_string()),
+        ("db-size-before-bytes", &sizes.before.to_string()),
+        ("db-size-bytes", &sizes.after.to_string()),
     ];
-    let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
     // Scripts wait for this etcd log message.
     log("info", "finished defragmenting directory", &fields);
     Ok(())
@@ -77,10 +76,12 @@ pub fn run_migrate(args: &MigrateArgs, files: &OfflineContext) -> Outcome {
             log("info", "storage version up-to-date", &[("storage-version", &shown)])
         }
         Migrated::Changed { from } => {
-            let fields =
-                [("from", from.to_string()), ("new-storage-version", format!("{shown}.0"))];
-            let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
-            log("info", "updated storage version", &fields);
+            let (from, new) = (from.to_string(), format!("{shown}.0"));
+            log(
+                "info",
+                "updated storage version",
+                &[("from", &from), ("new-storage-version", &new)],
+            );
         }
         Migrated::Forced { why } => {
             let fields = [("error", why.as_str()), ("storage-version", &shown)];

@@ -16,7 +16,7 @@ use std::time::Instant;
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(flatten)]
-    offline: DefragArgs,
+    pub offline: DefragArgs,
     /// Defragment all members of the cluster
     #[arg(long)]
     cluster: bool,
@@ -31,11 +31,6 @@ pub struct Args {
 }
 
 impl Args {
-    /// Returns the offline arguments if `--data-dir` was given.
-    pub fn into_offline(self) -> Result<DefragArgs, Box<Args>> {
-        if self.offline.data_dir.is_some() { Ok(self.offline) } else { Err(Box::new(self)) }
-    }
-
     fn min_gain(&self) -> Option<MinGain> {
         (self.min_percent.is_some() || self.min_mib.is_some()).then(|| MinGain {
             percent: self.min_percent.unwrap_or(MinGain::DEFAULT.percent),

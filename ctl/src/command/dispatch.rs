@@ -27,7 +27,7 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
         UtlCommand::Hashkv(args) => snapshot_file::run_hash(args, &files),
         UtlCommand::Defrag(args) => data_dir::run_defrag(&args, &files),
         UtlCommand::Migrate(args) => data_dir::run_migrate(&args, &files),
-        UtlCommand::Version(args) => version::run(&args, program, &printer),
+        UtlCommand::Version(_) => version::run(program, &printer),
         UtlCommand::Completion(args) => completion::run(&args, program),
     }
 }
@@ -35,27 +35,43 @@ pub fn run_utl(utl: Utl, program: &'static str) -> Outcome {
 /// Runs an `etcdctl` or `quoratectl` command.
 pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Outcome {
     let Cli { global, command } = cli;
-    // These need no cluster, and must work even if the connection flags are invalid.
-    match &command {
-        Command::Version(args) => {
+    let printer = Printer::from_flags(&global, program);
+    let files = |printer| OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) };
+    // Commands that need no cluster must work even if the connection flags are invalid.
+    match command {
+        Command::Version(_) => {
             // Print the version even if the output format is unknown.
             let plain = Printer { format: Format::Simple, hex: false, is_compat: true };
-            let printer = Printer::from_flags(&global, program).unwrap_or(plain);
-            return version::run(args, program, &printer);
+            version::run(program, &printer.unwrap_or(plain))
         }
-        Command::Completion(args) => return completion::run(args, program),
-        Command::Detect(_) => return detect::run(&Printer::from_flags(&global, program)?),
-        Command::Options(_) => return options::run(program),
-        Command::Generate(args) => return generate::run(args, program),
-        Command::PrintPem(args) => return print_pem::run(args),
+        Command::Completion(args) => completion::run(&args, program),
+        Command::Detect(_) => detect::run(&printer?),
+        Command::Options(_) => options::run(program),
+        Command::Generate(args) => generate::run(&args, program),
+        Command::PrintPem(args) => print_pem::run(&args),
+        Command::Snapshot(snapshot::Args { action: snapshot::Action::File(action) }) => {
+            snapshot_file::run(action, &files(printer?))
+        }
+        Command::Defrag(args) if args.offline.data_dir.is_some() => {
+            data_dir::run_defrag(&args.offline, &files(printer?))
+        }
+        Command::Du(ref args @ du::Args { file: Some(ref path), .. }) => {
+            du::run_on_file(args, path, &printer?)
+        }
+        Command::Hashkv(args) => snapshot_file::run_hash(args, &files(printer?)),
+        Command::Migrate(args) => data_dir::run_migrate(&args, &files(printer?)),
         // `doctor` has its own exit codes, also for invalid connection flags.
-        Command::Doctor(args) => return doctor::run(args, global, program).await,
-        _ => {}
+        Command::Doctor(args) => doctor::run(&args, global, program).await,
+        command => connect_and_run(command, global, program, arguments).await,
     }
-    let command = match run_on_files(command, &global, program) {
-        Ok(outcome) => return outcome,
-        Err(command) => *command,
-    };
+}
+
+async fn connect_and_run(
+    command: Command,
+    global: Global,
+    program: &'static str,
+    arguments: &[OsString],
+) -> Outcome {
     let session = Session::open(global, program).await?;
     options::show_settings(&session);
     let mut outcome = run_on_cluster(command, &session, arguments).await;
@@ -125,33 +141,4 @@ async fn run_on_cluster(command: Command, session: &Session, arguments: &[OsStri
         | Command::Hashkv(_)
         | Command::Migrate(_) => Ok(()),
     }
-}
-
-/// Runs an offline command. Returns any other command as `Err`.
-fn run_on_files(
-    command: Command,
-    global: &Global,
-    program: &'static str,
-) -> Result<Outcome, Box<Command>> {
-    let files = || {
-        let printer = Printer::from_flags(global, program)?;
-        Ok(OfflineContext { printer, lock_timeout: Some(LOCK_TIMEOUT) })
-    };
-    let outcome = match command {
-        Command::Snapshot(args) => match args.into_offline() {
-            Ok(action) => files().and_then(|files| snapshot_file::run(action, &files)),
-            Err(args) => return Err(Box::new(Command::Snapshot(*args))),
-        },
-        Command::Defrag(args) => match args.into_offline() {
-            Ok(args) => files().and_then(|files| data_dir::run_defrag(&args, &files)),
-            Err(args) => return Err(Box::new(Command::Defrag(*args))),
-        },
-        Command::Du(ref args @ du::Args { file: Some(ref path), .. }) => {
-            files().and_then(|files| du::run_on_file(args, path, &files.printer))
-        }
-        Command::Hashkv(args) => files().and_then(|files| snapshot_file::run_hash(args, &files)),
-        Command::Migrate(args) => files().and_then(|files| data_dir::run_migrate(&args, &files)),
-        command => return Err(Box::new(command)),
-    };
-    Ok(outcome)
 }

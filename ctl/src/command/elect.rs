@@ -1,6 +1,8 @@
 //! `elect`: campaigns in an application-level election, or observes one.
 
-use super::candidate::{Candidate, cancelled, interrupted, prefix, wait_for_delete, winner};
+use super::candidate::{
+    Candidate, cancelled, interrupted, prefix, wait_for, wait_for_delete, winner,
+};
 use super::key::bytes;
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
@@ -80,13 +82,7 @@ async fn wait_for_leader(name: &[u8], start_revision: i64, session: &Session) ->
     let key = prefix(name);
     let range_end = prefix_end(&key);
     let options = WatchOptions { key, range_end, start_revision, ..Default::default() };
-    let mut watcher = session.client.watch().start(options);
-    while let Some(message) = watcher.next().await {
-        if message?.events.iter().any(|event| event.r#type == EventType::Put as i32) {
-            return Ok(());
-        }
-    }
-    Ok(())
+    wait_for(EventType::Put, &session.client, options).await
 }
 
 /// Prints each new proposal of a leader until its key is deleted.

@@ -5,7 +5,7 @@ use crate::failure::{Failure, Outcome, error_text, exit};
 use crate::print::{EndpointHash, EndpointHealth, EndpointStatus, Output};
 use crate::terminal::{clear_screen, log, print_error};
 use quorate_client::proto::etcdserverpb::AlarmType;
-use quorate_client::{Client, ClientError, EtcdError};
+use quorate_client::{Client, EtcdError};
 use std::ffi::OsString;
 use std::time::{Duration, Instant};
 
@@ -135,7 +135,8 @@ async fn status(endpoints: &[String], session: &Session) -> Outcome {
     let mut list = Vec::new();
     let mut outcome = Ok(());
     for endpoint in endpoints {
-        match query_status(endpoint, &session.client).await {
+        let reply = async { session.client.at(endpoint)?.maintenance().status().await };
+        match reply.await {
             Ok(response) => list.push(EndpointStatus { endpoint: endpoint.clone(), response }),
             Err(error) => {
                 let text = error_text(&error);
@@ -146,13 +147,6 @@ async fn status(endpoints: &[String], session: &Session) -> Outcome {
     }
     session.printer.print(&Output::Status(list))?;
     outcome
-}
-
-async fn query_status(
-    endpoint: &str,
-    client: &Client,
-) -> Result<quorate_client::proto::etcdserverpb::StatusResponse, ClientError> {
-    client.at(endpoint)?.maintenance().status().await
 }
 
 async fn hash_kv(endpoints: &[String], revision: i64, session: &Session) -> Outcome {

@@ -43,16 +43,12 @@ impl Guard {
     ) -> Outcome<Option<ConfirmedPlan>> {
         let cluster = inspect(session, is_needed).await?;
         let plan = plan(&cluster);
-        self.print_warnings(&plan);
-        self.confirm_plan(session, plan)
-    }
-
-    /// A dry run shows them as part of the plan, and a blocked plan reports only why it is blocked.
-    fn print_warnings(self, plan: &Plan) {
+        // A dry run shows warnings in the plan, and a blocked plan reports only why it is blocked.
         if !self.dry_run && !plan.is_blocked() {
             let warnings = plan.checks.iter().filter(|check| check.verdict == Verdict::Warns);
             warnings.for_each(|check| print_error(format!("Warning: {}", check.found)));
         }
+        self.confirm_plan(session, plan)
     }
 
     /// Like [`Guard::confirm`], for a plan that is already built. Prints no warnings.
@@ -64,9 +60,8 @@ impl Guard {
                 false => Ok(None),
             };
         }
-        Ok(Some(
-            plan.confirm().map_err(failure)?.with_metrics_urls(session.flags.metrics_urls.clone()),
-        ))
+        let confirmed = plan.confirm().map_err(failure)?;
+        Ok(Some(confirmed.with_metrics_urls(session.flags.metrics_urls.clone())))
     }
 
     /// Whether either flag was given.
@@ -96,22 +91,16 @@ pub async fn inspect(
     session: &Session,
     needs_comparison: impl FnOnce(&ClusterSnapshot) -> bool,
 ) -> Outcome<Arc<ClusterSnapshot>> {
-    let collector = start_polling(session);
-    let cluster = settle(&collector).await?;
+    let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
+    let collector = Collector::start_once(config, metrics_urls, session.flags.command_timeout());
+    let cluster = collector.settle().await;
+    if cluster.members.is_empty() {
+        return Err(no_member_list(&cluster));
+    }
     match needs_comparison(&cluster) {
         true => Ok(Arc::new(Box::pin(compare_voters(&session.client, &collector)).await)),
         false => Ok(cluster),
     }
-}
-
-fn start_polling(session: &Session) -> Collector {
-    let (config, metrics_urls) = (session.client.config().clone(), &session.flags.metrics_urls);
-    Collector::start_once(config, metrics_urls, session.flags.command_timeout())
-}
-
-async fn settle(collector: &Collector) -> Outcome<Arc<ClusterSnapshot>> {
-    let cluster = collector.settle().await;
-    if cluster.members.is_empty() { Err(no_member_list(&cluster)) } else { Ok(cluster) }
 }
 
 /// The error for a cluster whose member list could not be fetched from any endpoint.

@@ -59,6 +59,11 @@ impl RangeKind {
     }
 }
 
+/// Fails with `message` if a command that takes no arguments has any.
+pub fn no_arguments(arguments: &[OsString], message: &str) -> Outcome {
+    if arguments.is_empty() { Ok(()) } else { Err(Failure::bad_args(message)) }
+}
+
 /// The single argument of a `user` or `role` subcommand.
 pub fn only_name(arguments: &[OsString], noun: &str, verb: &str) -> Outcome<String> {
     let missing = || format!("{noun} {verb} command requires {noun} name as its argument");

@@ -1,7 +1,7 @@
 //! `make-mirror`: copy the keys of one cluster to another and keep the copy up to date.
 
-use super::key::text;
-use crate::connect::{Session, user_password};
+use super::key::{RangeKind, text};
+use crate::connect::{Session, connect, user_password};
 use crate::failure::{Failure, Outcome};
 use crate::progress::Progress;
 use crate::terminal::print_line;
@@ -9,7 +9,7 @@ use bytes::Bytes;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::etcdserverpb::request_op::Request;
 use quorate_client::proto::mvccpb::{Event, event::EventType};
-use quorate_client::{Client, Config, Tls, WatchOptions, prefix_end};
+use quorate_client::{Client, Config, Tls, WatchOptions};
 use quorate_keyspace::Unit;
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -89,7 +89,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         ..session.client.config().clone()
     };
     let renaming = Renaming::new(&args);
-    let target = Client::connect(config).await?;
+    let target = connect(config).await?;
     let mirror = Mirror { source: session.client.clone(), target, renaming };
     if mirror.would_loop().await? {
         return Err(Failure::bad_args(
@@ -145,7 +145,7 @@ impl Mirror {
     async fn run(&self, revision: i64, max_txn_ops: usize) -> Outcome {
         let mut copied = 0;
         let revision = if revision == 0 { self.copy(&mut copied).await? } else { revision };
-        let (key, range_end) = self.interval();
+        let (key, range_end) = self.interval()?;
         let options =
             WatchOptions { key, range_end, start_revision: revision + 1, ..Default::default() };
         let mut watcher = self.source.watch().start(options);
@@ -164,18 +164,13 @@ impl Mirror {
         }
     }
 
-    fn interval(&self) -> (Bytes, Bytes) {
-        let prefix = &self.renaming.from;
-        if prefix.is_empty() {
-            let all = Bytes::from_static(b"\0");
-            return (all.clone(), all);
-        }
-        (prefix.clone(), prefix_end(prefix))
+    fn interval(&self) -> Outcome<(Bytes, Bytes)> {
+        RangeKind::Prefix.interval(self.renaming.from.clone(), None)
     }
 
     /// Copies the existing keys at a single revision, and returns that revision.
     async fn copy(&self, copied: &mut u64) -> Outcome<i64> {
-        let (mut key, range_end) = self.interval();
+        let (mut key, range_end) = self.interval()?;
         let (mut revision, mut total) = (0, 0);
         let progress = Progress::new("copying", Unit::Keys);
         loop {

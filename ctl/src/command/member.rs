@@ -85,9 +85,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
                 // The removal of a failed member is urgent, and loses no data that could be compared.
                 let is_responding_voter = |cluster: &ClusterSnapshot| {
-                    cluster
-                        .member(MemberId(id))
-                        .is_some_and(|member| !member.is_learner && member.state.is_reached())
+                    let member = cluster.member(MemberId(id));
+                    member.is_some_and(|member| !member.is_learner && member.state.is_reached())
                 };
                 let confirmed = guard.confirm_comparing(session, is_responding_voter, plan).await?;
                 return apply(confirmed, session, &[]).await;
@@ -111,12 +110,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_promote(cluster, MemberId(id));
-                return apply(
-                    guard.confirm_comparing(session, |_| true, plan).await?,
-                    session,
-                    &[],
-                )
-                .await;
+                let confirmed = guard.confirm_comparing(session, |_| true, plan).await?;
+                return apply(confirmed, session, &[]).await;
             }
             let response = cluster.member_promote(id).await?;
             session.printer.print(&Output::MemberPromote { id, response })
@@ -175,11 +170,9 @@ async fn add(
         words => {
             let urls =
                 words.iter().map(text).filter(|word| word.to_lowercase().starts_with("http"));
-            let hints = urls.map(|url| format!(", did you mean --peer-urls={url}"));
-            return Err(Failure::bad_args(format!(
-                "too many arguments{}",
-                hints.collect::<String>()
-            )));
+            let hints: String =
+                urls.map(|url| format!(", did you mean --peer-urls={url}")).collect();
+            return Err(Failure::bad_args(format!("too many arguments{hints}")));
         }
     };
     let urls = split_urls(peer_urls)?;

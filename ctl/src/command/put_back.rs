@@ -68,9 +68,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         let line = format!(
             "{n_keys} keys would be restored, except those that already exist or whose lease has expired"
         );
-        return session
-            .printer
-            .print(&Output::Plain { lines: vec![line], fields: vec![("keys", n_keys.into())] });
+        let fields = vec![("keys", n_keys.into())];
+        return session.printer.print(&Output::Plain { lines: vec![line], fields });
     }
     let without_leases = args.without_leases;
     let results = puts.into_iter().map(|put| async move {

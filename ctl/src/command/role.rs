@@ -1,13 +1,13 @@
 //! `role`: add, delete, get, list, grant-permission, revoke-permission.
 
-use super::key::{bytes, only_name, text};
+use super::key::{RangeKind, bytes, no_arguments, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::print::{Output, interval};
 use bytes::Bytes;
+use quorate_client::from_key_end;
 use quorate_client::proto::authpb::{Permission, permission::Type};
 use quorate_client::proto::etcdserverpb as pb;
-use quorate_client::{from_key_end, prefix_end};
 use std::ffi::OsString;
 
 /// Adds, changes, shows and deletes roles
@@ -74,12 +74,12 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         Action::Add { name } => {
             let name = only_name(&name, "role", "add")?;
             let response = auth.role_add(&name).await?;
-            done(session, format!("Role {name} created"), response.header)
+            session.printer.print_done(format!("Role {name} created"), response.header)
         }
         Action::Delete { name } => {
             let name = only_name(&name, "role", "delete")?;
             let response = auth.role_delete(&name).await?;
-            done(session, format!("Role {name} deleted"), response.header)
+            session.printer.print_done(format!("Role {name} deleted"), response.header)
         }
         Action::Get { name } => {
             let name = only_name(&name, "role", "get")?;
@@ -87,54 +87,45 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             session.printer.print(&Output::RoleGet { name, response })
         }
         Action::List { rest } => {
-            if !rest.is_empty() {
-                return Err(Failure::bad_args("role list command requires no arguments"));
-            }
+            no_arguments(&rest, "role list command requires no arguments")?;
             session.printer.print(&Output::RoleList(auth.role_list().await?))
         }
         Action::GrantPermission { words, prefix, from_key } => {
-            grant(words, prefix, from_key, session).await
+            grant(&words, prefix, from_key, session).await
         }
         Action::RevokePermission { words, prefix, from_key } => {
-            revoke(words, prefix, from_key, session).await
+            revoke(&words, prefix, from_key, session).await
         }
     }
 }
 
-fn done(session: &Session, line: String, header: Option<pb::ResponseHeader>) -> Outcome {
-    session.printer.print(&Output::Done { line, header })
-}
-
-async fn grant(words: Vec<OsString>, prefix: bool, from_key: bool, session: &Session) -> Outcome {
-    if words.len() < 3 {
+async fn grant(words: &[OsString], prefix: bool, from_key: bool, session: &Session) -> Outcome {
+    let [name, kind, key, rest @ ..] = words else {
         return Err(Failure::bad_args(
             "role grant command requires role name, permission type, and key [endkey] as its argument",
         ));
-    }
-    let mut words = words.into_iter();
-    let name = words.next().map(|word| text(&word)).unwrap_or_default();
-    let kind = words.next().map(|word| text(&word)).unwrap_or_default();
+    };
+    let (name, kind) = (text(name), text(kind));
     let perm_type = match kind.to_lowercase().as_str() {
         "read" => Type::Read,
         "write" => Type::Write,
         "readwrite" => Type::Readwrite,
         _ => return Err(Failure::bad_args(format!("invalid permission type: {kind}"))),
     };
-    let (key, range_end) = interval_of(words, prefix, from_key)?;
+    let (key, range_end) = interval_of(key, rest.first(), prefix, from_key)?;
     let permission = Permission { perm_type: perm_type as i32, key, range_end };
     let response = session.client.auth().role_grant_permission(&name, permission).await?;
-    done(session, format!("Role {name} updated"), response.header)
+    session.printer.print_done(format!("Role {name} updated"), response.header)
 }
 
-async fn revoke(words: Vec<OsString>, prefix: bool, from_key: bool, session: &Session) -> Outcome {
-    if words.len() < 2 {
+async fn revoke(words: &[OsString], prefix: bool, from_key: bool, session: &Session) -> Outcome {
+    let [role, key, rest @ ..] = words else {
         return Err(Failure::bad_args(
             "role revoke-permission command requires role name and key [endkey] as its argument",
         ));
-    }
-    let mut words = words.into_iter();
-    let role = words.next().map(|word| text(&word)).unwrap_or_default();
-    let (key, range_end) = interval_of(words, prefix, from_key)?;
+    };
+    let role = text(role);
+    let (key, range_end) = interval_of(key, rest.first(), prefix, from_key)?;
     let line = if range_end.is_empty() {
         format!("Permission of key {} is revoked from role {role}", String::from_utf8_lossy(&key))
     } else {
@@ -144,17 +135,17 @@ async fn revoke(words: Vec<OsString>, prefix: bool, from_key: bool, session: &Se
     };
     let request = pb::AuthRoleRevokePermissionRequest { role, key, range_end };
     let response = session.client.auth().role_revoke_permission(request).await?;
-    done(session, line, response.header)
+    session.printer.print_done(line, response.header)
 }
 
 /// The key range given by `KEY [END]` and the flags. The empty key means all keys.
 fn interval_of(
-    mut words: impl Iterator<Item = OsString>,
+    key: &OsString,
+    end: Option<&OsString>,
     prefix: bool,
     from_key: bool,
 ) -> Outcome<(Bytes, Bytes)> {
-    let key = words.next().map(bytes).unwrap_or_default();
-    let end = words.next().map(bytes);
+    let (key, end) = (bytes(key.clone()), end.cloned().map(bytes));
     if prefix && from_key {
         return Err(Failure::bad_args("--from-key and --prefix flags are mutually exclusive"));
     }
@@ -163,13 +154,7 @@ fn interval_of(
         Some(_) if prefix || from_key => {
             Err(Failure::bad_args(format!("unexpected endkey argument with {flag} flag")))
         }
-        Some(end) => Ok((key, end)),
         None if key.is_empty() => Ok((Bytes::from_static(b"\0"), from_key_end())),
-        None if prefix => {
-            let end = prefix_end(&key);
-            Ok((key, end))
-        }
-        None if from_key => Ok((key, from_key_end())),
-        None => Ok((key, Bytes::new())),
+        end => RangeKind::from_flags(prefix, from_key)?.interval(key, end),
     }
 }

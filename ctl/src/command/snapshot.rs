@@ -22,11 +22,11 @@ use std::time::Instant;
 #[derive(clap::Args, Debug)]
 pub struct Args {
     #[command(subcommand)]
-    action: Action,
+    pub action: Action,
 }
 
 #[derive(clap::Subcommand, Debug)]
-enum Action {
+pub enum Action {
     /// Saves a snapshot to FILE. --endpoints must name exactly one member
     Save {
         /// Snapshot file to write
@@ -37,22 +37,9 @@ enum Action {
     File(snapshot_file::Action),
 }
 
-impl Args {
-    /// Returns the subcommand if it runs offline.
-    pub fn into_offline(self) -> Result<snapshot_file::Action, Box<Args>> {
-        match self.action {
-            Action::File(action) => Ok(action),
-            action @ Action::Save { .. } => Err(Box::new(Args { action })),
-        }
-    }
-}
-
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    let file = match args.action {
-        Action::Save { file } => file,
-        // `into_offline` handles these before a client is created.
-        Action::File(_) => return Ok(()),
-    };
+    // `dispatch` runs the other subcommands before a client is created.
+    let Action::Save { file } = args.action else { return Ok(()) };
     let [file] = file.as_slice() else {
         return Err(Failure::bad_args("snapshot save expects one argument <filename>"));
     };
@@ -134,7 +121,7 @@ async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(Str
 struct Part {
     path: PathBuf,
     file: File,
-    is_kept: std::cell::Cell<bool>,
+    is_kept: bool,
 }
 
 impl Part {
@@ -148,7 +135,7 @@ impl Part {
             let name = path.display();
             interrupted(format!("could not open {name} (open {name}: {})", io_text(&error)))
         })?;
-        Ok(Part { path, file, is_kept: std::cell::Cell::new(false) })
+        Ok(Part { path, file, is_kept: false })
     }
 
     fn failed(&self, verb: &str, error: &std::io::Error) -> Failure {
@@ -156,13 +143,13 @@ impl Part {
     }
 
     /// Syncs the file and durably renames it to `target`.
-    fn keep(self, target: &Path) -> Outcome {
+    fn keep(mut self, target: &Path) -> Outcome {
         self.file.sync_all().map_err(|error| self.failed("fsync", &error))?;
         std::fs::rename(&self.path, target).map_err(|error| {
             let (from, to) = (self.path.display(), target.display());
             interrupted(format!("could not rename {from} to {to} ({})", io_text(&error)))
         })?;
-        self.is_kept.set(true);
+        self.is_kept = true;
         let dir = target.parent().unwrap_or(Path::new("."));
         quorate_files::sync_directory(dir).map_err(|error| self.failed("sync directory of", &error))
     }
@@ -170,7 +157,7 @@ impl Part {
 
 impl Drop for Part {
     fn drop(&mut self) {
-        if !self.is_kept.get() {
+        if !self.is_kept {
             let _ = std::fs::remove_file(&self.path);
         }
     }

@@ -3,7 +3,7 @@
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
-use crate::offline::{export, files_failure, stopped_failure, warn_of_lost};
+use crate::offline::{files_failure, stopped_failure, warn_of_lost};
 use crate::print::{Output, Printer};
 use crate::progress::show_growth;
 use crate::terminal::log;
@@ -188,10 +188,10 @@ fn export_or_salvage(
             StoppedError::Room(_) => false,
         };
         match lacks_hint && member.salvage_outline().is_ok() {
-            true => Failure::new(
-                exit::ERROR,
-                format!("{error}. To save what is readable, add --skip-damaged."),
-            ),
+            true => {
+                let text = format!("{error}. To save what is readable, add --skip-damaged.");
+                Failure::new(exit::ERROR, text)
+            }
             false => stopped_failure(error),
         }
     })
@@ -234,13 +234,9 @@ fn run_restore(args: RestoreArgs) -> Outcome {
     };
     let shown = data_dir.display().to_string();
     log("info", "restoring snapshot", &[("path", &text(file)), ("data-dir", &shown)]);
-    let size = match std::fs::metadata(Path::new(file)) {
-        Ok(metadata) => metadata.len(),
-        Err(error) => {
-            let text = format!("open {}: {}", text(file), crate::go::io_text(&error));
-            return Err(Failure::new(exit::ERROR, text));
-        }
-    };
+    let size = Path::new(file).metadata().map(|metadata| metadata.len()).map_err(|error| {
+        Failure::new(exit::ERROR, format!("open {}: {}", text(file), crate::go::io_text(&error)))
+    })?;
     // The restore builds its database here. It grows to at most the size of the input.
     let growing = data_dir.join(UNFINISHED).join("snap").join("db");
     let restored = show_growth("restoring", &growing, size, || match args.for_etcd {
@@ -280,7 +276,8 @@ impl Opened {
             let dir = dir.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
             let state = dir.path().join("state.db");
             let stopped = StoppedMember::new(path, None, files.lock_timeout);
-            export(&stopped, TailPolicy::CommittedOnly, &state)?;
+            let exported = stopped.export(TailPolicy::CommittedOnly, &state);
+            warn_of_lost(&exported.map_err(stopped_failure)?);
             let opened = Opened::open_file(&state, files.lock_timeout)?;
             return Ok(Opened { _export: Some(dir), ..opened });
         }

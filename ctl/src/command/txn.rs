@@ -1,5 +1,6 @@
 //! `txn`: reads one transaction from stdin and runs it. The grammar is in `txn_input`.
 
+use super::key::no_arguments;
 use super::txn_input::{parse_compare, parse_request};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome, exit};
@@ -33,9 +34,7 @@ pub struct Args {
 }
 
 pub async fn run(args: Args, session: &Session) -> Outcome {
-    if !args.rest.is_empty() {
-        return Err(Failure::bad_args("txn command does not accept argument"));
-    }
+    no_arguments(&args.rest, "txn command does not accept argument")?;
     let prompt = |text: &str| {
         if args.interactive {
             print_line(text);

@@ -1,6 +1,6 @@
 //! `user`: add, delete, get, list, passwd, grant-role, revoke-role.
 
-use super::key::{only_name, text};
+use super::key::{no_arguments, only_name, text};
 use crate::connect::Session;
 use crate::failure::{Failure, Outcome};
 use crate::password;
@@ -82,49 +82,41 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let name = only_name(&name, "user", "add")?;
             let (name, password) = new_user(&name, interactive, &new_user_password, no_password)?;
             let response = auth.user_add(&name, password.as_deref()).await?;
-            done(session, format!("User {name} created"), response.header)
+            session.printer.print_done(format!("User {name} created"), response.header)
         }
         Action::Delete { name } => {
             let name = only_name(&name, "user", "delete")?;
             let response = auth.user_delete(&name).await?;
-            done(session, format!("User {name} deleted"), response.header)
+            session.printer.print_done(format!("User {name} deleted"), response.header)
         }
         Action::Get { name, detail } => {
             get(&only_name(&name, "user", "get")?, detail, session).await
         }
         Action::List { rest } => {
-            if !rest.is_empty() {
-                return Err(Failure::bad_args("user list command requires no arguments"));
-            }
+            no_arguments(&rest, "user list command requires no arguments")?;
             session.printer.print(&Output::UserList(auth.user_list().await?))
         }
         Action::Passwd { name, interactive } => {
             let name = only_name(&name, "user", "passwd")?;
             let password = new_password(&name, interactive)?;
             let response = auth.user_change_password(&name, &password).await?;
-            done(session, "Password updated".to_owned(), response.header)
+            session.printer.print_done("Password updated".to_owned(), response.header)
         }
         Action::GrantRole { names } => {
             let missing = "user grant command requires user name and role name as its argument";
             let (user, role) = two_names(&names, missing)?;
             let response = auth.user_grant_role(&user, &role).await?;
-            done(session, format!("Role {role} is granted to user {user}"), response.header)
+            let line = format!("Role {role} is granted to user {user}");
+            session.printer.print_done(line, response.header)
         }
         Action::RevokeRole { names } => {
             let missing = "user revoke-role requires user name and role name as its argument";
             let (user, role) = two_names(&names, missing)?;
             let response = auth.user_revoke_role(&user, &role).await?;
-            done(session, format!("Role {role} is revoked from user {user}"), response.header)
+            let line = format!("Role {role} is revoked from user {user}");
+            session.printer.print_done(line, response.header)
         }
     }
-}
-
-fn done(
-    session: &Session,
-    line: String,
-    header: Option<quorate_client::proto::etcdserverpb::ResponseHeader>,
-) -> Outcome {
-    session.printer.print(&Output::Done { line, header })
 }
 
 fn two_names(arguments: &[OsString], missing: &str) -> Outcome<(String, String)> {

@@ -16,7 +16,7 @@ pub struct Args {
     rest: Vec<OsString>,
 }
 
-pub fn run(_args: &Args, program: &str, printer: &Printer) -> Outcome {
+pub fn run(program: &str, printer: &Printer) -> Outcome {
     let version =
         if program == crate::PROGRAM { env!("CARGO_PKG_VERSION") } else { ETCDCTL_VERSION };
     printer.print(&Output::Plain {

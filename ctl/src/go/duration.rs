@@ -80,7 +80,6 @@ mod tests {
         assert_eq!(parse_duration("0"), Ok(Duration::ZERO));
         assert_eq!(parse_duration("zz"), Err("time: invalid duration \"zz\"".to_owned()));
         assert_eq!(parse_duration("5"), Err("time: missing unit in duration \"5\"".to_owned()));
-        let unknown = "time: unknown unit \"x\" in duration \"5x\"".to_owned();
-        assert_eq!(parse_duration("5x"), Err(unknown));
+        assert_eq!(parse_duration("5x").unwrap_err(), r#"time: unknown unit "x" in duration "5x""#);
     }
 }

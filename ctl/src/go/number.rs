@@ -2,50 +2,46 @@
 
 use super::quote;
 use quorate_input::NotInteger;
-use std::num::IntErrorKind;
+use std::num::{IntErrorKind, ParseIntError};
 
 /// Parses a signed number in `radix`. With radix 0, the prefix selects the base, as in Go.
 ///
 /// # Errors
 /// Go's text, for example `strconv.ParseInt: parsing "x": invalid syntax`.
 pub fn parse_int(text: &str, radix: u32) -> Result<i64, String> {
-    if radix == 0 {
-        return quorate_input::parse_int(text)
-            .map_err(|error| literal_error("ParseInt", text, error));
-    }
-    i64::from_str_radix(text, radix).map_err(|error| number_error("ParseInt", text, error.kind()))
+    let parsed = match radix {
+        0 => quorate_input::parse_int(text),
+        _ => i64::from_str_radix(text, radix).map_err(classify),
+    };
+    parsed.map_err(|error| error_text("ParseInt", text, error))
 }
 
 /// Parses an unsigned number in `radix`. A sign is invalid, as in Go.
 pub fn parse_uint(text: &str, radix: u32) -> Result<u64, String> {
-    if radix == 0 {
-        return quorate_input::parse_uint(text)
-            .map_err(|error| literal_error("ParseUint", text, error));
-    }
-    if text.starts_with('+') {
-        return Err(number_error("ParseUint", text, &IntErrorKind::InvalidDigit));
-    }
-    u64::from_str_radix(text, radix).map_err(|error| number_error("ParseUint", text, error.kind()))
+    let parsed = match radix {
+        0 => quorate_input::parse_uint(text),
+        _ if text.starts_with('+') => Err(NotInteger::Syntax),
+        _ => u64::from_str_radix(text, radix).map_err(classify),
+    };
+    parsed.map_err(|error| error_text("ParseUint", text, error))
 }
 
 /// Parses a boolean in any of Go's spellings.
 pub fn parse_bool(text: &str) -> Result<bool, String> {
-    let invalid = || number_error("ParseBool", text, &IntErrorKind::InvalidDigit);
-    quorate_input::parse_bool(text).ok_or_else(invalid)
+    quorate_input::parse_bool(text).ok_or_else(|| error_text("ParseBool", text, NotInteger::Syntax))
 }
 
-fn literal_error(function: &str, text: &str, error: NotInteger) -> String {
-    let kind = match error {
-        NotInteger::Syntax => IntErrorKind::InvalidDigit,
-        NotInteger::Range => IntErrorKind::PosOverflow,
-    };
-    number_error(function, text, &kind)
+fn classify(error: ParseIntError) -> NotInteger {
+    match error.kind() {
+        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => NotInteger::Range,
+        _ => NotInteger::Syntax,
+    }
 }
 
-fn number_error(function: &str, text: &str, kind: &IntErrorKind) -> String {
-    let reason = match kind {
-        IntErrorKind::PosOverflow | IntErrorKind::NegOverflow => "value out of range",
-        _ => "invalid syntax",
+fn error_text(function: &str, text: &str, error: NotInteger) -> String {
+    let reason = match error {
+        NotInteger::Range => "value out of range",
+        NotInteger::Syntax => "invalid syntax",
     };
     format!("strconv.{function}: parsing {}: {reason}", quote(text.as_bytes()))
 }

@@ -30,6 +30,6 @@ mod tests {
         assert_eq!(format_size(999), "999 B");
         assert_eq!(format_size(24_576), "25 kB");
         assert_eq!(format_size(2_147_483_648), "2.1 GB");
-        assert_eq!(format_size(9_961), "10.0 kB".replace("10.0", "10"));
+        assert_eq!(format_size(9_961), "10 kB");
     }
 }

@@ -17,10 +17,17 @@ pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
         Output::Del(response) => lines.delete(response),
         Output::Txn(response) => lines.txn(response),
         Output::Watch(response) => lines.watch(response),
-        Output::LeaseGrant(_)
-        | Output::LeaseKeepAlive(_)
-        | Output::LeaseTimeToLive { .. }
-        | Output::LeaseList(_) => lines.lease(output),
+        Output::LeaseGrant(lease) => lines.lease(lease.header.as_ref(), lease.id, lease.ttl),
+        Output::LeaseKeepAlive(lease) => lines.lease(lease.header.as_ref(), lease.id, lease.ttl),
+        Output::LeaseTimeToLive { response, .. } => {
+            lines.lease(response.header.as_ref(), response.id, response.ttl);
+            lines.add("GrantedTTL", response.granted_ttl);
+            response.keys.iter().for_each(|key| lines.add_quoted("Key", key));
+        }
+        Output::LeaseList(response) => {
+            lines.header(response.header.as_ref());
+            response.leases.iter().for_each(|lease| lines.lease_id("ID", lease.id));
+        }
         Output::LeaseRevoke { response, .. } => lines.header(response.header.as_ref()),
         Output::Alarm(response) => lines.alarm(response),
         Output::MemberList(response) => lines.members(response),
@@ -97,11 +104,7 @@ impl Lines {
         self.add(&format!("{prefix}ModRevision"), kv.mod_revision);
         self.add(&format!("{prefix}Version"), kv.version);
         self.add_quoted(&format!("{prefix}Value"), &kv.value);
-        if self.hex {
-            self.add(&format!("{prefix}Lease"), format!("{:016x}", kv.lease));
-        } else {
-            self.add(&format!("{prefix}Lease"), kv.lease);
-        }
+        self.lease_id(&format!("{prefix}Lease"), kv.lease);
     }
 
     fn range(&mut self, response: &pb::RangeResponse) {
@@ -153,35 +156,14 @@ impl Lines {
         }
     }
 
-    fn lease(&mut self, output: &Output) {
-        match output {
-            Output::LeaseGrant(response) => {
-                self.header(response.header.as_ref());
-                self.lease_id(response.id);
-                self.add("TTL", response.ttl);
-            }
-            Output::LeaseKeepAlive(response) => {
-                self.header(response.header.as_ref());
-                self.lease_id(response.id);
-                self.add("TTL", response.ttl);
-            }
-            Output::LeaseTimeToLive { response, .. } => {
-                self.header(response.header.as_ref());
-                self.lease_id(response.id);
-                self.add("TTL", response.ttl);
-                self.add("GrantedTTL", response.granted_ttl);
-                response.keys.iter().for_each(|key| self.add_quoted("Key", key));
-            }
-            Output::LeaseList(response) => {
-                self.header(response.header.as_ref());
-                response.leases.iter().for_each(|lease| self.lease_id(lease.id));
-            }
-            _ => {}
-        }
+    fn lease(&mut self, header: Option<&pb::ResponseHeader>, id: i64, ttl: i64) {
+        self.header(header);
+        self.lease_id("ID", id);
+        self.add("TTL", ttl);
     }
 
-    fn lease_id(&mut self, id: i64) {
-        if self.hex { self.add("ID", format!("{id:016x}")) } else { self.add("ID", id) }
+    fn lease_id(&mut self, name: &str, id: i64) {
+        if self.hex { self.add(name, format!("{id:016x}")) } else { self.add(name, id) }
     }
 
     fn alarm(&mut self, response: &pb::AlarmResponse) {

@@ -3,17 +3,11 @@
 
 use super::json_object::{Object, bytes, list, string};
 use super::output::{EndpointHash, EndpointHealth, EndpointStatus, Output};
-use crate::terminal::print_line;
 use quorate_client::proto::authpb::Permission;
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{Event, KeyValue};
 
-pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
-    print_line(encode(output, hex));
-    Some(())
-}
-
-fn encode(output: &Output, hex: bool) -> String {
+pub(super) fn encode(output: &Output, hex: bool) -> String {
     match output {
         Output::Get { response, .. } => range(response),
         Output::Put(response) => put(response),

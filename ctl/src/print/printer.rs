@@ -3,6 +3,8 @@
 use super::{Output, fields, json, protobuf, simple, table};
 use crate::cli::Global;
 use crate::failure::{Failure, Outcome, exit};
+use crate::terminal::print_line;
+use quorate_client::proto::etcdserverpb::ResponseHeader;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
@@ -61,18 +63,23 @@ impl Printer {
         matches!(self.format, Format::Json | Format::Fields) && !self.is_compat
     }
 
+    /// Prints the result of a user or role command. `line` is its simple format.
+    pub fn print_done(&self, line: String, header: Option<ResponseHeader>) -> Outcome {
+        self.print(&Output::Done { line, header })
+    }
+
     /// Prints to stdout. Fails if the format does not support this result.
     pub fn print(&self, output: &Output) -> Outcome {
         let is_plain = matches!(output, Output::Plain { .. });
         let format = if is_plain && !self.is_structured() { Format::Simple } else { self.format };
-        let printed = match format {
+        match format {
             Format::Simple => simple::print(output, self.hex),
-            Format::Json => json::print(output, self.hex),
-            Format::Fields => fields::print(output, self.hex),
-            Format::Protobuf => return protobuf::print(output),
-            Format::Table => table::print(output),
-        };
-        printed.ok_or_else(|| unsupported(self.format))
+            Format::Json => print_line(json::encode(output, self.hex)),
+            Format::Fields => fields::print(output, self.hex).ok_or_else(|| unsupported(format))?,
+            Format::Protobuf => protobuf::print(output)?,
+            Format::Table => table::print(output).ok_or_else(|| unsupported(format))?,
+        }
+        Ok(())
     }
 }
 

@@ -8,10 +8,7 @@ use prost::Message;
 use quorate_client::proto::etcdserverpb::ResponseHeader;
 
 pub(super) fn print(output: &Output) -> Outcome {
-    let header = |header: &Option<ResponseHeader>| match header {
-        Some(header) => header.encode_to_vec(),
-        None => Vec::new(),
-    };
+    let header = |header: &Option<ResponseHeader>| header.unwrap_or_default().encode_to_vec();
     let bytes = match output {
         Output::Get { response, .. } => response.encode_to_vec(),
         Output::Put(response) => response.encode_to_vec(),

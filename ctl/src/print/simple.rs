@@ -9,8 +9,7 @@ use quorate_client::proto::authpb::{Permission, permission};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb::{KeyValue, event};
 
-/// Always returns `Some`: this format supports every result.
-pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
+pub(super) fn print(output: &Output, hex: bool) {
     let mut lines = Lines { out: Vec::new(), hex };
     match output {
         Output::Get { response, value_only } => lines.range(response, *value_only),
@@ -18,11 +17,18 @@ pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
         Output::Del(response) => lines.delete(response),
         Output::Txn(response) => lines.txn(response),
         Output::Watch(response) => lines.watch(response),
-        Output::LeaseGrant(_)
-        | Output::LeaseRevoke { .. }
-        | Output::LeaseKeepAlive(_)
-        | Output::LeaseTimeToLive { .. }
-        | Output::LeaseList(_) => lines.lease(output),
+        Output::LeaseGrant(lease) => {
+            lines.line(format!("lease {:016x} granted with TTL({}s)", lease.id, lease.ttl));
+        }
+        Output::LeaseRevoke { id, .. } => lines.line(format!("lease {id:016x} revoked")),
+        Output::LeaseKeepAlive(lease) => {
+            lines.line(format!("lease {:016x} keepalived with TTL({})", lease.id, lease.ttl));
+        }
+        Output::LeaseTimeToLive { keys, response } => lines.time_to_live(*keys, response),
+        Output::LeaseList(response) => {
+            lines.line(format!("found {} leases", response.leases.len()));
+            response.leases.iter().for_each(|lease| lines.line(format!("{:016x}", lease.id)));
+        }
         Output::Alarm(response) => response.alarms.iter().for_each(|alarm| lines.alarm(alarm)),
         Output::MemberAdd(response) => lines.member_add(response),
         Output::MemberRemove { id, response } => {
@@ -63,7 +69,6 @@ pub(super) fn print(output: &Output, hex: bool) -> Option<()> {
         Output::FileHash(hash) => lines.rows(&[file_hash_row(hash)]),
     }
     print_bytes(&lines.out);
-    Some(())
 }
 
 struct Lines {
@@ -139,25 +144,6 @@ impl Lines {
             if let Some(kv) = &event.kv {
                 self.key_value(kv);
             }
-        }
-    }
-
-    fn lease(&mut self, output: &Output) {
-        match output {
-            Output::LeaseGrant(response) => {
-                self.line(format!("lease {:016x} granted with TTL({}s)", response.id, response.ttl))
-            }
-            Output::LeaseRevoke { id, .. } => self.line(format!("lease {id:016x} revoked")),
-            Output::LeaseKeepAlive(response) => self
-                .line(format!("lease {:016x} keepalived with TTL({})", response.id, response.ttl)),
-            Output::LeaseTimeToLive { keys, response } => self.time_to_live(*keys, response),
-            Output::LeaseList(response) => {
-                self.line(format!("found {} leases", response.leases.len()));
-                for lease in &response.leases {
-                    self.line(format!("{:016x}", lease.id));
-                }
-            }
-            _ => {}
         }
     }
 

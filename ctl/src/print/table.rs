@@ -48,19 +48,15 @@ const STATUS_COLUMNS: [&str; 16] = [
 
 /// Renders a table, including the trailing newline.
 pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
-    let widths: Vec<usize> = columns
-        .iter()
-        .enumerate()
-        .map(|(number, name)| {
-            let cells = rows.iter().map(|row| row[number].width());
-            cells.chain([name.width()]).max().unwrap_or_default()
-        })
-        .collect();
+    let width = |(number, name): (usize, &&str)| {
+        rows.iter().map(|row| row[number].width()).fold(name.width(), usize::max)
+    };
+    let widths: Vec<usize> = columns.iter().enumerate().map(width).collect();
     let rule = |left: char, middle: char, right: char| {
         let bars: Vec<String> = widths.iter().map(|width| "─".repeat(width + 2)).collect();
         format!("{left}{}{right}\n", bars.join(&middle.to_string()))
     };
-    let names = columns.iter().zip(&widths).map(|(name, width)| centred(name, *width));
+    let names = columns.iter().zip(&widths).map(|(name, width)| format!("{name:^width$}"));
     let mut out = rule('┌', '┬', '┐');
     out.push_str(&line(names));
     // etcdctl's table library omits the header rule if there are no rows.
@@ -77,11 +73,6 @@ pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
 fn line(cells: impl Iterator<Item = String>) -> String {
     let cells: Vec<String> = cells.map(|cell| format!(" {cell} ")).collect();
     format!("│{}│\n", cells.join("│"))
-}
-
-fn centred(text: &str, width: usize) -> String {
-    let space = width - text.width();
-    format!("{}{text}{}", " ".repeat(space / 2), " ".repeat(space - space / 2))
 }
 
 fn right(text: &str, width: usize) -> String {

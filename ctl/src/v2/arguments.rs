@@ -92,7 +92,7 @@ pub fn read(
         }
         match MatchedFlag::find(flags, &text) {
             Ok(named) => {
-                let next = |_: &Flag| rest.next().map(|word| word.to_string_lossy().into_owned());
+                let next = || rest.next().map(|word| word.to_string_lossy().into_owned());
                 let value = named.value(next)?;
                 given.flags.push((named.flag, value));
                 used.push((named.flag, named.name));
@@ -130,7 +130,7 @@ impl MatchedFlag {
     }
 
     /// Validates and returns the flag's value, which may be the next argument.
-    fn value(&self, next: impl FnOnce(&Flag) -> Option<String>) -> Result<String, String> {
+    fn value(&self, next: impl FnOnce() -> Option<String>) -> Result<String, String> {
         let name = &self.name;
         if self.flag.kind == FlagType::Bool {
             let value = self.value.clone().unwrap_or_else(|| "true".to_owned());
@@ -138,20 +138,16 @@ impl MatchedFlag {
             let refused = format!("invalid boolean value {shown} for -{name}: parse error");
             return parse_bool(&value).map(|_| value).map_err(|_| refused);
         }
-        let value = self.value.clone().or_else(|| next(self.flag));
+        let value = self.value.clone().or_else(next);
         let value = value.ok_or_else(|| format!("flag needs an argument: -{name}"))?;
         let checked = match self.flag.kind {
             FlagType::Number => number(&value).map(drop),
             FlagType::Duration(_) => parse_duration(&value).map(drop).map_err(|_| "parse error"),
             FlagType::Bool | FlagType::Text(_) | FlagType::Texts => Ok(()),
         };
-        match checked {
-            Ok(()) => Ok(value),
-            Err(reason) => {
-                let shown = quote(value.as_bytes());
-                Err(format!("invalid value {shown} for flag -{name}: {reason}"))
-            }
-        }
+        let shown = quote(value.as_bytes());
+        checked.map_err(|reason| format!("invalid value {shown} for flag -{name}: {reason}"))?;
+        Ok(value)
     }
 }
 

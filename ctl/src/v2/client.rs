@@ -6,6 +6,7 @@
 use super::endpoint::Endpoint;
 use super::error::RequestError;
 use super::transport::{Transport, read};
+use crate::go::quote;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -161,9 +162,8 @@ impl Client {
         if tokio::time::Instant::now() >= deadline {
             return Err(RequestError::Deadline);
         }
-        tokio::time::timeout_at(deadline, self.round(request))
-            .await
-            .unwrap_or(Err(RequestError::Deadline))
+        let response = tokio::time::timeout_at(deadline, self.round(request)).await;
+        response.unwrap_or(Err(RequestError::Deadline))
     }
 
     async fn round(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
@@ -263,9 +263,8 @@ impl Client {
 /// password.
 fn show(request: &HttpRequest, url: &Url) {
     let body = match &request.body {
-        Some(Body::Form(text)) => format!(" -d {}", crate::go::quote(text.as_bytes())),
         Some(Body::Json(text)) if text.contains("\"password\"") => " -d <password>".to_owned(),
-        Some(Body::Json(text)) => format!(" -d {}", crate::go::quote(text.as_bytes())),
+        Some(Body::Form(text) | Body::Json(text)) => format!(" -d {}", quote(text.as_bytes())),
         None => String::new(),
     };
     crate::terminal::print_error(format!("cURL Command: curl -X {} {url}{body}", request.method));
@@ -290,9 +289,7 @@ impl HttpResponse {
         if statuses.contains(&self.status) || self.is_without_v2() {
             return self.expect(statuses);
         }
-        Err(self
-            .json::<ErrorBody>()
-            .map_or_else(|error| error, |no| RequestError::Refused(no.message)))
+        Err(RequestError::Refused(self.json::<ErrorBody>()?.message))
     }
 
     /// Decodes the body as JSON.

@@ -91,9 +91,19 @@ impl Failure {
         Failure { code, text: text.into() }
     }
 
+    /// A failure with the general exit code, and without a prefix.
+    pub fn general(text: impl Into<String>) -> Failure {
+        Failure::new(exit::ARGUMENTS, text)
+    }
+
+    /// A key command's failed request.
+    pub fn server(error: RequestError) -> Failure {
+        Failure::failed(exit::SERVER, &error)
+    }
+
     /// Invalid arguments to a key command.
     pub fn bad_args(text: &str) -> Failure {
-        Failure::new(exit::ARGUMENTS, format!("Error:  {text}"))
+        Failure::general(format!("Error:  {text}"))
     }
 
     /// A failed request in the format of the key commands, which repeats each endpoint's error.
@@ -109,7 +119,7 @@ impl Failure {
 /// The error format of the member, user, role and auth commands.
 impl From<RequestError> for Failure {
     fn from(error: RequestError) -> Failure {
-        Failure::new(exit::ARGUMENTS, error.to_string())
+        Failure::general(error.to_string())
     }
 }
 

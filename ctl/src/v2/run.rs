@@ -113,12 +113,12 @@ fn unknown(program: &'static str, name: &str) -> Failure {
 /// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr.
 fn usage_error(mark: &str, reason: &str, help: &str) -> Failure {
     print_text(format!("{mark} {reason}\n\n{help}"));
-    Failure::new(exit::ARGUMENTS, reason)
+    Failure::general(reason)
 }
 
 fn execute(session: &Session, command: &Command) -> Outcome {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(|error| Failure::new(exit::ARGUMENTS, error.to_string()))?;
+    let runtime = runtime.map_err(|error| Failure::general(error.to_string()))?;
     let outcome = runtime.block_on(dispatch(session, &command.action));
     // Do not wait for a thread that is blocked on stdin.
     runtime.shutdown_background();

@@ -32,7 +32,7 @@ impl Session {
         let words = &self.given.words;
         match words.len() == count {
             true => Ok(words.iter().map(|word| word.to_string_lossy().into_owned()).collect()),
-            false => Err(Failure::new(exit::ARGUMENTS, usage)),
+            false => Err(Failure::general(usage)),
         }
     }
 
@@ -87,16 +87,16 @@ impl Session {
             let service = variable("discovery-srv-name").unwrap_or_default();
             texts = crate::discovery::look_up(&domain, &service, takes_insecure)
                 .await
-                .map_err(|failure| Failure::new(exit::ARGUMENTS, failure.text))?;
+                .map_err(|failure| Failure::general(failure.text))?;
         }
         if texts.is_empty() {
             texts = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();
         }
         let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
-        let endpoints = endpoints.map_err(|reason| Failure::new(exit::ARGUMENTS, reason))?;
+        let endpoints = endpoints.map_err(Failure::general)?;
         if endpoints.is_empty() {
-            return Err(Failure::new(exit::ARGUMENTS, "--endpoints is empty"));
+            return Err(Failure::general("--endpoints is empty"));
         }
         // With secure discovery, the certificate must name the domain, not the host in the SRV
         // record.

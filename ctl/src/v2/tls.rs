@@ -1,6 +1,6 @@
 //! TLS configuration for the v2 commands.
 
-use super::error::{Failure, Outcome, exit};
+use super::error::{Failure, Outcome};
 use quorate_host::{ServerTrust, TrustedCas};
 use rustls::ClientConfig;
 use rustls::pki_types::pem::PemObject;
@@ -90,5 +90,5 @@ fn unusable(path: &str, cause: &dyn std::fmt::Display) -> Failure {
 }
 
 fn tls_error(text: String) -> Failure {
-    Failure::new(exit::ARGUMENTS, text)
+    Failure::general(text)
 }

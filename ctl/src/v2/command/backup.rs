@@ -6,7 +6,7 @@
 
 use crate::offline::{files_failure, stopped_failure};
 use crate::terminal::{log, print_error};
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::session::Session;
 use bytes::Bytes;
 use prost::Message;
@@ -33,7 +33,7 @@ pub fn run(session: &Session) -> Outcome {
         DataDir::new(Path::new(root), Some(Path::new(wal)).filter(|_| !wal.is_empty()))
     };
     if given.text("data-dir").is_empty() || given.text("backup-dir").is_empty() {
-        return Err(backup_error("--data-dir and --backup-dir are required"));
+        return Err(Failure::general("--data-dir and --backup-dir are required"));
     }
     let source = directory("data-dir", "wal-dir");
     let target = directory("backup-dir", "backup-wal-dir");
@@ -41,11 +41,12 @@ pub fn run(session: &Session) -> Outcome {
     let name = target.root().display();
     if !target.is_empty() {
         let text = format!("refusing to overwrite {name}: not empty. Choose a new --backup-dir");
-        return Err(backup_error(text));
+        return Err(Failure::general(text));
     }
     if target.wal().exists() {
-        let name = target.wal().display().to_string();
-        return Err(backup_error(format!("refusing to overwrite {name}. Choose a new directory")));
+        let wal = target.wal();
+        let text = format!("refusing to overwrite {}. Choose a new directory", wal.display());
+        return Err(Failure::general(text));
     }
     let is_new = !target.root().exists();
     let building = target.root().join(UNFINISHED);
@@ -57,26 +58,21 @@ pub fn run(session: &Session) -> Outcome {
             let _ = fs::remove_dir(target.root());
         }
     }
-    let entries = copied.map_err(|error| backup_error(files_failure(error).text))?;
-    let fields = [("backup-dir", name.to_string()), ("entries", entries.to_string())];
-    let fields = fields.each_ref().map(|(name, value)| (*name, value.as_str()));
+    let entries = copied.map_err(|error| Failure::general(files_failure(error).text))?;
+    let fields = [("backup-dir", &*name.to_string()), ("entries", &entries.to_string())];
     log("info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
     Ok(())
-}
-
-fn backup_error(text: impl Into<String>) -> Failure {
-    Failure::new(exit::ARGUMENTS, text)
 }
 
 /// Rejects a Quorate data directory, which has a different format, and suggests alternatives.
 fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     let root = source.root();
     let owner = StoppedMember::new(root, None, Some(Duration::ZERO)).owner();
-    match owner.map_err(|error| backup_error(stopped_failure(error).text))? {
+    match owner.map_err(|error| Failure::general(stopped_failure(error).text))? {
         Owner::Etcd => Ok(()),
         Owner::Quorate(_) => {
             let quoted = shlex::try_quote(&root.to_string_lossy()).unwrap_or_default().into_owned();
-            Err(backup_error(format!(
+            Err(Failure::general(format!(
                 "{} is a Quorate data directory, which `backup` does not support. If the member is running, use\n\
                  \tETCDCTL_API=3 {program} snapshot save FILE\nIf it is stopped, use\n\
                  \tETCDCTL_API=3 {program} snapshot export {quoted} FILE",

@@ -1,6 +1,6 @@
 //! `mkdir`, `setdir` and `updatedir`: create directories and set their TTLs.
 
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Presence, Write};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -12,8 +12,7 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
     let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let ttl = given.number("ttl");
     let write = Write { value: None, ttl, presence, previous_value: "", previous_index: 0 };
-    let response = keys::put(&mut client, &key, &write).await;
-    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+    let response = keys::put(&mut client, &key, &write).await.map_err(Failure::server)?;
     if session.format() != "simple" {
         print::response(&response, session.format());
     }

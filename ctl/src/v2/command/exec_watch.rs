@@ -1,7 +1,7 @@
 //! `exec-watch`: runs a command for every change of a key.
 
 use crate::terminal::print_error;
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::{Response, Watcher};
 use crate::v2::session::Session;
@@ -21,8 +21,7 @@ pub async fn run(session: &Session) -> Outcome {
     let watch = async {
         let mut running = JoinSet::new();
         loop {
-            let event = watcher.next(&mut client).await;
-            let event = event.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+            let event = watcher.next(&mut client).await.map_err(Failure::server)?;
             if event.node.dir {
                 print_error(format!("Ignored dir {} change", event.node.key));
                 continue;
@@ -62,8 +61,7 @@ fn start(words: &[OsString], event: &Response) -> Outcome<Child> {
         .env("ETCD_WATCH_MODIFIED_INDEX", event.node.modified_index.to_string())
         .env("ETCD_WATCH_KEY", &event.node.key)
         .env("ETCD_WATCH_VALUE", &event.node.value);
-    let failed =
-        |error| Failure::new(exit::ARGUMENTS, crate::command::lock::exec_text(program, &error));
+    let failed = |error| Failure::general(crate::command::lock::exec_text(program, &error));
     command.spawn().map_err(failed)
 }
 

@@ -1,6 +1,6 @@
 //! `get`: the value of a key.
 
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Read};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -14,11 +14,10 @@ pub async fn run(session: &Session) -> Outcome {
         is_sorted: given.is_on("sort"),
         is_quorum: given.is_on("quorum"),
     };
-    let response = keys::get(&mut client, &key, read).await;
-    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+    let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
     if response.node.dir {
         let text = format!("{}: is a directory", response.node.key);
-        return Err(Failure::new(exit::ARGUMENTS, text));
+        return Err(Failure::general(text));
     }
     print::response(&response, session.format());
     Ok(())

@@ -1,7 +1,7 @@
 //! `ls`: lists the contents of a directory.
 
 use crate::terminal::print_text;
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Node, Read};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -15,8 +15,7 @@ pub async fn run(session: &Session) -> Outcome {
         is_sorted: given.is_on("sort"),
         is_quorum: given.is_on("quorum"),
     };
-    let response = keys::get(&mut client, &key, read).await;
-    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+    let response = keys::get(&mut client, &key, read).await.map_err(Failure::server)?;
     if session.format() != "simple" {
         print::response(&response, session.format());
         return Ok(());

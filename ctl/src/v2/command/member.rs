@@ -3,7 +3,7 @@
 use crate::go::quote;
 use crate::terminal::{print_error, print_line};
 use crate::v2::client::{HttpRequest, Member};
-use crate::v2::error::{Failure, Outcome, RequestError, exit};
+use crate::v2::error::{Failure, Outcome, RequestError};
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 use serde::Serialize;
@@ -19,14 +19,10 @@ pub async fn list(session: &Session) -> Outcome {
     let mut client = session.client().await?;
     let members = client.members().await?;
     let request = HttpRequest::new(Method::GET, &["v2", "members", "leader"]);
+    let response = client.call(&request).await;
+    let leader = response.and_then(|response| response.expect(&[StatusCode::OK])?.json::<Member>());
     let leader =
-        match client.call(&request).await.and_then(|response| response.expect(&[StatusCode::OK])) {
-            Ok(response) => response.json::<Member>(),
-            Err(error) => Err(error),
-        };
-    let leader = leader.map_err(|error| {
-        Failure::new(exit::ARGUMENTS, format!("Failed to get leader:  {error}"))
-    })?;
+        leader.map_err(|error| Failure::general(format!("Failed to get leader:  {error}")))?;
     for member in members {
         let (id, peers) = (&member.id, member.peer_urls.join(","));
         if member.name.is_empty() {
@@ -72,8 +68,7 @@ pub async fn remove(session: &Session) -> Outcome {
     let mut client = session.client().await?;
     let id = words[0].as_str();
     let members = client.members().await.map_err(|error| {
-        let text = format!("Error while verifying ID against known members: {error}");
-        Failure::new(exit::ARGUMENTS, text)
+        Failure::general(format!("Error while verifying ID against known members: {error}"))
     })?;
     for member in members.iter().filter(|member| member.name == id) {
         print_error(format!(
@@ -83,14 +78,13 @@ pub async fn remove(session: &Session) -> Outcome {
     }
     if !members.iter().any(|member| member.id == id) {
         let text = format!("Couldn't find a member in the cluster with an ID of {id}.");
-        return Err(Failure::new(exit::ARGUMENTS, text));
+        return Err(Failure::general(text));
     }
     let request = HttpRequest::new(Method::DELETE, &["v2", "members", id]);
     let done = [StatusCode::NO_CONTENT, StatusCode::GONE];
     let outcome = client.call(&request).await.and_then(|response| response.expect(&done));
     outcome.map_err(|error| {
-        let text = format!("Received an error trying to remove member {id}: {error}");
-        Failure::new(exit::ARGUMENTS, text)
+        Failure::general(format!("Received an error trying to remove member {id}: {error}"))
     })?;
     print_line(format!("Removed member {id} from cluster"));
     Ok(())
@@ -121,12 +115,10 @@ fn peer_urls(texts: &[String]) -> Outcome<Vec<String>> {
     for text in texts {
         let text = text.trim();
         let refused = |why: &str| Err(RequestError::Refused(format!("{why}: {text}")).into());
-        let Some((scheme, rest)) = text.split_once("://") else {
+        let is_known = |scheme: &str| ["http", "https", "unix", "unixs"].contains(&scheme);
+        let Some((_, rest)) = text.split_once("://").filter(|(scheme, _)| is_known(scheme)) else {
             return refused("URL scheme must be http, https, unix, or unixs");
         };
-        if !["http", "https", "unix", "unixs"].contains(&scheme) {
-            return refused("URL scheme must be http, https, unix, or unixs");
-        }
         let address = rest.split('/').next().unwrap_or_default();
         let port = address.rsplit_once(':').map(|(_, port)| port);
         if port.is_none_or(|port| port.contains(']')) {

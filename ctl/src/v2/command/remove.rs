@@ -1,6 +1,6 @@
 //! `rm` and `rmdir`: removes keys and directories.
 
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Removal};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -16,8 +16,7 @@ pub async fn run(session: &Session, takes_directories: bool) -> Outcome {
         previous_value: given.text("with-value"),
         previous_index: given.number("with-index"),
     };
-    let response = keys::remove(&mut client, &key, &removal).await;
-    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+    let response = keys::remove(&mut client, &key, &removal).await.map_err(Failure::server)?;
     if !response.node.dir || session.format() != "simple" {
         print::response(&response, session.format());
     }

@@ -2,7 +2,7 @@
 
 use crate::terminal::{print_line, print_text};
 use crate::v2::client::{Client, HttpRequest};
-use crate::v2::error::{Failure, Outcome, RequestError, exit};
+use crate::v2::error::{Failure, Outcome, RequestError};
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -49,7 +49,7 @@ pub async fn list(session: &Session) -> Outcome {
 pub async fn add(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
     if read(&mut client, &name).await.is_ok() {
-        return Err(Failure::new(exit::ARGUMENTS, format!("Role {name} already exists")));
+        return Err(Failure::general(format!("Role {name} already exists")));
     }
     let role = Role { role: name.clone(), ..Role::default() };
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
@@ -62,9 +62,8 @@ pub async fn get(session: &Session) -> Outcome {
     let (mut client, name) = begin(session).await?;
     let role = read(&mut client, &name).await?;
     print_line(format!("Role: {}", role.role));
-    for (title, paths) in
-        [("KV Read:", &role.permissions.kv.read), ("KV Write:", &role.permissions.kv.write)]
-    {
+    let Paths { read, write } = role.permissions.kv;
+    for (title, paths) in [("KV Read:", read), ("KV Write:", write)] {
         print_line(title);
         paths.iter().flatten().for_each(|path| print_line(format!("\t{path}")));
     }
@@ -89,13 +88,13 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
         [false, false, true] => Paths { read: paths.clone(), write: paths },
         _ => {
             let text = "Please specify exactly one of --read, --write or --readwrite";
-            return Err(Failure::new(exit::ARGUMENTS, text));
+            return Err(Failure::general(text));
         }
     };
     let (mut client, name) = begin(session).await?;
     let before = read(&mut client, &name).await?;
-    let (permissions, mut role) =
-        (Some(Permissions { kv }), Role { role: name.clone(), ..Role::default() });
+    let permissions = Some(Permissions { kv });
+    let mut role = Role { role: name.clone(), ..Role::default() };
     match is_grant {
         true => role.grant = permissions,
         false => role.revoke = permissions,
@@ -113,8 +112,7 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
 /// Rejects a path that is not canonical, because the server compares paths literally.
 fn canonical_path(path: &str) -> Outcome<String> {
     if path.is_empty() {
-        let text = "No path specified; please use `--path`";
-        return Err(Failure::new(exit::ARGUMENTS, text));
+        return Err(Failure::general("No path specified; please use `--path`"));
     }
     let mut parts: Vec<&str> = Vec::new();
     for part in path.split('/') {
@@ -128,7 +126,7 @@ fn canonical_path(path: &str) -> Outcome<String> {
     let canonical = format!("/{}{end}", parts.join("/"));
     if canonical != path {
         let text = format!("Not canonical path; please use `--path={canonical}`");
-        return Err(Failure::new(exit::ARGUMENTS, text));
+        return Err(Failure::general(text));
     }
     Ok(canonical)
 }

@@ -1,6 +1,6 @@
 //! `set`, `mk` and `update`: write the value of a key.
 
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::keys::{self, Presence, Write};
 use crate::v2::print;
 use crate::v2::session::Session;
@@ -31,7 +31,7 @@ pub async fn run(session: &Session, presence: Presence) -> Outcome {
             keys::put(&mut client, &key, &write).await
         }
     };
-    let response = response.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+    let response = response.map_err(Failure::server)?;
     print::response(&response, session.format());
     Ok(())
 }

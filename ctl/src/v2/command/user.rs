@@ -3,7 +3,7 @@
 use super::role::Role;
 use crate::terminal::print_line;
 use crate::v2::client::{Client, HttpRequest};
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::session::{Session, prompt_password};
 use http::{Method, StatusCode};
 use serde::{Deserialize, Serialize};
@@ -81,8 +81,7 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
     let roles = session.given.texts("roles");
     let roles: Vec<&str> = roles.iter().flat_map(|text| quorate_input::split_list(text)).collect();
     if roles.is_empty() {
-        let text = "No roles specified; please use `--roles`";
-        return Err(Failure::new(exit::ARGUMENTS, text));
+        return Err(Failure::general("No roles specified; please use `--roles`"));
     }
     let (mut client, name) = begin(session).await?;
     let change = match is_grant {

@@ -1,7 +1,7 @@
 //! `watch`: prints the next change of a key, or every change with `--forever`.
 
 use crate::terminal::print_line;
-use crate::v2::error::{Failure, Outcome, exit};
+use crate::v2::error::{Failure, Outcome};
 use crate::v2::interrupt::until_interrupted;
 use crate::v2::keys::Watcher;
 use crate::v2::print;
@@ -16,8 +16,7 @@ pub async fn run(session: &Session) -> Outcome {
     let mut watcher = Watcher::new(&key, given.number("after-index"), is_recursive);
     let watch = async {
         loop {
-            let event = watcher.next(&mut client).await;
-            let event = event.map_err(|error| Failure::failed(exit::SERVER, &error))?;
+            let event = watcher.next(&mut client).await.map_err(Failure::server)?;
             if event.node.dir {
                 continue;
             }

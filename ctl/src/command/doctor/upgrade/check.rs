@@ -139,11 +139,8 @@ impl<'a> Check<'a> {
                 let members = cluster::members(self.cluster, &self.locals);
                 self.add(cluster::MEMBERS, "the databases list the current members", members);
                 let servers = v2::servers(client.config(), &self.pending).await;
-                self.add(
-                    v2::RULE,
-                    "there is no v2 data",
-                    v2::check_for_3_6(&self.locals, &servers),
-                );
+                let finding = v2::check_for_3_6(&self.locals, &servers);
+                self.add(v2::RULE, "there is no v2 data", finding);
             }
             Target::Quorate => {
                 let obstacles = Vec::from_iter(self.locals.iter().filter_map(migration::check));

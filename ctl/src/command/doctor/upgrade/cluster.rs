@@ -65,11 +65,8 @@ pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<
             "Save a snapshot, and restore it with `quoratectl snapshot restore --for-etcd 3.{}`.",
             target.minor()
         );
-        return Some(version_finding(
-            format!("{target} cannot read Quorate's data"),
-            pending,
-            advice,
-        ));
+        let title = format!("{target} cannot read Quorate's data");
+        return Some(version_finding(title, pending, advice));
     }
     let newer = with_release(pending, |minor, _| minor > target.minor());
     if !newer.is_empty() {
@@ -120,13 +117,10 @@ pub(super) async fn is_auth_enabled(client: &Client) -> Result<bool, String> {
 }
 
 pub(super) fn auth_finding() -> Finding {
-    Finding::new(
-        AUTH,
-        Severity::Warning,
-        "etcd does not support a rolling upgrade with authentication",
-    )
-    .evidence("a password that is set through a 3.5 member is lost on the 3.4 members")
-    .advice("Plan a short outage, so that 3.4 and 3.5 never run together.")
+    let title = "etcd does not support a rolling upgrade with authentication";
+    Finding::new(AUTH, Severity::Warning, title)
+        .evidence("a password that is set through a 3.5 member is lost on the 3.4 members")
+        .advice("Plan a short outage, so that 3.4 and 3.5 never run together.")
 }
 
 /// etcd 3.5 takes its members from the v2 store, and so does not notice that its database lists others.
