@@ -377,7 +377,6 @@ mod tests {
 
     #[test]
     fn flags_are_consistent() {
-        use clap::CommandFactory;
         Flags::command().debug_assert();
     }
 }

@@ -1,8 +1,7 @@
-//! Exports a listing to the clipboard or a file, as a table, CSV or JSON.
+//! Exports a listing to the clipboard or a file, as a table or CSV.
 
 use jiff::Timestamp;
 use quorate_cluster::plan::shell_word;
-use serde_json::{Map, Value};
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, World};
@@ -114,17 +113,6 @@ pub fn table(listing: &Listing) -> String {
         text += &line(row.cells.iter().map(|cell| cell.text.as_str()).collect());
     }
     text
-}
-
-/// An array of objects, keyed by column heading.
-pub fn json(listing: &Listing) -> Value {
-    let name = |heading: &String| heading.to_lowercase().replace(' ', "_");
-    let rows = listing.rows.iter().map(|row| {
-        let cells = listing.headings.iter().zip(&row.cells);
-        let cells = cells.map(|(heading, cell)| (name(heading), Value::from(cell.text.as_str())));
-        Value::Object(cells.collect::<Map<_, _>>())
-    });
-    Value::Array(rows.collect())
 }
 
 #[cfg(test)]

@@ -75,9 +75,8 @@ impl Start {
     }
 
     fn has_endpoints(&self) -> bool {
-        self.matches
-            .value_source("endpoints")
-            .is_some_and(|source| source != ValueSource::DefaultValue)
+        let source = self.matches.value_source("endpoints");
+        source.is_some_and(|source| source != ValueSource::DefaultValue)
             || self.flags.etcdctl.discovery_srv.is_some()
     }
 
@@ -335,14 +334,8 @@ impl Start {
         let client = Client::connect(config).await.map_err(|error| anyhow::anyhow!("{error}"))?;
         let limit = flags.record_limit.saturating_mul(1 << 20);
         let record = flags.record.clone().map(|path| (path, limit));
-        Ok(Session {
-            world,
-            options,
-            client,
-            record,
-            notes: flags.notes.clone(),
-            status_message: None,
-        })
+        let notes = flags.notes.clone();
+        Ok(Session { world, options, client, record, notes, status_message: None })
     }
 }
 

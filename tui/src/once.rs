@@ -81,9 +81,9 @@ pub fn check(world: &World) -> (String, u8) {
     if world.cluster.members.is_empty() {
         // Nothing was checked, and the finding says why.
         line.extend(world.report.findings.first().map(|finding| format!(". {}", finding.advice)));
-        return (line, world.report.exit_code(&world.cluster));
+    } else {
+        line += &not_checked(&world.report, CHECK_BYTES_MAX.saturating_sub(line.len()));
     }
-    line += &not_checked(&world.report, CHECK_BYTES_MAX.saturating_sub(line.len()));
     (line, world.report.exit_code(&world.cluster))
 }
 

@@ -138,6 +138,13 @@ pub enum Found {
     Compacted,
 }
 
+impl Found {
+    /// The revision of the last change. As in etcd's comparisons, it is 0 for an absent key.
+    pub fn mod_revision(&self) -> i64 {
+        if let Self::Value(value) = self { value.mod_revision } else { 0 }
+    }
+}
+
 /// A key with its value.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct KeyValue {

@@ -17,12 +17,8 @@ pub fn text(world: &World) -> String {
     let verdict = verdict(world);
     let votes = votes(&world.cluster).map_or_else(String::new, |votes| format!(", {votes}"));
     // Writing to a `String` cannot fail.
-    let _ = writeln!(
-        text,
-        "Report on {}, {}",
-        world.name(),
-        world.now.strftime("%Y-%m-%d %H:%M:%S UTC")
-    );
+    let now = world.now.strftime("%Y-%m-%d %H:%M:%S UTC");
+    let _ = writeln!(text, "Report on {}, {now}", world.name());
     let _ = writeln!(
         text,
         "The accompanying recording contains key names. Both files are readable only by you.\n"

@@ -212,9 +212,7 @@ impl<'a> EffectRunner<'a> {
             is_recording_error_shown: false,
         }
     }
-}
 
-impl EffectRunner<'_> {
     /// Returns the error that stopped the recording, only once.
     fn write_error(&mut self) -> Option<String> {
         let write_error =

@@ -2,7 +2,7 @@
 
 use std::fs::OpenOptions;
 use std::io::{self, Write};
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use quorate_files::OwnerOnly;
 use serde::Serialize;
@@ -65,10 +65,6 @@ impl Audit {
         &self.by
     }
 
-    pub fn path(&self) -> Option<&Path> {
-        self.path.as_deref()
-    }
-
     /// The directory for the journals of running actions.
     pub fn journal_dir(&self) -> Option<PathBuf> {
         self.path.as_ref().map(|path| path.with_file_name("acts"))
@@ -76,10 +72,8 @@ impl Audit {
 
     /// Appends a line. Callers continue after an error, because a full local disk must not block a cluster repair.
     pub fn write(&self, line: &AuditLine) -> io::Result<()> {
-        let path = self
-            .path
-            .as_ref()
-            .ok_or_else(|| io::Error::other("neither XDG_STATE_HOME nor HOME is set"))?;
+        let unset = || io::Error::other("neither XDG_STATE_HOME nor HOME is set");
+        let path = self.path.as_ref().ok_or_else(unset)?;
         if let Some(dir) = path.parent() {
             std::fs::DirBuilder::new().recursive(true).owner_only().create(dir)?;
         }

@@ -65,7 +65,7 @@ impl Draft {
         };
         world.replaced = Some(Replaced { key: self.was.key.clone(), was: Some(self.was.clone()) });
         world.drafts.insert(self.was.key.clone(), self);
-        vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))]
+        vec![PlanDialog::open(act, world)]
     }
 }
 
@@ -97,10 +97,8 @@ mod tests {
             draft.end(world)
         };
         for (was, text) in [("one", "one\n"), ("one", "one\r\n"), ("one\n", "one\n"), ("", "\n")] {
-            assert!(
-                matches!(edit(was, text, world)[..], [Request::ShowMessage(_)]),
-                "{was:?} {text:?}"
-            );
+            let requests = edit(was, text, world);
+            assert!(matches!(requests[..], [Request::ShowMessage(_)]), "{was:?} {text:?}");
         }
         assert!(matches!(edit("one", "two\n", world)[..], [Request::OpenOverlay(_)]));
         // The draft survives editing another key, and exiting the editor without saving.

@@ -84,11 +84,11 @@ mod tests {
     /// Each undo is conditional on the state that the change left: its revision, or an absent key.
     #[test]
     fn undo_is_conditional() {
-        let put = |value: &str, read_at| Operation::Put {
+        let put = |value: &str, read_at, lease| Operation::Put {
             key: b"k".to_vec(),
             value: value.into(),
             read_at,
-            lease: 0,
+            lease,
         };
         let back = |act: &Operation, was| {
             let mut rollback = Undo::of(act, replaced(was)).unwrap();
@@ -96,28 +96,13 @@ mod tests {
             rollback.revision = Some(12);
             rollback.act().unwrap()
         };
-        let written = |value: &str, read_at| Operation::Put {
-            key: b"k".to_vec(),
-            value: value.into(),
-            read_at,
-            lease: 7,
-        };
-        let delete = |read_at| Operation::Delete {
-            key: b"k".to_vec(),
-            reach: KeyScope::One,
-            read_at,
-            n_keys: 1,
-        };
-        assert_eq!(back(&put("new", 5), Some("old")), written("old", 12));
-        assert_eq!(back(&put("new", 0), None), delete(12));
-        assert_eq!(back(&delete(5), Some("old")), written("old", 0));
-        assert!(Undo::of(&put("new", 5), None).is_none());
-        let prefix = Operation::Delete {
-            key: b"k".to_vec(),
-            reach: KeyScope::Prefix,
-            read_at: 5,
-            n_keys: 2,
-        };
+        let delete =
+            |reach, read_at| Operation::Delete { key: b"k".to_vec(), reach, read_at, n_keys: 1 };
+        assert_eq!(back(&put("new", 5, 0), Some("old")), put("old", 12, 7));
+        assert_eq!(back(&put("new", 0, 0), None), delete(KeyScope::One, 12));
+        assert_eq!(back(&delete(KeyScope::One, 5), Some("old")), put("old", 0, 7));
+        assert!(Undo::of(&put("new", 5, 0), None).is_none());
+        let prefix = delete(KeyScope::Prefix, 5);
         assert!(Undo::of(&prefix, replaced(Some("old"))).is_none(), "they are in a file");
     }
 }

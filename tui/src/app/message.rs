@@ -81,6 +81,12 @@ pub enum Request {
     Do(Effect),
 }
 
+impl Request {
+    pub fn open(overlay: impl Overlay + 'static) -> Self {
+        Self::OpenOverlay(Box::new(overlay))
+    }
+}
+
 /// A side effect for the main loop to perform. The update logic never waits for an effect to finish.
 #[derive(Debug, Clone, PartialEq)]
 pub enum Effect {

@@ -66,20 +66,16 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             let world = &mut app.world;
             let mut requests: Vec<Request> =
                 app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)).collect();
-            let front = app.stack.last_mut();
-            requests
-                .extend(front.into_iter().flat_map(|screen| screen.on_snapshot_in_front(world)));
+            let front = app.stack.last_mut().into_iter();
+            requests.extend(front.flat_map(|screen| screen.on_snapshot_in_front(world)));
             requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
             requests
         }
         Message::Answer { ticket, reply } => {
             let world = &mut app.world;
-            let mut requests: Vec<Request> = app
-                .stack
-                .iter_mut()
-                .flat_map(|screen| screen.on_reply(ticket, &reply, world))
-                .collect();
-            let overlays = app.overlays.iter_mut();
+            let (screens, overlays) = (app.stack.iter_mut(), app.overlays.iter_mut());
+            let mut requests =
+                Vec::from_iter(screens.flat_map(|screen| screen.on_reply(ticket, &reply, world)));
             requests.extend(overlays.flat_map(|overlay| overlay.on_reply(ticket, &reply, world)));
             requests
         }
@@ -110,12 +106,13 @@ fn prepare(app: &mut App) -> Vec<Effect> {
 /// Clicks switch tabs, and select and open rows. They are ignored while a dialog is open, so a click can never confirm
 /// a plan.
 fn click(app: &mut App, x: u16, y: u16) -> Vec<Request> {
-    if let Some(action) = screens::tab_at(app, x, y).filter(|_| app.overlays.is_empty()) {
+    if !app.overlays.is_empty() {
+        return Vec::new();
+    }
+    if let Some(action) = screens::tab_at(app, x, y) {
         return act(app, action);
     }
-    let Some(screen) = app.stack.last_mut().filter(|_| app.overlays.is_empty()) else {
-        return Vec::new();
-    };
+    let Some(screen) = app.stack.last_mut() else { return Vec::new() };
     match screen.list().and_then(|list| list.click(x, y)) {
         Some(Clicked::Again) => act(app, Action::Open),
         Some(Clicked::Selected) => screen.on_snapshot(&mut app.world),
@@ -149,9 +146,8 @@ fn begin(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
     let world = &mut app.world;
     let is_allowed = world.mode == Mode::Write || !plan.changes_cluster();
     if !is_allowed || world.jobs.running().is_some() {
-        return vec![Request::ShowMessage(
-            "not started: read-only mode, or another action is running".into(),
-        )];
+        let text = "not started: read-only mode, or another action is running";
+        return vec![Request::ShowMessage(text.into())];
     }
     let id = world.jobs.add(&plan, intent.label(), world.now);
     let mut requests = vec![Request::Do(match intent {
@@ -166,13 +162,13 @@ fn begin(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
     })];
     // Any plan still open underneath was made for the cluster's previous state.
     requests.extend(close_overlays(app));
-    requests.push(Request::OpenOverlay(Box::new(Running::new(id))));
+    requests.push(Request::open(Running::new(id)));
     requests
 }
 
 fn quit(app: &App) -> Vec<Request> {
     match app.world.jobs.running() {
-        Some(_) => vec![Request::OpenOverlay(Box::new(Leave::default()))],
+        Some(_) => vec![Request::open(Leave)],
         None => vec![Request::Do(Effect::Quit)],
     }
 }
@@ -206,10 +202,7 @@ fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
             (None, _) => Vec::new(),
         };
     }
-    match action {
-        Some(action) => act(app, action),
-        None => Vec::new(),
-    }
+    action.map_or_else(Vec::new, |action| act(app, action))
 }
 
 fn act(app: &mut App, action: Action) -> Vec<Request> {
@@ -224,14 +217,14 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
     let can_restore = world.has_cluster() && screen.location().origin() == Origin::Past;
     match action {
         Action::Suspend => vec![Request::Do(Effect::Suspend)],
-        Action::Help => vec![Request::OpenOverlay(Box::new(Help::new(screen.as_ref(), world)))],
-        Action::Palette => vec![Request::OpenOverlay(Box::new(Palette::new("")))],
-        Action::NotChecked => vec![Request::OpenOverlay(Box::<NotCheckedDialog>::default())],
+        Action::Help => vec![Request::open(Help::new(screen.as_ref(), world))],
+        Action::Palette => vec![Request::open(Palette::new(""))],
+        Action::NotChecked => vec![Request::open(NotCheckedDialog::default())],
         Action::Screen(digit) => Vec::from_iter(Location::of_digit(digit).map(Request::SwitchTab)),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
             Some(list) => {
-                vec![Request::OpenOverlay(Box::new(FilterField::new(list.filter.text())))]
+                vec![Request::open(FilterField::new(list.filter.text()))]
             }
             None => Vec::new(),
         },
@@ -240,7 +233,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             vec![Request::ShowMessage(text.into())]
         }
         Action::Menu => match screen.menu(world) {
-            Some(menu) => vec![Request::OpenOverlay(Box::new(menu))],
+            Some(menu) => vec![Request::open(menu)],
             None => vec![Request::ShowMessage("no actions for this row".into())],
         },
         Action::Freeze => {
@@ -252,16 +245,17 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             requests.extend([Request::Do(Effect::Refresh), Request::Do(Effect::Redraw)]);
             requests
         }
-        Action::Slower => set_interval(app, INTERVALS.iter().find(|i| **i > app.world.interval)),
+        Action::Slower => {
+            set_interval(app, INTERVALS.iter().find(|step| **step > app.world.interval))
+        }
         Action::Faster => {
-            set_interval(app, INTERVALS.iter().rev().find(|i| **i < app.world.interval))
+            set_interval(app, INTERVALS.iter().rfind(|step| **step < app.world.interval))
         }
         Action::Mouse => {
             world.has_mouse = !world.has_mouse;
-            let text = if world.has_mouse {
-                "mouse on: click to select rows; m turns it off"
-            } else {
-                "mouse off: the terminal selects text again"
+            let text = match world.has_mouse {
+                true => "mouse on: click to select rows; m turns it off",
+                false => "mouse off: the terminal selects text again",
             };
             vec![Request::Do(Effect::SetMouse(world.has_mouse)), Request::ShowMessage(text.into())]
         }
@@ -299,7 +293,7 @@ fn past(app: &App, action: Action) -> Option<Vec<Request>> {
     Some(match (action, location) {
         (Action::Backups, _) => vec![Request::SwitchTab(Location::Backups)],
         (Action::OpenTime, _) => vec![
-            Request::OpenOverlay(Box::new(Palette::new("open "))),
+            Request::open(Palette::new("open ")),
             Request::ShowMessage(commands::TIME_EXAMPLES.into()),
         ],
         (Action::Compare, _) if world.past.is_none() => {

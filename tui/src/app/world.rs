@@ -267,11 +267,16 @@ impl World {
         read.map_or(Duration::ZERO, |read| self.now.duration_since(read).unsigned_abs())
     }
 
+    /// The time since `at`, such as `5m`.
+    pub fn short_age(&self, at: Timestamp) -> String {
+        short_age(self.age(Some(at)))
+    }
+
     /// The message for a failed read, including the age of the data still shown.
     pub fn not_read(&self, error: &str, read: Option<Timestamp>) -> String {
         match read {
-            Some(_) => {
-                format!("read failed: {error}. Showing data from {} ago", short_age(self.age(read)))
+            Some(at) => {
+                format!("read failed: {error}. Showing data from {} ago", self.short_age(at))
             }
             None => format!("read failed: {error}"),
         }

@@ -16,9 +16,12 @@ use crate::overlays::{
     open_undo,
 };
 use crate::past::Origin;
-use crate::style::{ThemeName, measure_of, measure_title};
+use crate::style::{ThemeName, heading, measure_of, measure_title};
 use crate::workers::{agent_for, backup_of};
 use crate::{export, report};
+
+const WRITE_MODE: &str =
+    "write mode: each action shows a plan to confirm. :write returns to read-only";
 
 /// One completion candidate.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -51,8 +54,7 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
             .collect();
     };
     let Some(word) = WORDS.iter().find(|word| word.name == name) else { return Vec::new() };
-    let (before, begun) =
-        rest.rsplit_once(' ').map_or(("", rest), |(before, begun)| (before, begun));
+    let (before, begun) = rest.rsplit_once(' ').unwrap_or(("", rest));
     let gap = if before.is_empty() { "" } else { " " };
     candidates(word.argument, world)
         .into_iter()
@@ -73,19 +75,17 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
             let members = world.cluster.members.iter();
             members.map(|member| (member.label(), member.id.to_string())).collect()
         }
-        Argument::Measure => Measure::ALL
-            .iter()
-            .map(|m| {
-                (m.label().to_owned(), crate::style::heading(measure_title(*m)).to_lowercase())
-            })
-            .collect(),
+        Argument::Measure => {
+            let title = |measure| heading(measure_title(measure)).to_lowercase();
+            Measure::ALL.map(|measure| (measure.label().to_owned(), title(measure))).into()
+        }
         Argument::Theme => {
             ThemeName::ALL.iter().map(|name| (name.label().to_owned(), String::new())).collect()
         }
         Argument::Word => {
             WORDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
         }
-        Argument::Nothing | Argument::Free => Vec::new(),
+        Argument::Other => Vec::new(),
     }
 }
 
@@ -178,14 +178,14 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             return Ok(KeyChangeDialog::ask(KeyChange::Revoke { lease }, world));
         }
         "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
-            return Ok(vec![open_plan(act(name, arguments, world)?, world)]);
+            return Ok(vec![PlanDialog::open(act(name, arguments, world)?, world)]);
         }
         name if name.starts_with("member-") && WORDS.iter().any(|word| word.name == name) => {
-            return Ok(vec![open_plan(member_action(name, arguments, world)?, world)]);
+            return Ok(vec![PlanDialog::open(member_action(name, arguments, world)?, world)]);
         }
         "login" => {
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
-            return Ok(vec![Request::OpenOverlay(Box::new(PasswordField::new(user)))]);
+            return Ok(vec![Request::open(PasswordField::new(user))]);
         }
         "put-back" => return last_change_back(world),
         "act" if first == Some("forget") => return dismiss_interrupted(world),
@@ -213,7 +213,7 @@ fn last_action(world: &World) -> Result<Vec<Request>, String> {
             false => "no action has run in this session; :findings lists interrupted ones".into(),
         });
     };
-    Ok(vec![Request::OpenOverlay(Box::new(Running::new(id)))])
+    Ok(vec![Request::open(Running::new(id))])
 }
 
 fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
@@ -234,14 +234,8 @@ fn version_back(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>
     let [key, revision] = arguments else { return Err(wrong().into()) };
     let revision = flags::revision(&String::from_utf8_lossy(revision));
     let (key, revision) = (key.to_vec(), revision.ok_or_else(wrong)?);
-    Ok(KeyChangeDialog::ask(
-        KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false },
-        world,
-    ))
-}
-
-fn open_plan(act: Operation, world: &World) -> Request {
-    Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))
+    let change = KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false };
+    Ok(KeyChangeDialog::ask(change, world))
 }
 
 /// Parses the single member argument of a command.
@@ -302,16 +296,13 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Oper
             Operation::AddMember { name: name.clone(), peer_urls: urls(peer_urls) }
         }
         ("member-add", _) => {
-            return Err(
-                "member-add needs a name and a peer URL: member-add n4 https://10.0.0.4:2380"
-                    .into(),
-            );
+            let text =
+                "member-add needs a name and a peer URL: member-add n4 https://10.0.0.4:2380";
+            return Err(text.into());
         }
         ("member-update", [member, peer_urls @ ..]) if !peer_urls.is_empty() => {
-            Operation::UpdatePeerUrls {
-                member: world.find_member(member)?,
-                peer_urls: urls(peer_urls),
-            }
+            let member = world.find_member(member)?;
+            Operation::UpdatePeerUrls { member, peer_urls: urls(peer_urls) }
         }
         ("member-replace", [member, rest @ ..]) => Operation::Replace {
             member: world.find_member(member)?,
@@ -332,13 +323,13 @@ fn run_external(name: &str, arguments: &[String], world: &World) -> Result<Vec<R
             .and_then(|plugin| shlex::split(&format!("{} recover", plugin.command)));
         let mut program = of_plugin.or(of_profile).unwrap_or_else(usual);
         program.extend(arguments.iter().cloned());
-        return Ok(vec![Request::OpenOverlay(Box::new(RunExternal::recover(program)))]);
+        return Ok(vec![Request::open(RunExternal::recover(program))]);
     }
     match &world.settings.backup[..] {
         [] => Err("the profile has no backup command: see docs/dashboard-reference.md".into()),
         program => {
             let program = backup_of(program, &world.cluster.access);
-            Ok(vec![Request::OpenOverlay(Box::new(RunExternal::backup(program)))])
+            Ok(vec![Request::open(RunExternal::backup(program))])
         }
     }
 }
@@ -420,18 +411,13 @@ fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> 
 
 fn write(world: &mut World) -> Vec<Request> {
     if world.mode == Mode::ReadOnly && world.settings.is_protected {
-        return vec![Request::OpenOverlay(Box::new(AllowWrite::default()))];
+        return vec![Request::open(AllowWrite::default())];
     }
-    world.mode = match world.mode {
-        Mode::ReadOnly => Mode::Write,
-        Mode::Write => Mode::ReadOnly,
+    let (mode, text) = match world.mode {
+        Mode::ReadOnly => (Mode::Write, WRITE_MODE),
+        Mode::Write => (Mode::ReadOnly, "read-only mode"),
     };
-    let text = match world.mode {
-        Mode::Write => {
-            "write mode: each action shows a plan to confirm. :write returns to read-only"
-        }
-        Mode::ReadOnly => "read-only mode",
-    };
+    world.mode = mode;
     vec![Request::ShowMessage(text.into())]
 }
 

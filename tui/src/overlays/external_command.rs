@@ -5,12 +5,11 @@ use ratatui::buffer::Buffer;
 use ratatui::text::{Line, Span};
 
 use super::Palette;
-use super::frame::{Dialog, paragraph, text_width};
+use super::frame::{CANCEL, Dialog, confirmation, paragraph, text_width};
 use crate::app::{Effect, Mode, Overlay, Request, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
-use crate::style::short_age;
-use crate::widgets::{Input, Scroll};
+use crate::widgets::Input;
 
 const WIDTH: u16 = 96;
 
@@ -22,7 +21,6 @@ pub struct RunExternal {
     /// Whether the cluster's name has to be typed.
     is_typed: bool,
     input: Input,
-    scroll: Scroll,
 }
 
 impl RunExternal {
@@ -47,8 +45,7 @@ impl RunExternal {
     }
 
     fn new(title: &'static str, text: &'static str, program: Vec<String>, is_typed: bool) -> Self {
-        let (input, scroll) = (Input::default(), Scroll::default());
-        Self { title, text, program, is_typed, input, scroll }
+        Self { title, text, program, is_typed, input: Input::default() }
     }
 
     fn line(&self) -> String {
@@ -66,10 +63,7 @@ fn last_backup(world: &World) -> String {
         None => "The time of the last backup is unknown.".into(),
         Some(Err(reason)) => format!("The time of the last backup is unknown: {reason}"),
         Some(Ok(None)) => "There is no backup yet.".into(),
-        Some(Ok(Some(at))) => {
-            let age = short_age(world.now.duration_since(*at).unsigned_abs());
-            format!("The last backup is {age} old.")
-        }
+        Some(Ok(Some(at))) => format!("The last backup is {} old.", world.short_age(*at)),
     }
 }
 
@@ -94,7 +88,7 @@ impl Overlay for RunExternal {
         match world.keymap.action(key)? {
             Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.line())),
             // Lets the operator type `:write`, as the footer suggests. The dialog stays open underneath.
-            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
+            Action::Palette => Some(vec![Request::open(Palette::new(""))]),
             _ => Some(Vec::new()),
         }
     }
@@ -112,25 +106,13 @@ impl Overlay for RunExternal {
         }
         lines.push(Line::default());
         lines.extend(paragraph(&self.line(), width, theme.quiet, &world.look.symbols));
-        let mut footer = vec![Span::styled("[ Cancel ]   ", theme.button)];
-        if !self.is_typed {
-            footer.push(Span::styled("y", theme.key));
-            footer.push(Span::styled(" confirm", theme.text));
-        } else if world.mode == Mode::ReadOnly {
-            footer.push(Span::styled("read-only: type :write to enable actions", theme.warning));
+        let footer = if self.is_typed && world.mode == Mode::ReadOnly {
+            let reason = Span::styled("read-only: type :write to enable actions", theme.warning);
+            vec![Span::styled(CANCEL, theme.button), reason]
         } else {
-            footer.push(Span::styled(format!("type {} to confirm: ", world.name()), theme.text));
-            footer.push(Span::styled(self.input.text().to_owned(), theme.strong));
-            footer.push(Span::styled(world.look.symbols.caret, theme.key));
-        }
-        let dialog = Dialog {
-            title: self.title,
-            lines: &lines,
-            footer: Some(Line::from(footer)),
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
+            confirmation(self.is_typed.then_some(&self.input), world)
         };
-        dialog.draw(&world.look, buffer);
+        let dialog = Dialog::new(self.title, &lines, WIDTH);
+        dialog.footer(footer).draw(&world.look, buffer);
     }
 }

@@ -6,8 +6,12 @@ use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Block, Clear, Widget};
 
+use crate::app::World;
 use crate::style::{Appearance, Area, Symbols, wrap, wrap_line};
-use crate::widgets::Scroll;
+use crate::widgets::{Input, Scroll};
+
+/// The button that starts a footer.
+pub const CANCEL: &str = "[ Cancel ]   ";
 
 /// Wider text is hard to read.
 const WIDTH_MAX: u16 = 118;
@@ -28,32 +32,44 @@ fn width(screen: Rect, preferred: u16) -> u16 {
 }
 
 pub struct Dialog<'a> {
-    /// The title in its border.
-    pub title: &'a str,
-    /// The body. Long lines wrap, and it scrolls if it does not fit.
-    pub lines: &'a [Line<'static>],
-    /// A last line that is always visible.
-    pub footer: Option<Line<'static>>,
-    pub scroll: &'a Scroll,
-    /// A line that must stay visible. Without one, the body scrolls freely.
-    pub selected: Option<usize>,
+    title: &'a str,
+    /// The body. Long lines wrap.
+    lines: &'a [Line<'static>],
     /// The preferred width.
-    pub width: u16,
+    width: u16,
+    footer: Option<Line<'static>>,
+    scroll: Option<&'a Scroll>,
+    selected: Option<usize>,
 }
 
-impl Dialog<'_> {
+impl<'a> Dialog<'a> {
+    pub fn new(title: &'a str, lines: &'a [Line<'static>], width: u16) -> Self {
+        Self { title, lines, width, footer: None, scroll: None, selected: None }
+    }
+
+    /// Adds a last line that is always visible.
+    pub fn footer(self, footer: impl Into<Line<'static>>) -> Self {
+        Self { footer: Some(footer.into()), ..self }
+    }
+
+    /// Lets the body scroll as text.
+    pub fn scrolled(self, scroll: &'a Scroll) -> Self {
+        Self { scroll: Some(scroll), ..self }
+    }
+
+    /// Lets the body scroll as a list, whose selected line stays visible.
+    pub fn selecting(self, scroll: &'a Scroll) -> Self {
+        Self { selected: Some(scroll.at), ..self.scrolled(scroll) }
+    }
+
     /// Draws the dialog centred, and dims the screen behind it.
     pub fn draw(self, look: &Appearance, buffer: &mut Buffer) {
         let whole = buffer.area;
         let width = width(whole, self.width);
         let wrapped = |line| wrap_line(line, text_width(whole, self.width), &look.symbols);
         let lines: Vec<Line<'_>> = self.lines.iter().flat_map(wrapped).collect();
-        let footer: Vec<Line<'_>> = self
-            .footer
-            .iter()
-            .flat_map(|line| [vec![Line::default()], wrapped(line)])
-            .flatten()
-            .collect();
+        let footer = self.footer.iter().flat_map(|line| [vec![Line::default()], wrapped(line)]);
+        let footer: Vec<Line<'_>> = footer.flatten().collect();
         let count = |lines: &[Line<'_>]| u16::try_from(lines.len()).unwrap_or(u16::MAX);
         let (n_lines, footer_lines) = (count(&lines), count(&footer).min(whole.height / 2));
         let most = whole.height.saturating_sub(LINES_ABOVE + LINES_BELOW);
@@ -62,12 +78,14 @@ impl Dialog<'_> {
         let top = whole.y + LINES_ABOVE + (most - height) / 3;
         let rect = Rect { x: whole.x + (whole.width - width) / 2, y: top, width, height };
         let room = usize::from(height.saturating_sub(2 + footer_lines));
+        let at_top = Scroll::default();
+        let scroll = self.scroll.unwrap_or(&at_top);
         let window = match self.selected {
             Some(at) => {
                 let n_through = self.lines.iter().take(at + 1).flat_map(wrapped).count();
-                self.scroll.window_at(n_through.saturating_sub(1), lines.len(), room)
+                scroll.window_at(n_through.saturating_sub(1), lines.len(), room)
             }
-            None => self.scroll.text_window(lines.len(), room),
+            None => scroll.text_window(lines.len(), room),
         };
         let more = if lines.len() > room {
             format!(" {} to {} of {} ", window.start + 1, window.end, lines.len())
@@ -84,13 +102,11 @@ impl Dialog<'_> {
                 cell.reset();
             }
         }
+        let title = format!(" {} ", look.symbols.displayed(self.title));
         Block::bordered()
             .border_set(look.symbols.border)
             .border_style(look.theme.key)
-            .title(Span::styled(
-                format!(" {} ", look.symbols.displayed(self.title)),
-                look.theme.title,
-            ))
+            .title(Span::styled(title, look.theme.title))
             .title_bottom(Span::styled(more, look.theme.key))
             .render(rect, buffer);
         let inner = Rect {
@@ -102,6 +118,22 @@ impl Dialog<'_> {
         let mut area = Area::new(buffer, inner, &look.symbols);
         lines[window].iter().chain(&footer).for_each(|line| area.line(line));
     }
+}
+
+/// The footer of a dialog that is confirmed with `y` or, if it has an `input`, by typing the
+/// cluster's name.
+pub fn confirmation(input: Option<&Input>, world: &World) -> Vec<Span<'static>> {
+    let theme = &world.look.theme;
+    let cancel = Span::styled(CANCEL, theme.button);
+    let Some(input) = input else {
+        return vec![cancel, Span::styled("y", theme.key), Span::styled(" confirm", theme.text)];
+    };
+    vec![
+        cancel,
+        Span::styled(format!("type {} to confirm: ", world.name()), theme.text),
+        Span::styled(input.text().to_owned(), theme.strong),
+        Span::styled(world.look.symbols.caret, theme.key),
+    ]
 }
 
 pub fn field(label: &str, value: Span<'static>, look: &Appearance) -> Line<'static> {

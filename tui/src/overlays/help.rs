@@ -2,6 +2,7 @@
 
 use crossterm::event::KeyEvent;
 use ratatui::buffer::Buffer;
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 
 use super::frame::Dialog;
@@ -53,16 +54,12 @@ impl Help {
         let is_here = |action: Action| self.own.contains(&action);
         let row = |action: Action| {
             let binding = keymap.bindings().iter().find(|binding| binding.action == action)?;
-            Some(Line::from(vec![
-                Span::styled(format!("{:<14}", keymap.label(action, true)), theme.key),
-                Span::styled(binding.help, theme.text),
-            ]))
+            Some(entry(&keymap.label(action, true), theme.key, binding.help, look))
         };
         let heading = |text| Line::styled(text, theme.quiet);
         let mut lines = vec![heading("THIS SCREEN")];
-        lines.extend(
-            keymap.bindings().iter().map(|b| b.action).filter(|a| is_here(*a)).filter_map(row),
-        );
+        let actions = keymap.bindings().iter().map(|binding| binding.action);
+        lines.extend(actions.filter(|action| is_here(*action)).filter_map(row));
         lines.extend([Line::default(), heading("ALL SCREENS")]);
         let works = |action: &Action| world.has_cluster() || !action.needs_cluster();
         let others = EVERYWHERE.into_iter().filter(works).filter(|action| !is_here(*action));
@@ -70,23 +67,13 @@ impl Help {
         if !world.has_cluster() {
             return lines;
         }
-        lines.push(Line::from(vec![
-            Span::styled(format!("{:<14}", "1 to 9"), theme.key),
-            Span::styled(
-                "members findings charts keys watch leases auth alarms events",
-                theme.text,
-            ),
-        ]));
+        let screens = "members findings charts keys watch leases auth alarms events";
+        lines.push(entry("1 to 9", theme.key, screens, look));
         lines.extend(row(Action::Screen(0)));
         lines.extend([Line::default(), heading("SYMBOLS")]);
         lines.extend(signs(look));
         lines.extend([Line::default(), heading("COLUMNS")]);
-        lines.extend(HEADINGS.iter().map(|(word, meaning)| {
-            Line::from(vec![
-                Span::styled(format!("{word:<14}"), theme.quiet),
-                Span::styled(*meaning, theme.text),
-            ])
-        }));
+        lines.extend(HEADINGS.map(|(word, meaning)| entry(word, theme.quiet, meaning, look)));
         lines
     }
 }
@@ -114,14 +101,13 @@ fn signs(look: &Appearance) -> Vec<Line<'static>> {
         (symbols.bar_free, theme.good, "database: allocated but free"),
         (symbols.bar_rest, theme.quiet, "database: remaining quota"),
     ]
-    .into_iter()
-    .map(|(sign, style, meaning)| {
-        Line::from(vec![
-            Span::styled(format!("{sign:<14}"), style),
-            Span::styled(meaning, theme.text),
-        ])
-    })
-    .collect()
+    .map(|(sign, style, meaning)| entry(sign, style, meaning, look))
+    .into()
+}
+
+fn entry(term: &str, style: Style, meaning: &'static str, look: &Appearance) -> Line<'static> {
+    let term = Span::styled(format!("{term:<14}"), style);
+    Line::from(vec![term, Span::styled(meaning, look.theme.text)])
 }
 
 impl Overlay for Help {
@@ -140,14 +126,7 @@ impl Overlay for Help {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
-        let dialog = Dialog {
-            title: &self.title,
-            lines: &self.lines(world),
-            footer: None,
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        let lines = self.lines(world);
+        Dialog::new(&self.title, &lines, WIDTH).scrolled(&self.scroll).draw(&world.look, buffer);
     }
 }

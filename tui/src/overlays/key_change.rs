@@ -12,7 +12,6 @@ use crate::actions::{Draft, Replaced};
 use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::query::{Found, KeyValue, Query, Reply, Response};
-use crate::widgets::Scroll;
 
 /// The requested change.
 #[derive(Debug, Clone)]
@@ -52,7 +51,6 @@ pub struct KeyChangeDialog {
     /// Whether the key's old lease is still active. Only queried when restoring a deleted key.
     is_lease_alive: Option<bool>,
     error: Option<String>,
-    scroll: Scroll,
 }
 
 impl KeyChangeDialog {
@@ -71,9 +69,8 @@ impl KeyChangeDialog {
             KeyChange::Revoke { lease } => Query::Lease { id: *lease },
         };
         let (ticket, request) = world.ask(question);
-        let dialog =
-            Self { change, ticket, is_lease_alive: None, error: None, scroll: Scroll::default() };
-        vec![Request::OpenOverlay(Box::new(dialog)), request]
+        let dialog = Self { change, ticket, is_lease_alive: None, error: None };
+        vec![Request::open(dialog), request]
     }
 
     /// The state that a single-key change replaces, for undo.
@@ -145,10 +142,7 @@ impl KeyChangeDialog {
     fn act(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
             (KeyChange::Put { key, value }, Reply::Value(found)) => {
-                let read_at = match found {
-                    Found::Value(value) => value.mod_revision,
-                    Found::Nothing | Found::Compacted => 0,
-                };
+                let read_at = found.mod_revision();
                 Operation::Put { key: key.clone(), value: value.clone(), read_at, lease: 0 }
             }
             (KeyChange::PutBack { was: Some(was), .. }, Reply::Value(Found::Value(now)))
@@ -160,28 +154,16 @@ impl KeyChangeDialog {
                 return Err("not restored: the key has been written since".into());
             }
             (KeyChange::PutBack { key, was: Some(was), .. }, Reply::Value(found)) => {
-                let read_at = match found {
-                    Found::Value(now) => now.mod_revision,
-                    Found::Nothing | Found::Compacted => 0,
-                };
+                let read_at = found.mod_revision();
                 let lease = if self.is_lease_alive == Some(true) { was.lease } else { 0 };
                 Operation::Put { key: key.clone(), value: was.value.clone(), read_at, lease }
             }
             (KeyChange::Delete { key, .. }, Reply::Value(Found::Value(value))) => {
-                Operation::Delete {
-                    key: key.clone(),
-                    reach: KeyScope::One,
-                    read_at: value.mod_revision,
-                    n_keys: 1,
-                }
+                let (key, read_at) = (key.clone(), value.mod_revision);
+                Operation::Delete { key, reach: KeyScope::One, read_at, n_keys: 1 }
             }
-            (KeyChange::Delete { key, .. }, Reply::Count { n_keys, revision }) => {
-                Operation::Delete {
-                    key: key.clone(),
-                    reach: KeyScope::Prefix,
-                    read_at: *revision,
-                    n_keys: *n_keys,
-                }
+            (KeyChange::Delete { key, .. }, &Reply::Count { n_keys, revision: read_at }) => {
+                Operation::Delete { key: key.clone(), reach: KeyScope::Prefix, read_at, n_keys }
             }
             (KeyChange::Revoke { lease }, Reply::Lease { n_keys }) => {
                 Operation::RevokeLease { lease: *lease, n_keys: *n_keys }
@@ -194,24 +176,15 @@ impl KeyChangeDialog {
 
 impl Overlay for KeyChangeDialog {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
+        let close = vec![Request::Do(Effect::Forget(self.ticket)), Request::Close];
         if world.keymap.action(key) == Some(Action::Palette) {
             // Cancel the change. Otherwise its plan dialog could open while the operator types a command, and would
             // receive the keystrokes.
-            let palette = Request::OpenOverlay(Box::new(Palette::new("")));
+            let palette = Request::open(Palette::new(""));
             let status_message = Request::ShowMessage("the pending change was cancelled".into());
-            return Some(vec![
-                Request::Do(Effect::Forget(self.ticket)),
-                Request::Close,
-                palette,
-                status_message,
-            ]);
+            return Some(close.into_iter().chain([palette, status_message]).collect());
         }
-        match key.code {
-            KeyCode::Esc | KeyCode::Enter => {
-                Some(vec![Request::Do(Effect::Forget(self.ticket)), Request::Close])
-            }
-            _ => Some(Vec::new()),
-        }
+        Some(if matches!(key.code, KeyCode::Esc | KeyCode::Enter) { close } else { Vec::new() })
     }
 
     fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
@@ -246,7 +219,7 @@ impl Overlay for KeyChangeDialog {
             _ => reply.clone().and_then(|reply| self.act(&reply)).map(|act| {
                 world.replaced = self.replaced(reply);
                 let warning = self.warning();
-                let plan = Request::OpenOverlay(Box::new(PlanDialog::new(act, world)));
+                let plan = PlanDialog::open(act, world);
                 std::iter::once(plan).chain(warning).collect()
             }),
         };
@@ -272,14 +245,7 @@ impl Overlay for KeyChangeDialog {
             Some(error) => Line::styled(error.clone(), theme.warning),
             None => Line::styled("reading the current state", theme.quiet),
         };
-        let dialog = Dialog {
-            title: "Preparing plan",
-            lines: &[line],
-            footer: Some(Line::styled("[ Cancel ]", theme.button)),
-            scroll: &self.scroll,
-            selected: None,
-            width: 70,
-        };
-        dialog.draw(&world.look, buffer);
+        let footer = Line::styled("[ Cancel ]", theme.button);
+        Dialog::new("Preparing plan", &[line], 70).footer(footer).draw(&world.look, buffer);
     }
 }

@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 
 use super::frame::Dialog;
 use crate::app::{Effect, Overlay, Request, World};
-use crate::widgets::{Input, Scroll};
+use crate::widgets::Input;
 
 /// A user name and password.
 #[derive(Clone, PartialEq, Eq)]
@@ -27,7 +27,6 @@ impl fmt::Debug for Login {
 pub struct PasswordField {
     user: String,
     input: Input,
-    scroll: Scroll,
 }
 
 impl fmt::Debug for PasswordField {
@@ -38,7 +37,7 @@ impl fmt::Debug for PasswordField {
 
 impl PasswordField {
     pub fn new(user: String) -> Self {
-        Self { user, input: Input::default(), scroll: Scroll::default() }
+        Self { user, input: Input::default() }
     }
 }
 
@@ -74,14 +73,8 @@ impl Overlay for PasswordField {
             Span::styled(symbols.caret, theme.key),
         ]);
         let text = "The password is kept in memory until the dashboard exits.";
-        let dialog = Dialog {
-            title: &format!("log in as {}", self.user),
-            lines: &[Line::styled(text, theme.quiet)],
-            footer: Some(footer),
-            scroll: &self.scroll,
-            selected: None,
-            width: 64,
-        };
-        dialog.draw(&world.look, buffer);
+        let (title, lines) =
+            (format!("log in as {}", self.user), [Line::styled(text, theme.quiet)]);
+        Dialog::new(&title, &lines, 64).footer(footer).draw(&world.look, buffer);
     }
 }

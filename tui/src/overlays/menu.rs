@@ -80,39 +80,27 @@ impl Overlay for Menu {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let width = text_width(buffer.area, WIDTH);
         let widest = self.entries.iter().map(|entry| entry.text.width()).max().unwrap_or(0);
-        let lines: Vec<Line<'static>> = self
-            .entries
-            .iter()
-            .enumerate()
-            .map(|(at, entry)| {
-                let is_selected = at == self.scroll.at;
-                let sign = if is_selected { symbols.selected } else { " " };
-                let mut spans = vec![Span::styled(format!("{sign} "), theme.title)];
-                match &entry.line {
-                    Ok(_) => {
-                        let gap = width.saturating_sub(4 + entry.text.width() + entry.asks.width());
-                        spans.push(Span::styled(format!("  {}", entry.text), theme.text));
-                        let asks = format!("{}{}", " ".repeat(gap), entry.asks);
-                        spans.push(Span::styled(asks, theme.quiet));
-                    }
-                    Err(reason) => {
-                        let gap = " ".repeat(widest - entry.text.width() + 2);
-                        let text = format!("{} {}{gap}{reason}", symbols.unknown, entry.text);
-                        spans.push(Span::styled(text, theme.quiet));
-                    }
+        let line = |(at, entry): (usize, &MenuEntry)| {
+            let is_selected = at == self.scroll.at;
+            let sign = if is_selected { symbols.selected } else { " " };
+            let mut spans = vec![Span::styled(format!("{sign} "), theme.title)];
+            match &entry.line {
+                Ok(_) => {
+                    let gap = width.saturating_sub(4 + entry.text.width() + entry.asks.width());
+                    spans.push(Span::styled(format!("  {}", entry.text), theme.text));
+                    let asks = format!("{}{}", " ".repeat(gap), entry.asks);
+                    spans.push(Span::styled(asks, theme.quiet));
                 }
-                let line = Line::from(spans);
-                if is_selected { highlighted(line, width, &world.look) } else { line }
-            })
-            .collect();
-        let dialog = Dialog {
-            title: &self.title,
-            lines: &lines,
-            footer: None,
-            scroll: &self.scroll,
-            selected: Some(self.scroll.at),
-            width: WIDTH,
+                Err(reason) => {
+                    let gap = " ".repeat(widest - entry.text.width() + 2);
+                    let text = format!("{} {}{gap}{reason}", symbols.unknown, entry.text);
+                    spans.push(Span::styled(text, theme.quiet));
+                }
+            }
+            let line = Line::from(spans);
+            if is_selected { highlighted(line, width, &world.look) } else { line }
         };
-        dialog.draw(&world.look, buffer);
+        let lines: Vec<Line<'static>> = self.entries.iter().enumerate().map(line).collect();
+        Dialog::new(&self.title, &lines, WIDTH).selecting(&self.scroll).draw(&world.look, buffer);
     }
 }

@@ -17,7 +17,7 @@ mod unlock;
 
 pub use external_command::RunExternal;
 pub use filter_field::FilterField;
-pub use frame::{Dialog, field, paragraph};
+pub use frame::{field, paragraph};
 pub use help::Help;
 pub use key_change::{KeyChange, KeyChangeDialog};
 pub use login::{Login, PasswordField};

@@ -30,11 +30,7 @@ fn lines(world: &World, width: usize) -> Vec<Line<'static>> {
             let sign = format!("{:<3}", if at == 0 { sign } else { "" });
             Line::from(vec![Span::styled(sign, sign_style), Span::styled(part, style)])
         };
-        wrap(text, width.saturating_sub(3), &world.look.symbols)
-            .into_iter()
-            .enumerate()
-            .map(line)
-            .collect()
+        wrap(text, width.saturating_sub(3), symbols).into_iter().enumerate().map(line).collect()
     };
     for (rules, check) in groups {
         lines.push(Line::default());
@@ -58,14 +54,7 @@ impl Overlay for NotCheckedDialog {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
-        let dialog = Dialog {
-            title: "Not checked",
-            lines: &lines(world, text_width(buffer.area, WIDTH)),
-            footer: None,
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        let lines = lines(world, text_width(buffer.area, WIDTH));
+        Dialog::new("Not checked", &lines, WIDTH).scrolled(&self.scroll).draw(&world.look, buffer);
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use crossterm::event::{KeyCode, KeyEvent, KeyModifiers};
 use jiff::Timestamp;
 use ratatui::buffer::Buffer;
+use ratatui::layout::Rect;
 use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
@@ -16,7 +17,7 @@ use quorate_cluster::plan::{
 };
 
 use super::Palette;
-use super::frame::{Dialog, text_width};
+use super::frame::{CANCEL, Dialog, confirmation, text_width};
 use crate::actions::Intent;
 use crate::app::{Effect, Mode, Overlay, Request, World};
 use crate::keymap::Action;
@@ -49,8 +50,8 @@ pub struct PlanDialog {
 }
 
 impl PlanDialog {
-    pub fn new(operation: Operation, world: &World) -> Self {
-        Self::of(Intent::Operation(operation), world)
+    pub fn open(operation: Operation, world: &World) -> Request {
+        Request::open(Self::of(Intent::Operation(operation), world))
     }
 
     pub fn of(intent: Intent, world: &World) -> Self {
@@ -68,10 +69,6 @@ impl PlanDialog {
             scroll: Scroll::default(),
             is_drawn: Cell::new(false),
         }
-    }
-
-    pub fn plan(&self) -> &Plan {
-        &self.plan
     }
 
     /// Why it cannot be confirmed now.
@@ -139,12 +136,8 @@ impl PlanDialog {
         let Intent::Operation(Operation::Put { key, read_at, lease, .. }) = &self.intent else {
             return self.intent.plan(world);
         };
-        let empty = Operation::Put {
-            key: key.clone(),
-            value: Vec::new(),
-            read_at: *read_at,
-            lease: *lease,
-        };
+        let (key, read_at, lease) = (key.clone(), *read_at, *lease);
+        let empty = Operation::Put { key, value: Vec::new(), read_at, lease };
         let (title, steps) = (self.plan.title.clone(), self.plan.steps.clone());
         Plan { title, steps, ..Intent::Operation(empty).plan(world) }
     }
@@ -218,25 +211,14 @@ impl PlanDialog {
         lines
     }
 
-    fn last_line(&self, world: &World) -> Line<'static> {
-        let (symbols, theme) = (&world.look.symbols, &world.look.theme);
-        let mut spans = vec![Span::styled("[ Cancel ]   ", theme.button)];
-        match (self.refusal(world), self.plan.confirmation) {
-            (Some(reason), _) => {
-                let style = if self.plan.is_blocked() { theme.critical } else { theme.warning };
-                spans.push(Span::styled(reason, style));
-            }
-            (None, Confirmation::Simple) => {
-                spans.push(Span::styled("y", theme.key));
-                spans.push(Span::styled(" confirm", theme.text));
-            }
-            (None, Confirmation::Typed) => {
-                spans.push(Span::styled(format!("type {} to confirm: ", world.name()), theme.text));
-                spans.push(Span::styled(self.input.text().to_owned(), theme.strong));
-                spans.push(Span::styled(symbols.caret, theme.key));
-            }
-        }
-        Line::from(spans)
+    fn footer(&self, world: &World) -> Vec<Span<'static>> {
+        let Some(reason) = self.refusal(world) else {
+            let is_typed = self.plan.confirmation == Confirmation::Typed;
+            return confirmation(is_typed.then_some(&self.input), world);
+        };
+        let theme = &world.look.theme;
+        let style = if self.plan.is_blocked() { theme.critical } else { theme.warning };
+        vec![Span::styled(CANCEL, theme.button), Span::styled(reason, style)]
     }
 }
 
@@ -278,9 +260,10 @@ impl Overlay for PlanDialog {
             // Close the dialog, not the program.
             Action::Quit => Some(vec![Request::Close]),
             // Lets the operator type `:write`, as the footer suggests. The plan stays open underneath.
-            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
+            Action::Palette => Some(vec![Request::open(Palette::new(""))]),
             action => {
-                let n_lines = self.lines(world, text_width(whole(world), WIDTH)).len();
+                let screen = Rect::new(0, 0, world.size.0, world.size.1);
+                let n_lines = self.lines(world, text_width(screen, WIDTH)).len();
                 self.scroll.scroll_text(action, n_lines).then(Vec::new)
             }
         }
@@ -340,15 +323,8 @@ impl Overlay for PlanDialog {
         let cluster = format!(" {} {}{changed}", symbols.dot, world.name());
         let room = width.saturating_sub(cluster.width());
         let title = clip(&format!("Plan: {}", self.plan.title), room, symbols.cut) + &cluster;
-        let dialog = Dialog {
-            title: &title,
-            lines: &lines,
-            footer: Some(self.last_line(world)),
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        let dialog = Dialog::new(&title, &lines, WIDTH).scrolled(&self.scroll);
+        dialog.footer(self.footer(world)).draw(&world.look, buffer);
         self.is_drawn.set(true);
     }
 }
@@ -377,18 +353,11 @@ fn is_same(one: &Step, other: &Step) -> bool {
 fn has_new_failure(before: &[Check], after: &[Check]) -> bool {
     after.iter().filter(|check| check.verdict != Verdict::Holds).any(|check| {
         // A plan can have the same check once per member.
-        let count = |checks: &[Check]| {
-            checks
-                .iter()
-                .filter(|other| other.wanted == check.wanted && other.verdict == check.verdict)
-                .count()
-        };
+        let is_alike =
+            |other: &&Check| other.wanted == check.wanted && other.verdict == check.verdict;
+        let count = |checks: &[Check]| checks.iter().filter(is_alike).count();
         count(after) > count(before)
     })
-}
-
-fn whole(world: &World) -> ratatui::layout::Rect {
-    ratatui::layout::Rect::new(0, 0, world.size.0, world.size.1)
 }
 
 #[cfg(test)]

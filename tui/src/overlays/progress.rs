@@ -15,7 +15,7 @@ use crate::app::{Effect, Overlay, Request, World};
 use crate::keymap::Action;
 use crate::past::{Activity, PastQuery, PastReply, PreparedRestore, Restore};
 use crate::query::{Reply, Response};
-use crate::style::{printable_path, progress_bar, short_age};
+use crate::style::{printable_path, progress_bar};
 use crate::widgets::Scroll;
 
 const WIDTH: u16 = 76;
@@ -72,7 +72,7 @@ impl ProgressDialog {
             state: Ok(Activity::new("starting")),
             scroll: Scroll::default(),
         };
-        vec![Request::OpenOverlay(Box::new(dialog)), request]
+        vec![Request::open(dialog), request]
     }
 }
 
@@ -80,13 +80,11 @@ impl ProgressDialog {
 pub fn activity_line(activity: &Activity, began: Timestamp, world: &World) -> Line<'static> {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let bar = activity.part.map(|part| progress_bar(part, BAR_CELLS, symbols) + " ");
+    let elapsed = format!(" {} {}", symbols.cut, world.short_age(began));
     Line::from(vec![
         Span::styled(bar.unwrap_or_default(), theme.info),
         Span::styled(activity.text.clone(), theme.text),
-        Span::styled(
-            format!(" {} {}", symbols.cut, short_age(world.age(Some(began)))),
-            theme.quiet,
-        ),
+        Span::styled(elapsed, theme.quiet),
     ])
 }
 
@@ -101,7 +99,7 @@ impl Overlay for ProgressDialog {
             Action::Palette if world.has_cluster() => {
                 let cancelled =
                     self.state.is_ok().then(|| Request::ShowMessage("cancelled".into()));
-                let palette = Request::OpenOverlay(Box::new(Palette::new("")));
+                let palette = Request::open(Palette::new(""));
                 Some([Request::Close, palette].into_iter().chain(cancelled).collect())
             }
             Action::Backups | Action::OpenTime if self.state.is_err() => {
@@ -125,7 +123,7 @@ impl Overlay for ProgressDialog {
                 let (restore, impact) = (restore.clone(), *impact.clone());
                 let intent = Intent::Restore(Box::new(PreparedRestore { ticket, restore, impact }));
                 self.ticket = None;
-                let plan = Request::OpenOverlay(Box::new(PlanDialog::of(intent, world)));
+                let plan = Request::open(PlanDialog::of(intent, world));
                 return vec![Request::Close, plan];
             }
             (Ok(Reply::Past(PastReply::NoStore(reason))), _) => {
@@ -147,23 +145,11 @@ impl Overlay for ProgressDialog {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
+        let (look, width) = (&world.look, text_width(buffer.area, WIDTH));
         let lines = match &self.state {
             Ok(activity) => vec![activity_line(activity, self.began, world)],
-            Err(error) => paragraph(
-                error,
-                text_width(buffer.area, WIDTH),
-                world.look.theme.warning,
-                &world.look.symbols,
-            ),
+            Err(error) => paragraph(error, width, look.theme.warning, &look.symbols),
         };
-        let dialog = Dialog {
-            title: &self.title,
-            lines: &lines,
-            footer: None,
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        Dialog::new(&self.title, &lines, WIDTH).scrolled(&self.scroll).draw(&world.look, buffer);
     }
 }

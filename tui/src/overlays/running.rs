@@ -36,7 +36,7 @@ impl Running {
             let (sign, style, more) = match state {
                 StepState::Waiting => (" ", theme.quiet, String::new()),
                 StepState::Running(since, text) => {
-                    let age = short_age(world.now.duration_since(*since).unsigned_abs());
+                    let age = world.short_age(*since);
                     let more = match &**text {
                         "" => age,
                         text => format!("{text} {} {age}", symbols.cut),
@@ -52,15 +52,11 @@ impl Running {
                 }
             };
             let text = if matches!(state, StepState::Waiting) { theme.quiet } else { theme.text };
-            lines.push(Line::from(vec![
-                Span::styled(format!("{sign} "), style),
-                Span::styled(what.clone(), text),
-            ]));
+            let sign = Span::styled(format!("{sign} "), style);
+            lines.push(Line::from(vec![sign, Span::styled(what.clone(), text)]));
             if !more.trim().is_empty() {
-                let parts = wrap(more.trim(), width.saturating_sub(4), &world.look.symbols);
-                lines.extend(
-                    parts.into_iter().map(|part| Line::styled(format!("    {part}"), theme.quiet)),
-                );
+                let parts = wrap(more.trim(), width.saturating_sub(4), symbols).into_iter();
+                lines.extend(parts.map(|part| Line::styled(format!("    {part}"), theme.quiet)));
             }
         }
         lines
@@ -82,7 +78,7 @@ pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
         return Some(KeyChangeDialog::ask(change, world));
     }
     world.replaced = Some(replaced);
-    Some(vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))])
+    Some(vec![PlanDialog::open(act, world)])
 }
 
 fn result_line(result: Span<'static>, job: &Job, world: &World) -> Line<'static> {
@@ -101,24 +97,20 @@ fn pending_manual_step(job: &Job) -> Option<&JobStep> {
 
 impl Overlay for Running {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
-        let n_lines = world
-            .jobs
-            .get(self.id)
-            .map_or(0, |job| self.lines(job, world, usize::from(WIDTH) - 4).len());
+        let job = world.jobs.get(self.id)?;
+        let n_lines = self.lines(job, world, usize::from(WIDTH) - 4).len();
         match world.keymap.action(key)? {
             Action::Open => Some(vec![Request::Close]),
             // The palette opens here too. If it did not, the characters of a typed command would be treated as key
             // bindings.
-            Action::Palette => Some(vec![Request::OpenOverlay(Box::new(Palette::new("")))]),
+            Action::Palette => Some(vec![Request::open(Palette::new(""))]),
             Action::Copy | Action::CopyRow => {
-                let step = pending_manual_step(world.jobs.get(self.id)?)?;
-                Some(crate::export::copy_text(step.command.clone()))
+                Some(crate::export::copy_text(pending_manual_step(job)?.command.clone()))
             }
-            Action::Menu if world.jobs.get(self.id)?.ended.is_some() => open_undo(self.id, world)
+            Action::Menu if job.ended.is_some() => open_undo(self.id, world)
                 .map(|plan| std::iter::once(Request::Close).chain(plan).collect()),
             Action::Menu => {
-                let job = world.jobs.get_mut(self.id)?;
-                job.is_stopping = true;
+                world.jobs.get_mut(self.id)?.is_stopping = true;
                 Some(vec![Request::Do(Effect::Stop)])
             }
             action => self.scroll.scroll_text(action, n_lines).then(Vec::new),
@@ -126,23 +118,15 @@ impl Overlay for Running {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let is_running = world.jobs.get(self.id).is_some_and(|job| job.ended.is_none());
-        if is_running {
-            let stop = world.keymap.label(Action::Menu, false);
-            let is_restore = world.jobs.get(self.id).is_some_and(|job| job.undo_file.is_some());
-            let when = if is_restore { "stop" } else { "stop after this step" };
-            let mut hints = vec![("Esc".into(), "run in background"), (stop, when)];
-            if world.jobs.get(self.id).is_some_and(|job| pending_manual_step(job).is_some()) {
-                hints.insert(0, (world.keymap.label(Action::Copy, false), "copy command"));
-            }
-            hints
-        } else {
-            let mut hints = vec![("Esc".into(), "close")];
-            if world.jobs.get(self.id).is_some_and(Job::can_undo) {
-                hints.insert(0, (world.keymap.label(Action::Menu, false), "undo"));
-            }
-            hints
-        }
+        let (job, key) = (world.jobs.get(self.id), |action| world.keymap.label(action, false));
+        let Some(job) = job.filter(|job| job.ended.is_none()) else {
+            let undo = job.filter(|job| job.can_undo()).map(|_| (key(Action::Menu), "undo"));
+            return undo.into_iter().chain([("Esc".into(), "close")]).collect();
+        };
+        let copy = pending_manual_step(job).map(|_| (key(Action::Copy), "copy command"));
+        let stop = if job.undo_file.is_some() { "stop" } else { "stop after this step" };
+        let always = [("Esc".into(), "run in background"), (key(Action::Menu), stop)];
+        copy.into_iter().chain(always).collect()
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
@@ -174,23 +158,15 @@ impl Overlay for Running {
                 Line::styled(format!("cluster: {votes}"), theme.quiet)
             }
         };
-        let dialog = Dialog {
-            title: &title,
-            lines: &self.lines(job, world, width),
-            footer: Some(footer),
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        let lines = self.lines(job, world, width);
+        let dialog = Dialog::new(&title, &lines, WIDTH).scrolled(&self.scroll);
+        dialog.footer(footer).draw(&world.look, buffer);
     }
 }
 
 /// Asks for confirmation before quitting while an action runs. *Stay* is the default.
-#[derive(Debug, Default)]
-pub struct Leave {
-    scroll: Scroll,
-}
+#[derive(Debug)]
+pub struct Leave;
 
 impl Overlay for Leave {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
@@ -205,7 +181,7 @@ impl Overlay for Leave {
                 stop.into_iter().chain([Request::Close, status_message]).collect()
             }
             _ if world.keymap.action(key) == Some(Action::Palette) => {
-                vec![Request::Close, Request::OpenOverlay(Box::new(Palette::new("")))]
+                vec![Request::Close, Request::open(Palette::new(""))]
             }
             _ => Vec::new(),
         })
@@ -227,14 +203,6 @@ impl Overlay for Leave {
             Span::styled("s", theme.key),
             Span::styled(" stop after this step, then quit", theme.text),
         ]);
-        let dialog = Dialog {
-            title: "Quit?",
-            lines: &lines,
-            footer: Some(footer),
-            scroll: &self.scroll,
-            selected: None,
-            width: 72,
-        };
-        dialog.draw(&world.look, buffer);
+        Dialog::new("Quit?", &lines, 72).footer(footer).draw(&world.look, buffer);
     }
 }

@@ -10,8 +10,6 @@ use super::frame::{Dialog, text_width};
 use crate::app::{Overlay, Request, World};
 use crate::commands::quoted;
 use crate::keymap::Action;
-use crate::style::short_age;
-use crate::widgets::Scroll;
 
 const WIDTH: u16 = 72;
 
@@ -20,13 +18,12 @@ pub struct TimePicker {
     timeline: String,
     window: Window,
     at: Timestamp,
-    scroll: Scroll,
 }
 
 impl TimePicker {
     /// Starts at the end of the window.
     pub fn new(timeline: String, window: Window) -> Self {
-        Self { timeline, at: window.until, window, scroll: Scroll::default() }
+        Self { timeline, at: window.until, window }
     }
 
     /// Moves to a whole second, or to either end of the window.
@@ -99,7 +96,7 @@ impl Overlay for TimePicker {
         let lines = [
             Line::from(vec![
                 Span::styled(world.date_and_time(self.at), theme.strong),
-                Span::styled(format!("   {} ago", short_age(world.age(Some(self.at)))), theme.text),
+                Span::styled(format!("   {} ago", world.short_age(self.at)), theme.text),
             ]),
             Line::default(),
             self.slider(world, width),
@@ -108,14 +105,7 @@ impl Overlay for TimePicker {
                 theme.quiet,
             ),
         ];
-        let dialog = Dialog {
-            title: "Pick a time before the mistake",
-            lines: &lines,
-            footer: Some(steps.collect()),
-            scroll: &self.scroll,
-            selected: None,
-            width: WIDTH,
-        };
-        dialog.draw(&world.look, buffer);
+        let dialog = Dialog::new("Pick a time before the mistake", &lines, WIDTH);
+        dialog.footer(Line::from_iter(steps)).draw(&world.look, buffer);
     }
 }

@@ -2,16 +2,15 @@
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
-use ratatui::text::{Line, Span};
+use ratatui::text::Line;
 
-use super::frame::Dialog;
+use super::frame::{Dialog, confirmation};
 use crate::app::{Mode, Overlay, Request, World};
-use crate::widgets::{Input, Scroll};
+use crate::widgets::Input;
 
 #[derive(Debug, Default)]
 pub struct AllowWrite {
     input: Input,
-    scroll: Scroll,
 }
 
 impl Overlay for AllowWrite {
@@ -19,10 +18,8 @@ impl Overlay for AllowWrite {
         match key.code {
             KeyCode::Enter if self.input.text().trim() == world.name() => {
                 world.mode = Mode::Write;
-                return Some(vec![
-                    Request::Close,
-                    Request::ShowMessage("write mode enabled".into()),
-                ]);
+                let message = Request::ShowMessage("write mode enabled".into());
+                return Some(vec![Request::Close, message]);
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
             _ => self.input.press(key),
@@ -36,25 +33,9 @@ impl Overlay for AllowWrite {
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
         let theme = &world.look.theme;
-        let name = world.name();
-        let lines = [Line::styled(
-            "This cluster is protected. Write mode allows changes to it.",
-            theme.text,
-        )];
-        let footer = Line::from(vec![
-            Span::styled("[ Cancel ]   ", theme.button),
-            Span::styled(format!("type {name} to confirm: "), theme.text),
-            Span::styled(self.input.text().to_owned(), theme.strong),
-            Span::styled(world.look.symbols.caret, theme.key),
-        ]);
-        let dialog = Dialog {
-            title: "Enable write mode?",
-            lines: &lines,
-            footer: Some(footer),
-            scroll: &self.scroll,
-            selected: None,
-            width: 76,
-        };
-        dialog.draw(&world.look, buffer);
+        let text = "This cluster is protected. Write mode allows changes to it.";
+        let lines = [Line::styled(text, theme.text)];
+        let footer = confirmation(Some(&self.input), world);
+        Dialog::new("Enable write mode?", &lines, 76).footer(footer).draw(&world.look, buffer);
     }
 }

@@ -11,7 +11,7 @@ use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry, PlanDialog, paragraph};
-use crate::style::{Align, Area, short_age};
+use crate::style::{Align, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
@@ -74,7 +74,7 @@ impl Screen for Alarms {
             };
             // If the first remedy is manual, show the finding so that the operator can choose.
             return match findings[at].remedies.first().and_then(|remedy| remedy.act.clone()) {
-                Some(act) => vec![Request::OpenOverlay(Box::new(PlanDialog::new(act, world)))],
+                Some(act) => vec![PlanDialog::open(act, world)],
                 None => vec![Request::Go(Location::Findings(Some(at + 1)))],
             };
         }
@@ -104,8 +104,7 @@ impl Screen for Alarms {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let rect = Panel::new("ALARMS", look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = Panel::new("ALARMS", look).around(look, buffer, rect);
         let rows = rows(world);
         let alarms = &world.cluster.alarms;
         if rows.is_empty() {
@@ -115,10 +114,8 @@ impl Screen for Alarms {
                     (look.symbols.unknown, theme.quiet, format!("unknown: {reason}"))
                 }
                 Value::Stale { age, .. } => {
-                    let text = format!(
-                        "no member is responding; there were no alarms {} ago",
-                        short_age(*age)
-                    );
+                    let age = short_age(*age);
+                    let text = format!("no member is responding; there were no alarms {age} ago");
                     (look.symbols.unknown, theme.warning, text)
                 }
                 Value::Known(_) => (look.symbols.good, theme.good, "no active alarms".into()),

@@ -8,7 +8,7 @@ use ratatui::text::{Line, Span};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::query::{Auth, Grant, Query, Reply, Response, User};
-use crate::style::{Align, Area, printable};
+use crate::style::{Align, printable};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// The tabs of the screen.
@@ -166,16 +166,14 @@ impl Screen for Access {
             Action::PreviousPart => self.part = (self.part + PARTS.len() - 1) % PARTS.len(),
             Action::Refresh => return self.read(world),
             action => {
-                let rows = self.rows(world);
-                self.lists[self.part].handle_action(action, &rows);
+                self.lists[self.part].handle_action(action, &self.rows(world));
             }
         }
         Vec::new()
     }
 
     fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket == Some(ticket) {
-            self.ticket = None;
+        if self.ticket.take_if(|own| *own == ticket).is_some() {
             match reply {
                 Ok(Reply::Auth(auth)) => {
                     (self.auth, self.error) = (Some(auth.clone()), None);
@@ -193,18 +191,13 @@ impl Screen for Access {
     }
 
     fn listing(&self, world: &World) -> Listing {
-        Listing::of(
-            EXPORT_TITLES[self.part],
-            self.columns(),
-            &self.rows(world),
-            &self.lists[self.part],
-        )
+        let list = &self.lists[self.part];
+        Listing::of(EXPORT_TITLES[self.part], self.columns(), &self.rows(world), list)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let rect = Panel::new("ACCESS CONTROL", look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = Panel::new("ACCESS CONTROL", look).around(look, buffer, rect);
         let mut spans = Vec::new();
         for (at, part) in PARTS.iter().enumerate() {
             let style = if at == self.part { theme.strong } else { theme.quiet };

@@ -9,7 +9,7 @@ use quorate_cluster::timeline::{Event, Source};
 
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
-use crate::style::{Align, Area, short_age, wrap_line};
+use crate::style::{Align, wrap_line};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
 
 const COLUMNS: [Column; 3] =
@@ -26,9 +26,8 @@ fn id(event: &Event) -> String {
 
 /// The time of day. Events derived from metrics show an age instead, because only their order is reliable.
 pub(super) fn time(event: &Event, world: &World) -> String {
-    let age = world.now.duration_since(event.at).unsigned_abs();
     match event.source {
-        Source::Metrics => format!("{} ago", short_age(age)),
+        Source::Metrics => format!("{} ago", world.short_age(event.at)),
         Source::Seen | Source::Here => world.clock(event.at),
     }
 }
@@ -100,8 +99,7 @@ impl Screen for Events {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let rect = Panel::new("EVENTS", look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = Panel::new("EVENTS", look).around(look, buffer, rect);
         let rows = rows(world);
         if rows.is_empty() {
             area.skip();
@@ -115,9 +113,8 @@ impl Screen for Events {
         let selected = self.list.row(&rows).and_then(|row| row.cells.last());
         let text = selected.map(|cell| Line::styled(&*cell.text, theme.text));
         let text = text.filter(|text| text.width() > column_width);
-        let n_lines = text
-            .as_ref()
-            .map_or(0, |text| 1 + wrap_line(text, area.width() - 2, &world.look.symbols).len());
+        let height = |text| 1 + wrap_line(text, area.width() - 2, &look.symbols).len();
+        let n_lines = text.as_ref().map_or(0, height);
         draw_table(&COLUMNS, &rows, &self.list, true, look, &mut area, n_lines);
         if let Some(text) = text {
             area.skip();

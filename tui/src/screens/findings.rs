@@ -2,6 +2,7 @@
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
+use ratatui::style::Style;
 use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
@@ -10,12 +11,11 @@ use quorate_cluster::model::Measure;
 use quorate_cluster::plan::script;
 
 use super::charts::{MeasureChart, filled_span};
-use super::members::{severity_style, severity_symbol};
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{PlanDialog, paragraph};
 use crate::style::{
-    Area, heading, highlighted, measure_title, printable, short_age, wrap, wrap_line,
+    Appearance, Area, heading, highlighted, measure_title, printable, short_age, wrap, wrap_line,
 };
 use crate::widgets::{
     Cell, Column, List, Listing, Panel, Plot, Row, Scroll, draw_table, split_left, split_top,
@@ -44,6 +44,13 @@ fn identity(finding: &Finding) -> String {
     format!("{} {}", finding.rule, finding.subject)
 }
 
+fn sign(finding: &Finding, look: &Appearance) -> (&'static str, Style) {
+    match finding.over_since {
+        Some(_) => (look.symbols.good, look.theme.good),
+        None => look.severity_sign(finding.severity),
+    }
+}
+
 /// A selectable row in the details pane.
 enum Item<'a> {
     Remedy(&'a Remedy),
@@ -56,17 +63,11 @@ impl Findings {
         let row = |finding: &Finding| {
             let since = finding.over_since.or(finding.since);
             let since = since.map(|since| world.now.duration_since(since).unsigned_abs());
-            let (sign, style, title) = match finding.over_since {
-                Some(_) => (look.symbols.good, theme.good, format!("resolved: {}", finding.title)),
-                None => {
-                    let severity = finding.severity;
-                    let title = finding.title.clone();
-                    (severity_symbol(severity, look), severity_style(severity, look), title)
-                }
-            };
+            let prefix = if finding.over_since.is_some() { "resolved: " } else { "" };
+            let title = format!("{prefix}{}", finding.title);
             Row {
                 id: identity(finding),
-                sign: Some((sign, style)),
+                sign: Some(sign(finding, look)),
                 cells: vec![
                     Cell::text(title, theme.text),
                     since.map_or_else(
@@ -181,8 +182,7 @@ impl Findings {
     fn draw_list(&self, rows: &[Row], world: &World, buffer: &mut Buffer, rect: Rect) {
         let look = &world.look;
         let panel = Panel::new("FINDINGS", look).focused(!self.is_in_detail, look);
-        let rect = panel.around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = panel.around(look, buffer, rect);
         draw_table(&COLUMNS, rows, &self.list, !self.is_in_detail, look, &mut area, 0);
     }
 
@@ -221,7 +221,7 @@ impl Findings {
         match self.items().get(self.item.at) {
             Some(Item::Remedy(remedy)) => match &remedy.act {
                 Some(act) => {
-                    vec![Request::OpenOverlay(Box::new(PlanDialog::new(act.clone(), world)))]
+                    vec![PlanDialog::open(act.clone(), world)]
                 }
                 None if remedy.commands.is_empty() => {
                     vec![Request::ShowMessage("this is a manual step".into())]
@@ -259,11 +259,9 @@ impl Item<'_> {
         }
         if let Item::Remedy(remedy) = self {
             let quiet = |text: String| Line::styled(format!("    {text}"), theme.quiet);
-            let first = remedy
-                .commands
-                .first()
-                .map(|line| wrap(line, width.saturating_sub(4), &world.look.symbols));
-            lines.extend(first.into_iter().flatten().map(quiet));
+            let first = remedy.commands.iter().take(1);
+            let first = first.flat_map(|line| wrap(line, width.saturating_sub(4), &look.symbols));
+            lines.extend(first.map(quiet));
             if remedy.commands.len() > 1 {
                 lines.push(quiet(format!("and {} more commands", remedy.commands.len() - 1)));
             }
@@ -274,11 +272,8 @@ impl Item<'_> {
 
 /// The finding's title, start time, evidence and advice.
 fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'static>> {
-    let (look, theme) = (&world.look, &world.look.theme);
-    let (sign, style) = match finding.over_since {
-        Some(_) => (look.symbols.good, theme.good),
-        None => (severity_symbol(finding.severity, look), severity_style(finding.severity, look)),
-    };
+    let theme = &world.look.theme;
+    let (sign, style) = sign(finding, &world.look);
     let title = |(at, part): (usize, String)| {
         let sign = if at == 0 { sign } else { " " };
         let sign = Span::styled(format!("{sign} "), style);
@@ -389,22 +384,13 @@ impl Screen for Findings {
     fn listing(&self, world: &World) -> Listing {
         let findings = &world.report.findings;
         let text = world.look.theme.text;
-        let row = |finding: &Finding| Row {
-            id: identity(finding),
-            sign: None,
-            cells: [
-                &finding.title,
-                finding.severity.label(),
-                finding.rule,
-                &finding.evidence,
-                &finding.advice,
-            ]
-            .map(|cell| Cell::text(cell, text))
-            .into(),
+        let row = |finding: &Finding| {
+            let Finding { title, severity, rule, evidence, advice, .. } = finding;
+            let texts = [title, severity.label(), rule, evidence, advice];
+            Row::new(identity(finding), texts.map(|cell| Cell::text(cell, text)).into())
         };
         let rows = self.rows(world);
-        let shown = self.list.shown(&rows);
-        let selected = shown.get(self.list.at(&shown)).map(|row| &row.id);
+        let selected = self.list.row(&rows).map(|row| &row.id);
         Listing {
             title: "findings".into(),
             headings: ["TITLE", "SEVERITY", "RULE", "EVIDENCE", "ADVICE"].map(str::to_owned).into(),

@@ -14,7 +14,7 @@ use super::past_banner;
 use crate::app::{App, Mode, World, verdict, votes};
 use crate::keymap::Action;
 use crate::past::Origin;
-use crate::style::{Align, Area, clip, several, short_age};
+use crate::style::{Align, Area, clip, several};
 
 /// The minimum width reserved for the last breadcrumb segment.
 const PATH_MIN: usize = 16;
@@ -61,8 +61,10 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
             Mode::Write => Span::styled(" WRITE ", theme.badge),
         });
         if let Some((since, _)) = &world.frozen {
-            let age = world.now.duration_since(*since).unsigned_abs();
-            right.push(Span::styled(format!("   PAUSED {}", short_age(age)), theme.warning));
+            right.push(Span::styled(
+                format!("   PAUSED {}", world.short_age(*since)),
+                theme.warning,
+            ));
         } else if world.playing.is_none() {
             optional
                 .push(Span::styled(format!("   every {}", interval(world.interval)), theme.quiet));

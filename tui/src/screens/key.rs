@@ -12,7 +12,7 @@ use ratatui::text::Line;
 
 use super::frame::screen_area;
 use super::value_pane::{Content, ValuePane};
-use crate::app::{Effect, Hint, Location, Request, Screen, World};
+use crate::app::{Effect, Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::{quoted_key, restore_entries};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -147,13 +147,8 @@ impl KeyScreen {
             if is_selected {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
-            area.cell(
-                3,
-                12,
-                Align::Left,
-                &format!("version {}", count(value.version.unsigned_abs())),
-                theme.text,
-            );
+            let version = format!("version {}", count(value.version.unsigned_abs()));
+            area.cell(3, 12, Align::Left, &version, theme.text);
             area.cell(16, 16, Align::Right, &count(value.mod_revision.unsigned_abs()), theme.text);
             area.cell(34, 9, Align::Right, &bytes(value.size), theme.quiet);
             if is_selected {
@@ -193,15 +188,11 @@ impl Screen for KeyScreen {
             (Action::Later, "later"),
             (Action::NextPart, part),
             (Action::View, "view"),
-            (Action::Reveal, ""),
             (Action::Menu, "actions"),
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
-            (Action::Up, ""),
-            (Action::Down, ""),
-            (Action::Copy, ""),
-            (Action::CopyRow, ""),
         ];
+        let hints = with_unlabelled(hints, &[Action::Reveal, Action::Copy, Action::CopyRow]);
         match (self.origin, world.has_cluster()) {
             (Origin::Live, _) => hints,
             (Origin::Past, true) => [vec![(Action::Compare, "compare")], hints].concat(),
@@ -235,10 +226,7 @@ impl Screen for KeyScreen {
                 self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
                 if self.is_difference && self.at + 1 == self.versions.len() && self.end.is_none() {
-                    let at = self.at;
-                    let requests = self.earlier(world);
-                    self.at = at;
-                    return requests;
+                    return self.earlier(world);
                 }
             }
             Action::Refresh => {
@@ -300,10 +288,7 @@ impl Screen for KeyScreen {
         }
         // The diff was requested before the first version had arrived.
         if self.is_difference && self.versions.len() == 1 && self.error.is_none() {
-            let at = self.at;
-            let requests = self.earlier(world);
-            self.at = at;
-            return requests;
+            return self.earlier(world);
         }
         Vec::new()
     }
@@ -349,10 +334,8 @@ impl Screen for KeyScreen {
         // The current version has nothing to restore.
         let is_past = self.at > 0 || self.began_at != 0 || !is_present;
         if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
-            let text = format!(
-                "restore this value (revision {})",
-                count(shown.mod_revision.unsigned_abs())
-            );
+            let revision = count(shown.mod_revision.unsigned_abs());
+            let text = format!("restore this value (revision {revision})");
             let line = format!("put-back {word} {}", shown.mod_revision);
             entries.insert(0, MenuEntry::new(text, asks, line));
         }
@@ -379,10 +362,8 @@ impl Screen for KeyScreen {
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let mut area = Area::new(buffer, rect, symbols);
-        area.message(
-            1,
-            &Line::styled(clip(&printable(&self.key), 2 * area.width(), symbols.cut), theme.strong),
-        );
+        let key = clip(&printable(&self.key), 2 * area.width(), symbols.cut);
+        area.message(1, &Line::styled(key, theme.strong));
         let state = match (&self.error, self.is_gone, self.versions.is_empty()) {
             (Some(error), ..) => {
                 Some((format!("{} read failed: {error}", symbols.warning), theme.warning))
@@ -404,8 +385,8 @@ impl Screen for KeyScreen {
         }
         let (left, right) = columns(area.rest());
         if left.width > 0 {
-            let left = Panel::new("HISTORY", &world.look).around(&world.look, buffer, left);
-            self.draw_history(world, &mut Area::new(buffer, left, symbols));
+            let panel = Panel::new("HISTORY", &world.look);
+            self.draw_history(world, &mut panel.around(&world.look, buffer, left));
         }
         let of = |at: usize| {
             let value = self.versions.get(at);

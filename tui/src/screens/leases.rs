@@ -8,7 +8,7 @@ use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Lease, Leases, Query, Reply, Response};
-use crate::style::{Align, Area, count, printable, several, short_age};
+use crate::style::{Align, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// Reload only every this many rounds, because each lease takes a separate request.
@@ -61,21 +61,14 @@ impl LeaseScreen {
         let row = |lease: &Lease| {
             let first = lease.keys.first();
             let key = first.map_or_else(|| symbols.unknown.to_owned(), |key| printable(key));
-            Row {
-                id: format!("{:x}", lease.id),
-                sign: None,
-                cells: vec![
-                    Cell::text(format!("{:x}", lease.id), theme.text),
-                    time(self.left(lease, world)),
-                    time(lease.granted),
-                    Cell::number(
-                        lease.keys.len() as f64,
-                        count(lease.keys.len() as u64),
-                        theme.text,
-                    ),
-                    Cell::text(key, theme.quiet),
-                ],
-            }
+            let cells = vec![
+                Cell::text(format!("{:x}", lease.id), theme.text),
+                time(self.left(lease, world)),
+                time(lease.granted),
+                Cell::count(lease.keys.len() as u64, theme.text),
+                Cell::text(key, theme.quiet),
+            ];
+            Row::new(format!("{:x}", lease.id), cells)
         };
         self.leases.iter().flat_map(|leases| &leases.rows).map(row).collect()
     }
@@ -85,11 +78,8 @@ impl LeaseScreen {
     }
 
     fn key_rows(&self, world: &World) -> Vec<Row> {
-        let row = |key: &Vec<u8>| Row {
-            id: key.escape_ascii().to_string(),
-            sign: None,
-            cells: vec![Cell::text(printable(key), world.look.theme.text)],
-        };
+        let cell = |key: &[u8]| Cell::text(printable(key), world.look.theme.text);
+        let row = |key: &Vec<u8>| Row::new(key.escape_ascii().to_string(), vec![cell(key)]);
         self.opened().map_or_else(Vec::new, |lease| lease.keys.iter().map(row).collect())
     }
 
@@ -143,20 +133,17 @@ impl Screen for LeaseScreen {
                 return key.map(|key| Request::Go(Location::Key(key))).into_iter().collect();
             }
             (action, None) => {
-                let rows = self.rows(world);
-                self.list.handle_action(action, &rows);
+                self.list.handle_action(action, &self.rows(world));
             }
             (action, Some(_)) => {
-                let rows = self.key_rows(world);
-                self.keys.handle_action(action, &rows);
+                self.keys.handle_action(action, &self.key_rows(world));
             }
         }
         Vec::new()
     }
 
     fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket == Some(ticket) {
-            self.ticket = None;
+        if self.ticket.take_if(|own| *own == ticket).is_some() {
             match reply {
                 Ok(Reply::Leases(leases)) => {
                     (self.leases, self.error) = (Some(leases.clone()), None);
@@ -201,17 +188,13 @@ impl Screen for LeaseScreen {
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
         let title = if self.open.is_some() { "ATTACHED KEYS" } else { "LEASES" };
-        let rect = Panel::new(title, look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = Panel::new(title, look).around(look, buffer, rect);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),
             (Some(leases), None) if leases.n_total > leases.rows.len() as u64 => {
-                format!(
-                    "{}, {} loaded",
-                    several(leases.n_total, "lease"),
-                    count(leases.rows.len() as u64)
-                )
+                let loaded = count(leases.rows.len() as u64);
+                format!("{}, {loaded} loaded", several(leases.n_total, "lease"))
             }
             (Some(leases), None) => several(leases.n_total, "lease"),
         };

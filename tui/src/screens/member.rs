@@ -8,7 +8,7 @@ use quorate_cluster::model::{Measure, MemberId};
 
 use super::charts::{MeasureChart, filled_span};
 use super::member_details::{Details, Field};
-use super::members::{member_menu, severity_style, severity_symbol};
+use super::members::member_menu;
 use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::overlays::{Menu, field, paragraph};
@@ -70,10 +70,10 @@ impl MemberScreen {
             lines = column(&[first, second].concat(), width);
         }
         for finding in world.report.findings.iter().filter(|f| f.members.contains(&self.id)) {
-            let sign = severity_symbol(finding.severity, look);
+            let (sign, style) = look.severity_sign(finding.severity);
             lines.push(Line::default());
             let title = Line::from(vec![
-                Span::styled(format!("{sign} "), severity_style(finding.severity, look)),
+                Span::styled(format!("{sign} "), style),
                 Span::styled(finding.title.clone(), theme.strong),
             ]);
             lines.extend(wrap_line(&title, width, &world.look.symbols));

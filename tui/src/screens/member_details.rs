@@ -8,7 +8,7 @@ use quorate_cluster::model::{
 };
 use ratatui::style::Style;
 
-use super::members::{mark, percentile_window, severity, severity_style, severity_symbol};
+use super::members::{mark, percentile_window, severity};
 use crate::app::World;
 use crate::style::{bytes, count, milliseconds, rate, short_age};
 
@@ -41,7 +41,8 @@ impl Details<'_> {
         fields.extend(member.addresses.iter().map(|address| self.address(address)));
         let is_voter =
             if member.is_learner { self.wording("no (learner)", "no, a learner") } else { "yes" };
-        let started = self.value(&member.started, |at| format!("{} ago", self.distance(*at)));
+        let started =
+            self.value(&member.started, |at| format!("{} ago", self.world.short_age(*at)));
         fields.extend([
             Field::new("role", self.value(&member.role, |role| role.label().into())),
             Field::new("id", member.id.to_string()),
@@ -62,8 +63,8 @@ impl Details<'_> {
         let size = |value: &Value<u64>| self.value(value, |n| bytes(*n));
         let number = |value: &Value<u64>| self.value(value, |n| count(*n));
         let rated = |measure, label, value| {
-            let mark = |severity| (severity_symbol(severity, look), severity_style(severity, look));
-            Field { label, value, mark: severity(measure, member, self.world).map(mark) }
+            let severity = severity(measure, member, self.world);
+            Field { label, value, mark: severity.map(|severity| look.severity_sign(severity)) }
         };
         let leader = self.value(&member.leader, |leader| match leader {
             None => self.wording("none", "nobody").into(),
@@ -162,14 +163,12 @@ impl Details<'_> {
         Field::new("peer", format!("{}: {contact}", self.world.cluster.label_of(report.peer)))
     }
 
-    fn distance(&self, at: Timestamp) -> String {
-        short_age(self.world.age(Some(at)))
-    }
-
     fn expiry(&self, at: Timestamp) -> String {
         match at > self.world.now {
-            true => format!("{} in {}", self.wording("expires", "ends"), self.distance(at)),
-            false => format!("{} {} ago", self.wording("expired", "ended"), self.distance(at)),
+            true => format!("{} in {}", self.wording("expires", "ends"), self.world.short_age(at)),
+            false => {
+                format!("{} {} ago", self.wording("expired", "ended"), self.world.short_age(at))
+            }
         }
     }
 }

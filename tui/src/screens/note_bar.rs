@@ -12,12 +12,8 @@ pub fn draw(note: &str, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let mut area = Area::new(buffer, rect, symbols);
     let width = area.width().saturating_sub(4);
-    for (n, line) in
-        wrap(note, width, &world.look.symbols).iter().take(usize::from(LINES)).enumerate()
-    {
-        if n == 0 {
-            area.cell(1, 1, Align::Left, symbols.info, theme.info);
-        }
+    area.cell(1, 1, Align::Left, symbols.info, theme.info);
+    for line in wrap(note, width, symbols).iter().take(usize::from(LINES)) {
         area.cell(3, width, Align::Left, line, theme.strong);
         area.skip();
     }

@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Location, World};
 use crate::past::{Origin, PastState, Source};
-use crate::style::{Align, Area, count, printable_path, short_age};
+use crate::style::{Align, Area, count, printable_path};
 
 /// The screen's height is divided by this to get the maximum height of the warnings about an earlier state.
 const WARNINGS_SHARE: u16 = 3;
@@ -38,7 +38,7 @@ pub fn facts(past: &PastState, world: &World) -> [String; 2] {
     let revision = format!("revision {}", count(past.revision.unsigned_abs()));
     match &past.source {
         Source::Store { as_of, .. } => {
-            let age = short_age(world.age(Some(*as_of)));
+            let age = world.short_age(*as_of);
             [format!("{} ({age} ago)", world.date_and_time(*as_of)), revision]
         }
         Source::File(path) | Source::Directory(path, _) => [revision, printable_path(path)],

@@ -11,7 +11,7 @@ use crate::commands::quoted_key;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::query::{Change, Query, Reply, Response, WatchUpdate, reason};
-use crate::style::{Align, Area, bytes, count, printable, several};
+use crate::style::{Align, bytes, count, prefix_name, printable, several};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const CHANGES_MAX: usize = 2000;
@@ -89,7 +89,7 @@ impl Watch {
                     id: format!("{revision} {}", change.key.escape_ascii()),
                     sign: None,
                     cells: vec![
-                        Cell::number(revision as f64, count(revision), theme.quiet),
+                        Cell::count(revision, theme.quiet),
                         Cell::text(word, style),
                         Cell::text(printable(&change.key), theme.text),
                         figure(change.size, bytes(change.size)),
@@ -248,10 +248,8 @@ impl Screen for Watch {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let rect = Panel::new("WATCH", look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
-        let name =
-            if self.prefix.is_empty() { "all keys".to_owned() } else { printable(&self.prefix) };
+        let mut area = Panel::new("WATCH", look).around(look, buffer, rect);
+        let name = prefix_name(&self.prefix);
         let state = match (&self.error, self.is_running) {
             (Some(error), _) => format!(
                 "   stopped: {}. Press {} to restart",
@@ -270,10 +268,8 @@ impl Screen for Watch {
         };
         let is_blind = self.error.is_some() || !self.is_running;
         let style = if is_blind { theme.warning } else { theme.quiet };
-        area.message(
-            1,
-            &Line::from(vec![Span::styled(name, theme.strong), Span::styled(state, style)]),
-        );
+        let spans = vec![Span::styled(name, theme.strong), Span::styled(state, style)];
+        area.message(1, &Line::from(spans));
         let rows = self.rows(world);
         if rows.is_empty() {
             area.skip();

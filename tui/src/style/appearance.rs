@@ -1,5 +1,6 @@
 //! The appearance for one terminal: a theme and a symbol set.
 
+use quorate_cluster::findings::Severity;
 use quorate_cluster::timeline::EventSeverity;
 use ratatui::style::Style;
 
@@ -27,6 +28,15 @@ impl Appearance {
             EventSeverity::Info => (self.symbols.info, self.theme.info),
             EventSeverity::Warning => (self.symbols.warning, self.theme.warning),
             EventSeverity::Critical => (self.symbols.critical, self.theme.critical),
+        }
+    }
+
+    /// The symbol of a finding, and its style.
+    pub fn severity_sign(&self, severity: Severity) -> (&'static str, Style) {
+        match severity {
+            Severity::Critical => (self.symbols.critical, self.theme.critical),
+            Severity::Warning => (self.symbols.warning, self.theme.warning),
+            Severity::Info => (self.symbols.info, self.theme.info),
         }
     }
 

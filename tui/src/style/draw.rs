@@ -145,3 +145,8 @@ pub fn progress_bar(part: f64, cells: usize, symbols: &Symbols) -> String {
 pub fn printable_path(path: &Path) -> String {
     printable(path.as_os_str().as_encoded_bytes()).replace(r"\\", r"\")
 }
+
+/// The name of the keys under a prefix.
+pub fn prefix_name(prefix: &[u8]) -> String {
+    if prefix.is_empty() { "all keys".to_owned() } else { printable(prefix) }
+}

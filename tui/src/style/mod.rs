@@ -14,7 +14,7 @@ mod theme;
 pub use quorate_cluster::text::{bytes, is_drawn, milliseconds, printable, short_age};
 
 pub use appearance::Appearance;
-pub use draw::{Align, Area, highlighted, joined, printable_path, progress_bar};
+pub use draw::{Align, Area, highlighted, joined, prefix_name, printable_path, progress_bar};
 pub use heading::heading;
 pub use measure::{measure_of, measure_text, measure_title, measure_unit};
 pub use names::distinct;

@@ -116,21 +116,16 @@ const SIXTEEN_SERIES: [Color; 4] = [Color::Blue, Color::Magenta, Color::Cyan, Co
 impl Theme {
     pub fn new(name: ThemeName, colours: Colours) -> Self {
         let sixteen = std::array::from_fn(|at| SIXTEEN_SERIES[at % SIXTEEN_SERIES.len()]);
-        match (name, colours) {
-            (ThemeName::Neutral, Colours::Many) => {
-                Self::coloured(NEUTRAL, NEUTRAL_SERIES.map(Color::Indexed))
-            }
-            (ThemeName::Neutral, Colours::Sixteen) => Self::coloured(NEUTRAL_SIXTEEN, sixteen),
-            (ThemeName::Dark, Colours::Many) => {
-                Self::coloured(DARK, DARK_SERIES.map(Color::Indexed))
-            }
-            (ThemeName::Dark, Colours::Sixteen) => Self::coloured(DARK_SIXTEEN, sixteen),
-            (ThemeName::Light, Colours::Many) => {
-                Self::coloured(LIGHT, LIGHT_SERIES.map(Color::Indexed))
-            }
-            (ThemeName::Light, Colours::Sixteen) => Self::coloured(LIGHT_SIXTEEN, sixteen),
-            (ThemeName::Plain, _) => Self::plain(),
-        }
+        let (shades, series) = match (name, colours) {
+            (ThemeName::Neutral, Colours::Many) => (NEUTRAL, NEUTRAL_SERIES.map(Color::Indexed)),
+            (ThemeName::Neutral, Colours::Sixteen) => (NEUTRAL_SIXTEEN, sixteen),
+            (ThemeName::Dark, Colours::Many) => (DARK, DARK_SERIES.map(Color::Indexed)),
+            (ThemeName::Dark, Colours::Sixteen) => (DARK_SIXTEEN, sixteen),
+            (ThemeName::Light, Colours::Many) => (LIGHT, LIGHT_SERIES.map(Color::Indexed)),
+            (ThemeName::Light, Colours::Sixteen) => (LIGHT_SIXTEEN, sixteen),
+            (ThemeName::Plain, _) => return Self::plain(),
+        };
+        Self::coloured(shades, series)
     }
 
     /// The style of a chart's line. Without colour, all but the selected one are dim.

@@ -73,10 +73,7 @@ impl List {
 
     /// The index of the selected row in `shown`. If that row is gone, its neighbour is selected.
     pub fn at(&self, shown: &[&Row]) -> usize {
-        let by_id = self
-            .selected
-            .as_ref()
-            .and_then(|selected| shown.iter().position(|row| row.id == *selected));
+        let by_id = shown.iter().position(|row| Some(&row.id) == self.selected.as_ref());
         by_id.unwrap_or_else(|| self.scroll.at.min(shown.len().saturating_sub(1)))
     }
 
@@ -198,16 +195,11 @@ mod tests {
     use ratatui::style::Style;
 
     fn rows() -> Vec<Row> {
-        [("b", 1.0), ("a", 3.0), ("c", 2.0)]
-            .map(|(name, number)| Row {
-                id: name.into(),
-                sign: None,
-                cells: vec![
-                    Cell::text(name, Style::new()),
-                    Cell::number(number, number.to_string(), Style::new()),
-                ],
-            })
-            .into()
+        let row = |(name, number): (&str, u64)| {
+            let cells = vec![Cell::text(name, Style::new()), Cell::count(number, Style::new())];
+            Row::new(name.into(), cells)
+        };
+        [("b", 1), ("a", 3), ("c", 2)].map(row).into()
     }
 
     fn names(list: &List, rows: &[Row]) -> String {

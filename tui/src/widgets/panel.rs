@@ -44,9 +44,9 @@ impl Panel {
     }
 
     /// Draws the panel, and returns the area for a list or text that brings its own margins.
-    pub fn around(&self, look: &Appearance, buffer: &mut Buffer, rect: Rect) -> Rect {
+    pub fn around<'a>(&self, look: &'a Appearance, buffer: &'a mut Buffer, rect: Rect) -> Area<'a> {
         self.draw(look, buffer, rect);
-        rect.inner(Margin::new(1, 1))
+        Area::new(buffer, rect.inner(Margin::new(1, 1)), &look.symbols)
     }
 
     /// Highlights the border if the panel has the keyboard focus.

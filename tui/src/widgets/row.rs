@@ -3,7 +3,7 @@
 use ratatui::style::Style;
 
 use super::List;
-use crate::style::Align;
+use crate::style::{Align, count};
 
 #[derive(Debug, Clone, PartialEq)]
 pub struct Cell {
@@ -24,6 +24,10 @@ impl Cell {
         Self { number: Some(number), ..Self::text(text, style) }
     }
 
+    pub fn count(number: u64, style: Style) -> Self {
+        Self::number(number as f64, count(number), style)
+    }
+
     pub fn exported_as(self, text: impl Into<String>) -> Self {
         Self { exported: Some(text.into()), ..self }
     }
@@ -40,6 +44,11 @@ pub struct Row {
 }
 
 impl Row {
+    /// A row without a symbol.
+    pub fn new(id: String, cells: Vec<Cell>) -> Self {
+        Self { id, sign: None, cells }
+    }
+
     /// The row as text: what a filter searches and `C` copies.
     pub fn text(&self) -> String {
         let cells: Vec<&str> = self.cells.iter().map(|cell| cell.text.as_str()).collect();

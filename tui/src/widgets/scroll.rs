@@ -40,12 +40,7 @@ impl Scroll {
         true
     }
 
-    /// The visible range of `n_lines` in a viewport of height `room`. It includes the selected line.
-    pub fn window(&self, n_lines: usize, room: usize) -> Range<usize> {
-        self.window_at(self.at, n_lines, room)
-    }
-
-    /// Like `window`, but around `at`, since a list's selected row may have moved since the last key.
+    /// The visible range of `n_lines` in a viewport of height `room`. It includes line `at`.
     pub fn window_at(&self, at: usize, n_lines: usize, room: usize) -> Range<usize> {
         let at = at.min(n_lines.saturating_sub(1));
         let room = room.max(1);
@@ -93,14 +88,14 @@ mod tests {
     #[test]
     fn the_window_follows() {
         let mut scroll = Scroll::default();
-        assert_eq!(scroll.window(10, 4), 0..4);
+        assert_eq!(scroll.window_at(scroll.at, 10, 4), 0..4);
         scroll.at = 5;
-        assert_eq!(scroll.window(10, 4), 2..6);
+        assert_eq!(scroll.window_at(scroll.at, 10, 4), 2..6);
         scroll.at = 3;
-        assert_eq!(scroll.window(10, 4), 2..6, "still visible");
+        assert_eq!(scroll.window_at(scroll.at, 10, 4), 2..6, "still visible");
         scroll.handle_action(Action::Last, 10);
-        assert_eq!(scroll.window(10, 4), 6..10);
-        assert_eq!(scroll.window(2, 4), 0..2, "the list has become shorter");
+        assert_eq!(scroll.window_at(scroll.at, 10, 4), 6..10);
+        assert_eq!(scroll.window_at(scroll.at, 2, 4), 0..2, "the list has become shorter");
         scroll.handle_action(Action::PageUp, 10);
         assert_eq!(scroll.at, 6);
     }
@@ -109,10 +104,10 @@ mod tests {
     #[test]
     fn viewport_stays_when_lines_are_added() {
         let mut scroll = Scroll { at: 5, ..Scroll::default() };
-        assert_eq!(scroll.window(10, 4), 2..6);
+        assert_eq!(scroll.window_at(scroll.at, 10, 4), 2..6);
         scroll.follow(5, 105);
-        assert_eq!(scroll.window(110, 4), 102..106);
+        assert_eq!(scroll.window_at(scroll.at, 110, 4), 102..106);
         scroll.follow(105, 1);
-        assert_eq!(scroll.window(6, 4), 0..4);
+        assert_eq!(scroll.window_at(scroll.at, 6, 4), 0..4);
     }
 }

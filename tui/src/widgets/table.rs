@@ -17,10 +17,7 @@ pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usi
         kept.iter().map(|at| columns[*at].width + GAP).sum::<usize>().saturating_sub(GAP)
     };
     while kept.len() > 1 && needed(&kept) > room {
-        let Some(last) = kept.iter().enumerate().max_by_key(|(_, at)| columns[**at].rank) else {
-            break;
-        };
-        let last = last.0;
+        let Some(last) = (0..kept.len()).max_by_key(|at| columns[kept[*at]].rank) else { break };
         kept.remove(last);
     }
     let n_growing = kept.iter().filter(|at| columns[**at].is_growing).count();
@@ -37,7 +34,7 @@ pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usi
         .collect()
 }
 
-/// Draws the headings and rows into the rest of the area, and returns the visible range. The selection is shown only if
+/// Draws the headings and rows into the rest of the area. The selection is shown only if
 /// `has_focus`, and `lines_below` rows are left free.
 pub fn draw_table(
     columns: &[Column],
@@ -47,7 +44,7 @@ pub fn draw_table(
     look: &Appearance,
     area: &mut Area<'_>,
     lines_below: usize,
-) -> Range<usize> {
+) {
     let placed = place_columns(columns, area.width());
     let (left, top) = area.position();
     let mut drawn = Drawn {
@@ -65,11 +62,10 @@ pub fn draw_table(
     let shown = list.shown(rows);
     let room = area.lines_left().saturating_sub(lines_below);
     if room == 0 {
-        return 0..0;
+        return;
     }
     let selected = list.at(&shown);
-    let window = list.scroll.window_at(selected, shown.len(), room);
-    for at in window.clone() {
+    for at in list.scroll.window_at(selected, shown.len(), room) {
         let row = shown[at];
         drawn.rows.push((area.position().1, row.id.clone()));
         let is_selected = has_focus && at == selected;
@@ -99,7 +95,6 @@ pub fn draw_table(
         area.skip();
     }
     list.drawn.replace(drawn);
-    window
 }
 
 fn span(left: u16, x: usize, width: usize) -> Range<u16> {

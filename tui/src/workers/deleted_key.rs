@@ -11,7 +11,7 @@ use quorate_client::{Client, ClientError, WatchOptions};
 use super::Source;
 use super::query_worker::held;
 use super::source::ReadError;
-use crate::query::{Deleted, KeyValue};
+use crate::query::{Deleted, Found, KeyValue};
 
 /// The number of revisions scanned in full. More would be expensive, because the member reads all keys in the range.
 const FULL_SCAN_REVISIONS: i64 = 10_000;
@@ -25,13 +25,6 @@ const FULL_SCAN_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The number of evenly spaced samples, which catch short-lived keys that the exponential steps skipped.
 const SAMPLES: i64 = 64;
-
-/// The key's state at a revision.
-enum KeyState {
-    Value(KeyValue),
-    Nothing,
-    Compacted,
-}
 
 /// The key's last value, as far as the remaining history shows.
 pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<Deleted>, ReadError> {
@@ -102,9 +95,9 @@ async fn sample_history(
     let (mut floor, mut gone, mut step) = (0, before, 1);
     while gone - step > floor {
         match key_state_at(source, key, gone - step).await? {
-            KeyState::Value(value) => return boundary(source, key, value, gone - step, gone).await,
-            KeyState::Nothing => (gone, step) = (gone - step, step * 2),
-            KeyState::Compacted => floor = gone - step,
+            Found::Value(value) => return boundary(source, key, value, gone - step, gone).await,
+            Found::Nothing => (gone, step) = (gone - step, step * 2),
+            Found::Compacted => floor = gone - step,
         }
         if floor > 0 {
             break;
@@ -114,16 +107,16 @@ async fn sample_history(
     while lowest - floor > 1 {
         let middle = floor + (lowest - floor) / 2;
         match key_state_at(source, key, middle).await? {
-            KeyState::Value(value) => return boundary(source, key, value, middle, lowest).await,
-            KeyState::Nothing => lowest = middle,
-            KeyState::Compacted => floor = middle,
+            Found::Value(value) => return boundary(source, key, value, middle, lowest).await,
+            Found::Nothing => lowest = middle,
+            Found::Compacted => floor = middle,
         }
     }
     let mut above = before;
     for n in 1..SAMPLES {
         let at = before - (before - lowest) * n / SAMPLES;
         if at < above
-            && let KeyState::Value(value) = key_state_at(source, key, at).await?
+            && let Found::Value(value) = key_state_at(source, key, at).await?
         {
             return boundary(source, key, value, at, above).await;
         }
@@ -143,29 +136,25 @@ async fn boundary(
     while gone - there > 1 {
         let middle = there + (gone - there) / 2;
         match key_state_at(source, key, middle).await? {
-            KeyState::Value(later) => (value, there) = (later, middle),
-            KeyState::Nothing => gone = middle,
+            Found::Value(later) => (value, there) = (later, middle),
+            Found::Nothing => gone = middle,
             // A compaction just ran, so keep what was found so far.
-            KeyState::Compacted => break,
+            Found::Compacted => break,
         }
     }
     Ok(Some(Deleted { value, at: gone, is_last: false }))
 }
 
-async fn key_state_at(
-    source: &mut Source,
-    key: &[u8],
-    revision: i64,
-) -> Result<KeyState, ReadError> {
+async fn key_state_at(source: &mut Source, key: &[u8], revision: i64) -> Result<Found, ReadError> {
     let key = key.to_vec().into();
     // History is immutable, so any member can serve it.
     let request = pb::RangeRequest { key, revision, serializable: true, ..Default::default() };
     match source.range(request).await {
         Ok(answer) => Ok(match answer.kvs.into_iter().next() {
-            Some(kv) => KeyState::Value(held(kv, false)),
-            None => KeyState::Nothing,
+            Some(kv) => Found::Value(held(kv, false)),
+            None => Found::Nothing,
         }),
-        Err(ReadError::Compacted) => Ok(KeyState::Compacted),
+        Err(ReadError::Compacted) => Ok(Found::Compacted),
         Err(error) => Err(error),
     }
 }

@@ -48,24 +48,20 @@ impl QueryWorker {
                 Query::Watch { prefix, from } => {
                     // A dedicated client lets the watch fail over to any member.
                     match Client::connect(config).await {
-                        Ok(client) => {
-                            return watch(&client, ticket, prefix, from, &replier.answers).await;
-                        }
+                        Ok(client) => return watch(&client, prefix, from, &replier).await,
                         Err(error) => Err(error.message()),
                     }
                 }
                 question => {
                     let reply = answer(&mut source, question.clone(), &replier).await;
                     if let Ok(reply) = &reply {
-                        recorder.note(
-                            NOTE,
-                            json!({"question": question, "reply": without_value(reply)}),
-                        );
+                        let note = json!({"question": question, "reply": without_value(reply)});
+                        recorder.note(NOTE, note);
                     }
                     reply
                 }
             };
-            replier.finish(reply).await;
+            replier.send(reply).await;
         });
     }
 
@@ -122,10 +118,8 @@ async fn answer(source: &mut Source, question: Query, replier: &Replier) -> Resp
         }
         Query::WriteSample => Ok(Reply::WriteSample(write_sample(&source.best().await?).await?)),
         Query::Leases => {
-            let member = source.best().await?;
-            Ok(Reply::Leases(
-                leases_and_auth::leases(&member).await.map_err(|error| error.message())?,
-            ))
+            let leases = leases_and_auth::leases(&source.best().await?).await;
+            Ok(Reply::Leases(leases.map_err(|error| error.message())?))
         }
         Query::Auth => {
             let member = source.best().await?;

@@ -36,13 +36,9 @@ impl Drop for Runner {
         let line = self.in_flight.lock().unwrap_or_else(PoisonError::into_inner).take();
         if let Some(line) = line {
             let error = Some("the dashboard exited before the response arrived".to_owned());
+            let (time, state) = (Timestamp::now(), LoggedState::Unknown);
             // The dashboard is exiting, so an error could not be shown.
-            let _ = self.audit.write(&AuditLine {
-                time: Timestamp::now(),
-                state: LoggedState::Unknown,
-                error,
-                ..line
-            });
+            let _ = self.audit.write(&AuditLine { time, state, error, ..line });
         }
     }
 }
@@ -56,16 +52,8 @@ impl Runner {
         recorder: Recorder,
     ) -> Self {
         let stop = watch::channel(false).0;
-        let in_flight = InFlight::default();
-        Self {
-            client,
-            metrics_urls,
-            answers,
-            recorder,
-            audit: Audit::of_environment(),
-            stop,
-            in_flight,
-        }
+        let (audit, in_flight) = (Audit::of_environment(), InFlight::default());
+        Self { client, metrics_urls, answers, recorder, audit, stop, in_flight }
     }
 
     /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
@@ -253,11 +241,9 @@ impl AuditWriter {
     /// Whether the action stopped partway through a membership change.
     fn leaves_membership_change_unfinished(&self) -> bool {
         use plan::Action::{AddMember, RemoveMember};
-        let n_done = self.n_done;
-        let steps = || self.plan.steps.iter().enumerate();
         let changes =
             |step: &plan::Step| matches!(step.action, AddMember { .. } | RemoveMember { .. });
-        n_done < self.plan.steps.len() && steps().any(|(at, step)| at < n_done && changes(step))
+        self.n_done < self.plan.steps.len() && self.plan.steps[..self.n_done].iter().any(changes)
     }
 
     /// Deletes the journal, so that nothing is reported at the next start.

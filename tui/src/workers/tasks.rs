@@ -43,9 +43,9 @@ pub struct Replier {
 }
 
 impl Replier {
-    pub async fn finish(&self, reply: Response) {
-        // The channel only closes when the session ends.
-        let _ = self.answers.send(Message::Answer { ticket: self.ticket, reply }).await;
+    /// Waits for room in the queue. Returns `false` if the session has ended.
+    pub async fn send(&self, reply: Response) -> bool {
+        self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
     }
 
     /// Sends a progress report, or drops it if the queue is full. The next report supersedes it anyway.

@@ -6,10 +6,9 @@ use std::time::{Duration, Instant};
 use quorate_client::proto::etcdserverpb as pb;
 use quorate_client::proto::mvccpb;
 use quorate_client::{Client, ClientError, WatchOptions, Watcher, prefix_end};
-use tokio::sync::mpsc;
 
-use crate::app::Message;
-use crate::query::{Change, Reply, Response, WatchUpdate};
+use super::tasks::Replier;
+use crate::query::{Change, Reply, WatchUpdate};
 
 /// The delay before restarting a watch after a compaction.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -20,30 +19,10 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Switch members after this long without a message.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends updates to the screen.
-struct Notifier<'a> {
-    ticket: u64,
-    answers: &'a mpsc::Sender<Message>,
-    is_silent: bool,
-}
-
-impl Notifier<'_> {
-    /// Returns `false` if the receiver is gone. A slow screen applies backpressure instead of growing a queue.
-    async fn send_reply(&self, reply: Response) -> bool {
-        self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
-    }
-}
-
-/// Sends changes until the task is cancelled.
-pub(super) async fn watch(
-    client: &Client,
-    ticket: u64,
-    prefix: Vec<u8>,
-    from: i64,
-    answers: &mpsc::Sender<Message>,
-) {
-    let mut notifier = Notifier { ticket, answers, is_silent: true };
-    let mut next = from;
+/// Sends changes until the task is cancelled. A slow screen applies backpressure instead of growing
+/// a queue.
+pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: &Replier) {
+    let (mut next, mut is_silent) = (from, true);
     loop {
         let options = WatchOptions {
             key: if prefix.is_empty() { vec![0] } else { prefix.clone() }.into(),
@@ -55,13 +34,14 @@ pub(super) async fn watch(
         let mut watcher = client.watch().start(options);
         // A watch that starts in the past may need a long time for its first message.
         let mut may_leave = next == 0;
-        while let Some(message) = next_message(&mut watcher, &mut notifier, may_leave).await {
-            let is_first = std::mem::take(&mut notifier.is_silent);
+        while let Some(message) =
+            next_message(&mut watcher, replier, &mut is_silent, may_leave).await
+        {
+            let is_first = std::mem::take(&mut is_silent);
             may_leave |= message.as_ref().is_ok_and(|message| !message.created);
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
-                    if is_first && !notifier.send_reply(Ok(Reply::Watch(WatchUpdate::Begun))).await
-                    {
+                    if is_first && !replier.send(Ok(Reply::Watch(WatchUpdate::Begun))).await {
                         return;
                     }
                     Ok(Reply::Watch(WatchUpdate::Reached(watcher.next_revision())))
@@ -76,7 +56,7 @@ pub(super) async fn watch(
                 Err(error) => Err(error.message()),
             };
             let is_over = reply.is_err();
-            if !notifier.send_reply(reply).await || is_over {
+            if !replier.send(reply).await || is_over {
                 return;
             }
         }
@@ -87,7 +67,8 @@ pub(super) async fn watch(
 /// The next message, switching members if necessary.
 async fn next_message(
     watcher: &mut Watcher,
-    notifier: &mut Notifier<'_>,
+    replier: &Replier,
+    is_silent: &mut bool,
     may_leave: bool,
 ) -> Option<Result<pb::WatchResponse, ClientError>> {
     loop {
@@ -104,8 +85,8 @@ async fn next_message(
                 if since.elapsed() < IDLE_TIMEOUT {
                     continue;
                 }
-                if !std::mem::replace(&mut notifier.is_silent, true) {
-                    notifier.send_reply(Ok(Reply::Watch(WatchUpdate::Silent))).await;
+                if !std::mem::replace(is_silent, true) {
+                    replier.send(Ok(Reply::Watch(WatchUpdate::Silent))).await;
                 }
                 if is_asked && may_leave {
                     break;

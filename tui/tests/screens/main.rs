@@ -24,6 +24,7 @@ mod wide_characters;
 use std::collections::BTreeMap;
 
 use quorate_cluster::model::{ClusterSnapshot, Value, samples};
+use quorate_tui::app::Message;
 use quorate_tui::file_config::Profile;
 use quorate_tui::profile_picker;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
@@ -127,8 +128,7 @@ fn nine_members() -> ClusterSnapshot {
 /// Values under `/registry/secrets/` are hidden until revealed, and hidden again after leaving the screen.
 #[test]
 fn secrets_are_hidden() {
-    let shows =
-        |session: &Session| rows(&draw(&session.app, 120, 40)).any(|row| row.contains("forward"));
+    let shows = |session: &Session| session.text().contains("forward");
     let open = ":key /registry/secrets/default/token\n";
     let session = Session::new(samples::healthy(), 120, 40).press(open);
     assert!(!shows(&session));
@@ -150,11 +150,8 @@ fn resolved_finding_stays_visible() {
     let round = session.app.world.cluster.round + 1;
     let at = session.app.world.now;
     let recovered = ClusterSnapshot { round, at, ..samples::healthy() };
-    quorate_tui::app::update(
-        &mut session.app,
-        quorate_tui::app::Message::Snapshot(std::sync::Arc::new(recovered)),
-    );
-    let screen: Vec<String> = rows(&draw(&session.app, 120, 40)).collect();
+    let session = session.on_reply(Message::Snapshot(recovered.into()));
+    let screen = session.rows();
     assert!(screen.iter().any(|row| row.contains("resolved at 03:12:08")), "{screen:#?}");
     assert!(screen[0].contains("healthy"), "{screen:#?}");
 }
@@ -215,9 +212,8 @@ fn any_size_is_drawn() {
 #[test]
 fn table_layout_is_stable() {
     let headings = |cluster: ClusterSnapshot| {
-        let buffer = draw(&Session::of(cluster, 80, 24).app, 80, 24);
-        let mut rows = rows(&buffer);
-        rows.find(|row| row.contains("MEMBER ")).unwrap()
+        let rows = Session::of(cluster, 80, 24).rows();
+        rows.into_iter().find(|row| row.contains("MEMBER ")).unwrap()
     };
     let mut changed = samples::no_quorum();
     changed.members[2].lag = Value::Known(123_456);

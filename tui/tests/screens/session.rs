@@ -84,10 +84,8 @@ impl Session {
         let taken = end - Duration::from_mins(42);
         app.world.note_backup(Ok(Some(taken)));
         let round = if cluster.round > 0 { rounds + 1 } else { 0 };
-        update(
-            &mut app,
-            Message::Snapshot(Arc::new(ClusterSnapshot { round, at: end, ..cluster })),
-        );
+        let last = ClusterSnapshot { round, at: end, ..cluster };
+        update(&mut app, Message::Snapshot(Arc::new(last)));
         app.into()
     }
 
@@ -138,8 +136,7 @@ impl Session {
 
     /// Draws the screen, as the real loop does between keys, and presses more keys.
     pub fn see_and_press(self, keys: &str) -> Self {
-        let (width, height) = self.app.world.size;
-        draw(&self.app, width, height);
+        self.buffer();
         self.press(keys)
     }
 

@@ -4,7 +4,7 @@ use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
 
 use crate::app::World;
 use crate::past::{Backup, Backups, backups_of};
-use crate::style::{bytes, count, printable, short_age};
+use crate::style::{bytes, count, printable};
 use crate::widgets::{Cell, Column, Row};
 
 pub const TIMELINE_COLUMNS: [Column; 5] = [
@@ -52,19 +52,17 @@ pub fn timeline_row(timeline: &Timeline, world: &World) -> Row {
         _ => Cell::text("ended", theme.quiet),
     };
     let drill = match &timeline.last_drill {
-        Some(drill) => {
-            Cell::text(format!("passed {} ago", short_age(world.age(Some(drill.at)))), theme.text)
-        }
+        Some(drill) => Cell::text(format!("passed {} ago", world.short_age(drill.at)), theme.text),
         None => Cell::text("none passed", theme.warning),
     };
     let cells = vec![
         Cell::text(printable(timeline.id.as_bytes()), theme.text),
         state,
-        Cell::number(timeline.n_backups as f64, count(timeline.n_backups), theme.text),
+        Cell::count(timeline.n_backups, theme.text),
         drill,
         Cell::text(origin(timeline), theme.quiet),
     ];
-    Row { id: timeline.id.clone(), sign: None, cells }
+    Row::new(timeline.id.clone(), cells)
 }
 
 pub fn origin(timeline: &Timeline) -> String {
@@ -90,7 +88,7 @@ impl Point<'_> {
     pub fn row(self, backups: &Backups, timeline: &Timeline, world: &World) -> Row {
         let theme = &world.look.theme;
         let number = |number: u64, text: String| Cell::number(number as f64, text, theme.text);
-        let age = |at| number(world.age(Some(at)).as_secs(), short_age(world.age(Some(at))));
+        let age = |at| number(world.age(Some(at)).as_secs(), world.short_age(at));
         let revision = |revision: i64| count(revision.unsigned_abs());
         let cells = match self {
             Self::Window(Window { from, to, since, until, .. }) => {
@@ -123,6 +121,6 @@ impl Point<'_> {
                 Cell::text(printable(id.as_bytes()), theme.quiet),
             ],
         };
-        Row { id: self.id(), sign: None, cells }
+        Row::new(self.id(), cells)
     }
 }

@@ -18,7 +18,7 @@ use crate::overlays::{TimePicker, activity_line};
 use crate::past::{Activity, Backups, PastQuery, PastReply, alerts};
 use crate::query::{Reply, Response};
 use crate::screens::past_banner::facts;
-use crate::style::{Area, short_age};
+use crate::style::Area;
 use crate::widgets::{List, Listing, Panel, Row, draw_table, place_columns, split_top};
 
 /// More timelines than this scroll.
@@ -100,7 +100,7 @@ impl BackupsScreen {
         let id = self.points.row(&self.point_rows(world))?.id.clone();
         Some(match points(backups, timeline).into_iter().find(|point| point.id() == id)? {
             Point::Window(window) => {
-                Request::OpenOverlay(Box::new(TimePicker::new(timeline.id.clone(), window.clone())))
+                Request::open(TimePicker::new(timeline.id.clone(), window.clone()))
             }
             Point::Backup(backup) => {
                 Request::Run(format!("open --from-backup {}", quoted(&backup.id)))
@@ -124,25 +124,21 @@ impl BackupsScreen {
         let lacks_own =
             lacks_own.map(|own| format!("the store has no backups of this cluster, {own}"));
         for alert in lacks_own.into_iter().chain(alerts(backups)) {
-            area.message(
-                1,
-                &Line::styled(format!("{} {alert}", look.symbols.warning), theme.warning),
-            );
+            let text = format!("{} {alert}", look.symbols.warning);
+            area.message(1, &Line::styled(text, theme.warning));
         }
         let rows = self.timeline_rows(world);
         let (top, bottom) = split_top(area.rest(), rows.len().min(TIMELINES_SHOWN) as u16 + 3);
         let mut panel = Panel::new("TIMELINES", look).focused(self.is_in_timelines, look);
         panel.note =
-            Span::styled(format!("listed {} ago", short_age(world.age(Some(at)))), theme.quiet)
-                .into();
+            Span::styled(format!("listed {} ago", world.short_age(at)), theme.quiet).into();
         // The origin is the last column, so it is the first to be cut off or dropped.
         let shown = place_columns(&TIMELINE_COLUMNS, top.width.saturating_sub(2).into());
         let origin = self.timeline(world).map(origin).unwrap_or_default();
         if shown.get(TIMELINE_COLUMNS.len() - 1).is_none_or(|(_, _, width)| *width < origin.len()) {
             panel.footer = Span::styled(origin, theme.quiet).into();
         }
-        let top = panel.around(look, buffer, top);
-        let mut area = Area::new(buffer, top, &look.symbols);
+        let mut area = panel.around(look, buffer, top);
         draw_table(&TIMELINE_COLUMNS, &rows, &self.timelines, true, look, &mut area, 0);
 
         let mut panel = Panel::new("RESTORE POINTS", look).focused(!self.is_in_timelines, look);
@@ -152,8 +148,7 @@ impl BackupsScreen {
             let text = "no deltas: the agent's --delta-every makes any time restorable";
             panel.footer = Span::styled(text, theme.quiet).into();
         }
-        let bottom = panel.around(look, buffer, bottom);
-        let mut area = Area::new(buffer, bottom, &look.symbols);
+        let mut area = panel.around(look, buffer, bottom);
         let rows = self.point_rows(world);
         draw_table(&POINT_COLUMNS, &rows, &self.points, !self.is_in_timelines, look, &mut area, 0);
     }
@@ -256,25 +251,19 @@ impl Screen for BackupsScreen {
     }
 
     fn listing(&self, world: &World) -> Listing {
-        match self.is_in_timelines {
-            true => Listing::of(
-                "timelines",
-                &TIMELINE_COLUMNS,
-                &self.timeline_rows(world),
-                &self.timelines,
-            ),
-            false => Listing::of("backups", &POINT_COLUMNS, &self.point_rows(world), &self.points),
+        if self.is_in_timelines {
+            let rows = self.timeline_rows(world);
+            return Listing::of("timelines", &TIMELINE_COLUMNS, &rows, &self.timelines);
         }
+        Listing::of("backups", &POINT_COLUMNS, &self.point_rows(world), &self.points)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
         let mut area = Area::new(buffer, rect, &look.symbols);
         if let Some(past) = &world.past {
-            let text = format!(
-                "Open: {}. :past browses it, :close closes it.",
-                facts(past, world).join(", ")
-            );
+            let facts = facts(past, world).join(", ");
+            let text = format!("Open: {facts}. :past browses it, :close closes it.");
             area.message(1, &Line::styled(text, theme.text));
         }
         let rect = area.rest();
@@ -283,8 +272,7 @@ impl Screen for BackupsScreen {
                 self.draw_store(backups, *at, world, buffer, rect);
             }
             _ => {
-                let rect = Panel::new("BACKUPS", look).around(look, buffer, rect);
-                let mut area = Area::new(buffer, rect, &look.symbols);
+                let mut area = Panel::new("BACKUPS", look).around(look, buffer, rect);
                 self.explanation(world).iter().for_each(|line| area.message(1, line));
             }
         }

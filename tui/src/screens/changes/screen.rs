@@ -15,7 +15,7 @@ use crate::keymap::Action;
 use crate::overlays::{Menu, activity_line};
 use crate::past::{Activity, Comparison, DifferenceKind, KeySelection, PastQuery, PastReply};
 use crate::query::{Reply, Response, reason};
-use crate::style::{Area, count, printable, several, short_age};
+use crate::style::{count, prefix_name, printable, several};
 use crate::widgets::{Cell, Column, Filter, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 4] = [
@@ -111,13 +111,9 @@ impl Changes {
                 (_, Item::Key(_)) => {
                     Cell::number(1.0, DifferenceKind::ALL[kind].label(), styles[kind])
                 }
-                (number, _) => Cell::number(number as f64, count(number), styles[kind]),
+                (number, _) => Cell::count(number, styles[kind]),
             });
-            Row {
-                id: self.id(&group.item),
-                sign: None,
-                cells: cells.chain([Cell::text(name, theme.text)]).collect(),
-            }
+            Row::new(self.id(&group.item), cells.chain([Cell::text(name, theme.text)]).collect())
         };
         self.groups.iter().map(row).collect()
     }
@@ -147,10 +143,7 @@ impl Changes {
 
     fn summary(&self, world: &World) -> Line<'static> {
         let theme = &world.look.theme;
-        let name = match self.prefix() {
-            b"" => "all keys".to_owned(),
-            prefix => printable(prefix),
-        };
+
         let totals = DifferenceKind::ALL.iter().enumerate().map(|(at, kind)| {
             let total = self.groups.iter().map(|group| group.counts[at]).sum();
             format!("{} {}", count(total), kind.label())
@@ -160,7 +153,7 @@ impl Changes {
             false => format!("   filter: {:?}", self.list.filter.text()),
         };
         Line::from(vec![
-            Span::styled(name, theme.strong),
+            Span::styled(prefix_name(self.prefix()), theme.strong),
             Span::styled(format!("   {}", totals.collect::<Vec<_>>().join(", ")), theme.text),
             Span::styled(filter, theme.key),
         ])
@@ -226,20 +219,18 @@ impl Screen for Changes {
     }
 
     fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        match (&mut self.state, reply) {
-            (State::Comparing { ticket: own, activity, .. }, reply) if *own == ticket => {
-                match reply {
-                    Ok(Reply::Past(PastReply::Busy(now))) => *activity = now.clone(),
-                    Ok(Reply::Past(PastReply::Compared(comparison))) => {
-                        self.state =
-                            State::Done { comparison: Arc::clone(comparison), at: world.now };
-                        self.regroup();
-                    }
-                    Ok(_) => {}
-                    Err(error) => self.state = State::Failed(reason(error, "diff")),
+        if let State::Comparing { ticket: own, activity, .. } = &mut self.state
+            && *own == ticket
+        {
+            match reply {
+                Ok(Reply::Past(PastReply::Busy(now))) => *activity = now.clone(),
+                Ok(Reply::Past(PastReply::Compared(comparison))) => {
+                    self.state = State::Done { comparison: Arc::clone(comparison), at: world.now };
+                    self.regroup();
                 }
+                Ok(_) => {}
+                Err(error) => self.state = State::Failed(reason(error, "diff")),
             }
-            _ => {}
         }
         Vec::new()
     }
@@ -265,12 +256,8 @@ impl Screen for Changes {
 
     fn chosen_keys(&self, world: &World) -> Result<KeySelection, String> {
         if self.list.has_marks() {
-            return Ok(self
-                .list
-                .marks
-                .iter()
-                .filter_map(|id| self.marked.get(id).cloned())
-                .collect());
+            let marks = self.list.marks.iter();
+            return Ok(marks.filter_map(|id| self.marked.get(id).cloned()).collect());
         }
         let selected = self.selected(world).ok_or("no key or prefix is selected")?;
         Ok(self.selection(selected))
@@ -296,14 +283,13 @@ impl Screen for Changes {
             let footer = format!(
                 "live revision {}, read {} ago {} {} unchanged",
                 count(comparison.live_revision.unsigned_abs()),
-                short_age(world.age(Some(*at))),
+                world.short_age(*at),
                 look.symbols.dot,
                 several(comparison.n_unchanged, "key"),
             );
             panel.footer = Span::styled(footer, theme.quiet).into();
         }
-        let rect = panel.around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area = panel.around(look, buffer, rect);
         match &self.state {
             State::Closed => {}
             State::Comparing { began, activity, .. } => {

@@ -98,10 +98,8 @@ impl MeasureChart {
         let Some(range) = self.cursor else { return rated(self.measure, member, world) };
         let value = world.timeline.series().highest(self.measure, member.id, range);
         let text = value.map(|value| measure_text(self.measure, value));
-        Span::styled(
-            text.unwrap_or_else(|| world.look.symbols.unknown.into()),
-            world.look.theme.key,
-        )
+        let look = &world.look;
+        Span::styled(text.unwrap_or_else(|| look.symbols.unknown.into()), look.theme.key)
     }
 
     /// The threshold to draw, and the notes for the top border, most important first.

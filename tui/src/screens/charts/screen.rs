@@ -10,7 +10,7 @@ use ratatui::text::Span;
 use quorate_cluster::model::{Measure, MemberSnapshot};
 
 use super::{MeasureChart, filled_span};
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::keymap::Action;
 use crate::screens::members::rated;
 use crate::style::{Align, Area, joined, measure_text, measure_title};
@@ -129,10 +129,8 @@ impl Charts {
         let (chart, table) = split_top(rect, height.unwrap_or(rect.height));
         self.chart(measure, world).draw(world, buffer, chart);
         let mut area = Area::new(buffer, table, &look.symbols);
-        let longest = members
-            .iter()
-            .map(|member| Span::raw(world.look.symbols.displayed(&member.label())).width())
-            .max();
+        let width = |name: String| Span::raw(look.symbols.displayed(&name)).width();
+        let longest = members.iter().map(|member| width(member.label())).max();
         let name_width =
             longest.unwrap_or(0).max(6).min(area.width().saturating_sub(3 * VALUE_WIDTH + 6));
         let mut row = |swatch: Span<'_>, name: Span<'_>, values: [Span<'_>; 3]| {
@@ -173,21 +171,17 @@ impl Screen for Charts {
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        vec![
+        let hints = vec![
             (Action::Open, if self.full.is_some() { "all charts" } else { "full screen" }),
             (Action::Narrower, "zoom in"),
             (Action::Wider, "zoom out"),
             (Action::Earlier, "earlier"),
             (Action::Later, "later"),
             (Action::PreviousPoint, "event"),
-            (Action::NextPoint, ""),
             (Action::Freeze, "pause"),
             (Action::Back, "back"),
-            (Action::Full, ""),
-            (Action::Up, ""),
-            (Action::Down, ""),
-            (Action::Copy, ""),
-        ]
+        ];
+        with_unlabelled(hints, &[Action::NextPoint, Action::Full, Action::Copy])
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -230,16 +224,13 @@ impl Screen for Charts {
     fn listing(&self, world: &World) -> Listing {
         let text = world.look.theme.text;
         let cell = |measure: Measure, member: &MemberSnapshot| {
-            let figure = measure.of(member);
-            Cell::text(
-                figure.map_or_else(String::new, |figure| measure_text(measure, figure)),
-                text,
-            )
+            let value = measure.of(member).map(|value| measure_text(measure, value));
+            Cell::text(value.unwrap_or_default(), text)
         };
         let row = |member: &MemberSnapshot| {
             let mut cells = vec![Cell::text(member.label(), text)];
             cells.extend(CHARTS.map(|measure| cell(measure, member)));
-            Row { id: member.id.to_string(), sign: None, cells }
+            Row::new(member.id.to_string(), cells)
         };
         let headings = CHARTS.iter().map(|measure| measure_title(*measure).to_owned());
         Listing {

@@ -134,10 +134,7 @@ impl Keys {
         if self.root.n_nodes() <= SLACK * kept || self.is_rearranged() {
             return;
         }
-        let before = {
-            let rows = self.rows(world);
-            self.list.at(&self.list.shown(&rows))
-        };
+        let before = self.list.at(&self.list.shown(&self.rows(world)));
         self.root.forget_outside(&(before.saturating_sub(kept)..before + kept));
         let rows = self.rows(world);
         let selected = self.list.selected.as_ref();

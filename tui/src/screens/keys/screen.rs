@@ -16,7 +16,7 @@ use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
 use crate::past::{KeySelection, Origin};
 use crate::query::{Reply, Response, reason};
-use crate::style::{Align, Area, count, printable, several, short_age};
+use crate::style::{Align, prefix_name, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// From this width on, the tree and the space pane are side by side.
@@ -94,12 +94,11 @@ impl Keys {
             }
             (Action::Left, _) => {
                 // Select the parent.
-                let parent = selected.map(|line| line.parent.escape_ascii().to_string());
-                if let Some(parent) = parent {
-                    let id = format!("folder {parent}");
-                    if self.root.lines().iter().any(|line| line.id() == id) {
-                        self.list.select(id);
-                    }
+                if let Some(id) =
+                    selected.map(|line| format!("folder {}", line.parent.escape_ascii()))
+                    && self.root.lines().iter().any(|line| line.id() == id)
+                {
+                    self.list.select(id);
                 }
             }
             (Action::Open, None) => {
@@ -175,10 +174,8 @@ impl Keys {
             panel.note =
                 Span::styled(format!("{} marked", self.list.marks.len()), theme.key).into();
         }
-        let rect = panel.around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
-        let prefix = &self.root.prefix;
-        let name = if prefix.is_empty() { "all keys".to_owned() } else { printable(prefix) };
+        let mut area = panel.around(look, buffer, rect);
+        let name = prefix_name(&self.root.prefix);
         let n_keys =
             self.root.count().map_or_else(String::new, |n| format!("   {}", several(n, "key")));
         let filter = match self.list.filter.is_empty() {
@@ -192,15 +189,13 @@ impl Keys {
         // The rows do not refresh automatically, so show their age.
         let age = world.age(self.read.filter(|_| is_live));
         let age = if age < OLD { String::new() } else { format!("   read {} ago", short_age(age)) };
-        area.message(
-            1,
-            &Line::from(vec![
-                Span::styled(name, theme.strong),
-                Span::styled(n_keys + &age, theme.quiet),
-                Span::styled(old, theme.warning),
-                Span::styled(filter, theme.key),
-            ]),
-        );
+        let spans = vec![
+            Span::styled(name, theme.strong),
+            Span::styled(n_keys + &age, theme.quiet),
+            Span::styled(old, theme.warning),
+            Span::styled(filter, theme.key),
+        ];
+        area.message(1, &Line::from(spans));
         if self.root.is_empty() {
             area.skip();
             area.cell(5, 60, Align::Left, "no keys with this prefix", theme.text);
@@ -233,7 +228,7 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
             let name = format!("{indent}{sign} {}{hidden}", below(&folder.prefix));
             vec![
                 Cell::text(name, theme.text),
-                Cell::number(folder.n_keys as f64, count(folder.n_keys), theme.text),
+                Cell::count(folder.n_keys, theme.text),
                 empty(),
                 empty(),
             ]
@@ -241,7 +236,7 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
         Node::Key(row) => {
             let name = below(&row.key);
             let name = if name.is_empty() { "(the prefix itself)".to_owned() } else { name };
-            let figure = |n: i64| Cell::number(n as f64, count(n.unsigned_abs()), theme.quiet);
+            let figure = |number: i64| Cell::count(number.unsigned_abs(), theme.quiet);
             vec![
                 Cell::text(format!("{indent}  {name}"), theme.text),
                 empty(),
@@ -255,12 +250,11 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
                 (None, Some(_)) => format!("{indent}  {}", symbols.cut),
                 (None, None) => format!("{indent}  loading"),
             };
-            let n_keys =
-                gap.n_keys.map_or_else(empty, |n| Cell::number(n as f64, count(n), theme.quiet));
+            let n_keys = gap.n_keys.map_or_else(empty, |n| Cell::count(n, theme.quiet));
             vec![Cell::text(text, theme.quiet), n_keys, empty(), empty()]
         }
     };
-    Row { id: line.id(), sign: None, cells }
+    Row::new(line.id(), cells)
 }
 
 impl Screen for Keys {
@@ -290,10 +284,9 @@ impl Screen for Keys {
             (Action::Back, "back"),
         ];
         if self.origin == Origin::Past && world.has_cluster() {
-            hints.splice(
-                1..2,
-                [(Action::Compare, "compare"), (Action::Mark, "mark"), (Action::Menu, "restore")],
-            );
+            let past =
+                [(Action::Compare, "compare"), (Action::Mark, "mark"), (Action::Menu, "restore")];
+            hints.splice(1..2, past);
         }
         with_unlabelled(hints, &[Action::First, Action::Left, Action::Right, Action::Copy])
     }
@@ -320,9 +313,7 @@ impl Screen for Keys {
                 Vec::new()
             }
             Action::Refresh if !self.is_in_space => {
-                let (prefix, list) = (self.root.prefix.clone(), self.list.clone());
-                (self.root, self.read) = (Folder::new(prefix, None), None);
-                self.list = list;
+                (self.root, self.read) = (Folder::new(self.root.prefix.clone(), None), None);
                 self.load_visible_gaps(world)
             }
             Action::Copy if !self.is_in_space && self.list.has_marks() => {
@@ -424,7 +415,7 @@ impl Screen for Keys {
     fn export(&self, world: &World) -> Option<Vec<Request>> {
         let listing = self.listing(world);
         Some(match self.is_in_space {
-            true => crate::export::file(self.space.exported(listing, world), world),
+            true => crate::export::file(Space::exported(listing), world),
             false => crate::export::key_tree(self.with_whole_keys(listing), world),
         })
     }

@@ -87,8 +87,7 @@ impl Space {
             }
             (Action::Left, _) => drop(self.go_back()),
             (action, _) => {
-                let rows = self.rows(world);
-                self.list.handle_action(action, &rows);
+                self.list.handle_action(action, &self.rows(world));
             }
         }
         Vec::new()

@@ -9,7 +9,9 @@ use super::space::{Item, Space};
 use crate::app::World;
 use crate::past::Origin;
 use crate::query::reason;
-use crate::style::{Area, bytes, count, percent, printable, progress_bar, rate, several, wrap};
+use crate::style::{
+    bytes, count, percent, prefix_name, printable, progress_bar, rate, several, wrap,
+};
 use crate::widgets::{Cell, Column, Listing, Panel, Row, draw_table};
 
 /// The width of a bar.
@@ -66,8 +68,7 @@ impl Space {
     pub(super) fn items(&self, world: &World) -> Vec<(Item, Row)> {
         let (Some(usage), Some(node)) = (&self.usage, self.node()) else { return Vec::new() };
         let theme = &world.look.theme;
-        let row =
-            |item: Item, cells| (item.clone(), Row { id: format!("{item:?}"), sign: None, cells });
+        let row = |item: Item, cells| (item.clone(), Row::new(format!("{item:?}"), cells));
         let sized = |share: Share| {
             let cells = self.cells(&share, node.size.live_bytes, world);
             row(share.item, cells)
@@ -79,8 +80,7 @@ impl Space {
             }
             Some(Item::MostWritten) => {
                 let keys = usage.most_versions.iter().map(|entry| {
-                    let writes =
-                        Cell::number(entry.versions as f64, count(entry.versions), theme.text);
+                    let writes = Cell::count(entry.versions, theme.text);
                     let name = Cell::text(printable(&entry.key), theme.text);
                     row(Item::Key(entry.key.clone()), vec![name, writes])
                 });
@@ -102,19 +102,10 @@ impl Space {
         }
     }
 
-    /// The open page as it is exported: with whole prefixes, and without links and bars.
-    pub fn exported(&self, mut listing: Listing, world: &World) -> Listing {
-        let items = self.items(world);
+    /// A listing of [`Space::exported_rows`], without its bars.
+    pub fn exported(mut listing: Listing) -> Listing {
         listing.headings.pop_if(|heading| heading == "GRAPH");
-        listing.rows.retain_mut(|row| {
-            row.cells.truncate(listing.headings.len());
-            match items.iter().find(|(_, other)| other.id == row.id).map(|(item, _)| item) {
-                Some(Item::Prefix(name) | Item::Key(name)) => row.cells[0].text = printable(name),
-                Some(Item::LargestKeys | Item::MostWritten) => return false,
-                _ => {}
-            }
-            true
-        });
+        listing.rows.iter_mut().for_each(|row| row.cells.truncate(listing.headings.len()));
         listing
     }
 
@@ -128,7 +119,7 @@ impl Space {
         };
         let mut cells = vec![
             Cell::text(&share.name, theme.text),
-            Cell::number(share.keys as f64, count(share.keys), theme.quiet),
+            Cell::count(share.keys, theme.quiet),
             Cell::number(share.bytes as f64, bytes(share.bytes), theme.text),
             Cell::number(part, percent(part), theme.text),
             Cell::number(part, bar(part, world), theme.info),
@@ -172,8 +163,7 @@ impl Space {
             (Some(Item::LargestKeys), ..) => "largest keys".to_owned(),
             (Some(Item::MostWritten), ..) => "most written keys".to_owned(),
             (_, Some(Node { prefix, size, .. }), _) => {
-                let name =
-                    if prefix.is_empty() { "all keys".to_owned() } else { printable(prefix) };
+                let name = prefix_name(prefix);
                 format!("{name}   {} in {}", bytes(size.live_bytes), several(size.keys, "key"))
             }
         }
@@ -181,16 +171,14 @@ impl Space {
 
     pub fn draw(&self, has_focus: bool, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let rect = Panel::new("SPACE", look).focused(has_focus, look).around(look, buffer, rect);
-        let mut area = Area::new(buffer, rect, &look.symbols);
+        let mut area =
+            Panel::new("SPACE", look).focused(has_focus, look).around(look, buffer, rect);
         area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
         let mut summary: Vec<_> =
             usage.breakdown.iter().flat_map(|breakdown| parts(breakdown, world)).collect();
-        let notes = usage
-            .notes
-            .iter()
-            .flat_map(|note| wrap(note, area.width().saturating_sub(6), &world.look.symbols));
+        let width = area.width().saturating_sub(6);
+        let notes = usage.notes.iter().flat_map(|note| wrap(note, width, &look.symbols));
         summary.extend(notes.map(|line| Line::styled(format!("     {line}"), theme.warning)));
         summary.iter().for_each(|line| area.line(line));
         area.skip();
@@ -228,13 +216,11 @@ fn parts(breakdown: &Breakdown, world: &World) -> Vec<Line<'static>> {
     let theme = &world.look.theme;
     let line = |(part, size): &(Part, u64)| {
         let is_measured = !matches!(part, Part::Unmeasured | Part::UnmeasuredWithOtherKeys);
+        let share = *size as f64 / breakdown.total_bytes.max(1) as f64;
         let remark = if is_measured { "" } else { " (by subtraction)" };
         Line::from(vec![
             Span::styled(format!("{:>12}  ", bytes(*size)), theme.text),
-            Span::styled(
-                bar(*size as f64 / breakdown.total_bytes.max(1) as f64, world),
-                theme.info,
-            ),
+            Span::styled(bar(share, world), theme.info),
             Span::styled(format!("  {}{remark}", part.name()), theme.quiet),
         ])
     };

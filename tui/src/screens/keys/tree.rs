@@ -207,11 +207,10 @@ impl Folder {
             }
             return true;
         }
-        let mut answer = Some(answer);
+
         for node in &mut self.nodes {
             if let Node::Folder(folder) = node
                 && folder.has_gap(&|gap| gap.ticket == Some(ticket))
-                && let Some(answer) = answer.take()
             {
                 return folder.fill(ticket, answer);
             }
@@ -326,15 +325,9 @@ mod tests {
         let ids: Vec<String> = root.lines().iter().map(Line::id).collect();
         assert_eq!(ids, ["gap /a/", "folder /b/", "gap /b/1", "key /b/2", "gap /b/3", "gap /c"]);
         assert_eq!(root.count(), Some(19));
-        assert_eq!(
-            root.question(b"/c", 3, true),
-            Some(Query::Folder {
-                prefix: vec![],
-                from: b"/c".into(),
-                to: vec![0],
-                is_from_end: true
-            })
-        );
+        let (from, to) = (b"/c".into(), vec![0]);
+        let query = Query::Folder { prefix: vec![], from, to, is_from_end: true };
+        assert_eq!(root.question(b"/c", 3, true), Some(query));
         assert_eq!(root.read_from_end(3).as_deref(), Some("gap /c"));
         root.forget_outside(&(0..1));
         assert!(root.fill(3, Ok(vec![key("/c")])), "what is being read stays");

@@ -5,7 +5,6 @@ use std::time::Duration;
 use quorate_cluster::findings::Severity;
 use ratatui::text::Span;
 
-use crate::screens::members::{severity_style, severity_symbol};
 use crate::style::{Appearance, bytes, count, milliseconds, percent, rate};
 use crate::widgets::{Cell, Row};
 
@@ -60,8 +59,8 @@ impl Reading {
         let text = self.text(look);
         match self.severity {
             Some(severity) => {
-                let symbol = severity_symbol(severity, look);
-                Span::styled(format!("{symbol} {text}"), severity_style(severity, look))
+                let (sign, style) = look.severity_sign(severity);
+                Span::styled(format!("{sign} {text}"), style)
             }
             None => Span::styled(text, look.theme.strong),
         }
@@ -70,7 +69,7 @@ impl Reading {
     fn cell(self, look: &Appearance) -> Cell {
         let is_idle = self.value.is_none_or(|value| value == 0.0);
         let plain = if is_idle { look.theme.quiet } else { look.theme.text };
-        let style = self.severity.map_or(plain, |severity| severity_style(severity, look));
+        let style = self.severity.map_or(plain, |severity| look.severity_sign(severity).1);
         Cell { number: self.value, ..Cell::text(self.text(look), style) }
     }
 }
@@ -78,7 +77,7 @@ impl Reading {
 /// A table row of a name, values and further text. Its symbol is that of the worst value.
 pub fn row(name: String, readings: &[Reading], texts: &[String], look: &Appearance) -> Row {
     let worst = readings.iter().filter_map(|reading| reading.severity).min();
-    let sign = worst.map(|worst| (severity_symbol(worst, look), severity_style(worst, look)));
+    let sign = worst.map(|worst| look.severity_sign(worst));
     let mut cells = vec![Cell::text(&name, look.theme.text)];
     cells.extend(readings.iter().map(|reading| reading.cell(look)));
     cells.extend(texts.iter().map(|text| Cell::text(text, look.theme.quiet)));

@@ -132,10 +132,8 @@ impl Screen for LoadScreen {
         hints.extend(open);
         hints.extend([(Action::Sort, "sort"), (Action::Filter, "filter")]);
         hints.push((Action::Back, "back"));
-        with_unlabelled(
-            hints,
-            &[Action::PreviousPart, Action::ReverseSort, Action::Copy, Action::CopyRow],
-        )
+        let others = [Action::PreviousPart, Action::ReverseSort, Action::Copy, Action::CopyRow];
+        with_unlabelled(hints, &others)
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
@@ -193,14 +191,9 @@ impl Screen for LoadScreen {
 
     fn listing(&self, world: &World) -> Listing {
         let pane = self.focus(world);
-        let (table, list) = (self.table(pane, world), self.list_of(pane));
-        let shown = list.shown(&table.rows);
-        Listing {
-            title: format!("load-{}", pane.title().to_lowercase()),
-            headings: table.columns.iter().map(|column| column.heading.to_owned()).collect(),
-            at: Some(list.at(&shown)),
-            rows: shown.into_iter().cloned().collect(),
-        }
+        let (title, table) =
+            (format!("load-{}", pane.title().to_lowercase()), self.table(pane, world));
+        Listing::of(&title, table.columns, &table.rows, self.list_of(pane))
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {

@@ -8,7 +8,6 @@ use super::cells::{Format, Reading};
 use super::metrics_tables as metrics;
 use super::scope::{RULES, Scope};
 use crate::app::World;
-use crate::screens::members::{severity_style, severity_symbol};
 use crate::style::{Appearance, clip, wrap};
 
 /// Related totals, each with its label.
@@ -18,35 +17,25 @@ pub struct Group {
 }
 
 pub fn groups(scope: Scope<'_>) -> [Group; 6] {
-    let storm = scope.severity("write-storm");
     let bytes = |rate| Format::BytesPerSecond.of(rate);
     let leases = |value: fn(LeaseLoad) -> f64| {
         Format::PerSecond.of(scope.max(|load| load.leases.map(value)))
     };
     let failed = Format::PerSecond.of(scope.sum(|load| load.failed_proposals_per_second));
+    let failed = failed.above(0.0, Severity::Warning);
+    let to_peers = bytes(scope.sum(|load| Some(load.peer_sent_bytes_per_second)));
+    let applied = Format::PerSecond.of(scope.max(|load| load.writes_per_second));
+    let applied = applied.rated(scope.severity("write-storm"));
+    let stored = bytes(scope.max(|load| load.written_bytes_per_second));
+    let granted = leases(|leases| leases.granted_per_second).rated(scope.severity("lease-leak"));
     let group = |title, readings: &[_]| Group { title, readings: readings.to_vec() };
     [
         group(
             "REQUESTS",
             &[(metrics::requests(scope), "total"), (metrics::errors(scope), "failed")],
         ),
-        group(
-            "SENT",
-            &[
-                (metrics::sent(scope), "to clients"),
-                (bytes(scope.sum(|load| Some(load.peer_sent_bytes_per_second))), "to peers"),
-            ],
-        ),
-        group(
-            "WRITES",
-            &[
-                (
-                    Format::PerSecond.of(scope.max(|load| load.writes_per_second)).rated(storm),
-                    "applied",
-                ),
-                (bytes(scope.max(|load| load.written_bytes_per_second)), "stored"),
-            ],
-        ),
+        group("SENT", &[(metrics::sent(scope), "to clients"), (to_peers, "to peers")]),
+        group("WRITES", &[(applied, "applied"), (stored, "stored")]),
         group(
             "WATCHERS",
             &[
@@ -55,20 +44,11 @@ pub fn groups(scope: Scope<'_>) -> [Group; 6] {
                 (metrics::pending_events(scope), "events queued"),
             ],
         ),
-        group(
-            "PROPOSALS",
-            &[
-                (metrics::pending_proposals(scope), "pending"),
-                (failed.above(0.0, Severity::Warning), "failed"),
-            ],
-        ),
+        group("PROPOSALS", &[(metrics::pending_proposals(scope), "pending"), (failed, "failed")]),
         group(
             "LEASES",
             &[
-                (
-                    leases(|leases| leases.granted_per_second).rated(scope.severity("lease-leak")),
-                    "granted",
-                ),
+                (granted, "granted"),
                 (leases(|leases| leases.ended_per_second), "ended"),
                 (leases(|leases| leases.renewed_per_second), "renewed"),
             ],
@@ -110,12 +90,11 @@ pub fn finding(width: usize, world: &World) -> Vec<Line<'static>> {
         0 => String::new(),
         more => format!("  and {more} more"),
     };
-    let title = format!("{} {}", severity_symbol(worst.severity, look), worst.title);
+    let (sign, style) = look.severity_sign(worst.severity);
+    let title = format!("{sign} {}", worst.title);
     let title = clip(&title, width.saturating_sub(more.len()), look.symbols.cut);
-    let mut lines = vec![Line::from(vec![
-        Span::styled(title, severity_style(worst.severity, look)),
-        Span::styled(more, look.theme.quiet),
-    ])];
+    let mut lines =
+        vec![Line::from(vec![Span::styled(title, style), Span::styled(more, look.theme.quiet)])];
     for (at, text) in
         wrap(&worst.advice, width.saturating_sub(4), &look.symbols).into_iter().enumerate()
     {

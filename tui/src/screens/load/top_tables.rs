@@ -11,7 +11,7 @@ use super::pane::Table;
 use super::scope::Scope;
 use crate::app::World;
 use crate::query::{SampledPrefix, WriteSample};
-use crate::style::{printable, several, short_age};
+use crate::style::{printable, several};
 use crate::widgets::{Column, Row};
 
 const fn usage_columns(name: &'static str, heaviest: &'static str) -> [Column; 6] {
@@ -131,19 +131,13 @@ fn usage_table(
         let heaviest = own.max_by(|a, b| a.1.weight().total_cmp(&b.1.weight()));
         let heaviest = heaviest.map(|((_, text), _)| text.trim_end().to_owned());
         let if_most = |part: f64, all: f64, rule| scope.severity(rule).filter(|_| part > all / 2.0);
+        let large_reads = if_most(rates.sent, all_sent, "large-reads");
+        let write_storm = if_most(rates.received, all_received, "write-storm");
         let readings = [
             Format::PerSecond.of(rates.requests),
             Format::PerSecond.of(rates.errors).above(0.0, Severity::Info),
-            Format::BytesPerSecond.of(rates.sent).rated(if_most(
-                rates.sent,
-                all_sent,
-                "large-reads",
-            )),
-            Format::BytesPerSecond.of(rates.received).rated(if_most(
-                rates.received,
-                all_received,
-                "write-storm",
-            )),
+            Format::BytesPerSecond.of(rates.sent).rated(large_reads),
+            Format::BytesPerSecond.of(rates.received).rated(write_storm),
         ];
         row(name.clone(), &readings, &[heaviest.unwrap_or_default()], look)
     });
@@ -203,7 +197,7 @@ pub fn sampled_prefixes(sample: Option<&Result<WriteSample, String>>, world: &Wo
             "writes only; a sample of {} in {:.1} s, {} ago",
             several(sample.writes, "write"),
             sample.duration.as_secs_f64(),
-            short_age(world.age(Some(sample.at))),
+            world.short_age(sample.at),
         ),
         why_empty: "no writes in the sample. etcd does not report reads by prefix or client."
             .into(),

@@ -8,7 +8,6 @@ use quorate_cluster::model::{Contact, MemberSnapshot, MemberState, Role, Value};
 
 use super::columns::{Column, STATE_WIDTH};
 use super::rating::{mark, severity};
-use super::severity_style;
 use crate::app::World;
 use crate::style::{Appearance, bytes, count, milliseconds, percent, short_age};
 
@@ -70,7 +69,7 @@ pub fn text(column: Column, member: &MemberSnapshot, world: &World) -> (String, 
     // Only fresh values are shown. A latency from before a member went down is of no use.
     let rated = |text: Option<String>| {
         let severity = column.measure().and_then(|measure| severity(measure, member, world));
-        let style = severity.map_or(theme.text, |severity| severity_style(severity, look));
+        let style = severity.map_or(theme.text, |severity| look.severity_sign(severity).1);
         text.map_or_else(|| (look.symbols.unknown.into(), theme.quiet), |text| (text, style))
     };
     let latency = |value: &Value<Duration>| rated(value.known().copied().map(milliseconds));

@@ -147,12 +147,8 @@ impl Column {
 
     fn width(self, members: &[MemberSnapshot], screen: usize, symbols: &Symbols) -> usize {
         let longest = |text: fn(&MemberSnapshot) -> String, at_least: usize, at_most: usize| {
-            let longest = members
-                .iter()
-                .map(|member| symbols.displayed(&text(member)).width())
-                .max()
-                .unwrap_or(0);
-            longest.clamp(at_least, at_most)
+            let widths = members.iter().map(|member| symbols.displayed(&text(member)).width());
+            widths.max().unwrap_or(0).clamp(at_least, at_most)
         };
         match self {
             // At most a quarter of the screen. Longer names are shortened so that they stay distinct.
@@ -180,7 +176,7 @@ fn index(member: &MemberSnapshot) -> String {
 }
 
 /// Lays out the columns that fit in `width`.
-pub fn location(members: &[MemberSnapshot], width: usize, symbols: &Symbols) -> Vec<Placed> {
+pub fn place(members: &[MemberSnapshot], width: usize, symbols: &Symbols) -> Vec<Placed> {
     let room = width.saturating_sub(LEFT + 1);
     let mut used = 0;
     let mut chosen: Vec<Column> = Vec::new();
@@ -218,12 +214,12 @@ mod tests {
     fn columns_fit() {
         let members = samples::healthy().members;
         for width in 60..=220 {
-            let placed = location(&members, width, &Symbols::UTF8);
+            let placed = place(&members, width, &Symbols::UTF8);
             let last = placed.last().unwrap();
             assert!(last.x + last.width < width, "{width}: {placed:?}");
         }
         let at = |width| {
-            location(&members, width, &Symbols::UTF8).iter().map(|p| p.column).collect::<Vec<_>>()
+            place(&members, width, &Symbols::UTF8).iter().map(|p| p.column).collect::<Vec<_>>()
         };
         for column in [Column::Database, Column::Lag, Column::Fsync, Column::RoundTrip] {
             assert!(at(80).contains(&column), "{column:?} is missing at 80 columns");

@@ -68,7 +68,7 @@ fn summary(world: &World, width: usize) -> Line<'static> {
         let found = report.findings.iter().filter(|f| f.severity == severity).count();
         let plural = if found > 1 && severity == Severity::Warning { "s" } else { "" };
         let text = format!("{found} {}{plural}", severity.label());
-        (found > 0).then(|| Span::styled(text, severity_style(severity, look)))
+        (found > 0).then(|| Span::styled(text, look.severity_sign(severity).1))
     };
     let counts = [Severity::Critical, Severity::Warning, Severity::Info].map(counted);
     let checks = format!("{} passed", several(report.passed.len() as u64, "check"));
@@ -144,25 +144,19 @@ struct Entry {
 impl Entry {
     fn new(finding: &Finding, is_selected: bool, width: usize, look: &Appearance) -> Self {
         let (symbols, theme) = (&look.symbols, &look.theme);
-        let severity = finding.severity;
-        let sign = Span::styled(severity_symbol(severity, look), severity_style(severity, look));
+        let (sign, style) = look.severity_sign(finding.severity);
+        let sign = Span::styled(sign, style);
         let marker = Span::styled(if is_selected { symbols.selected } else { " " }, theme.title);
         let start = [Span::raw(" "), marker, Span::raw(" "), sign, Span::raw(" ")];
-        let indent = Span::raw(" ".repeat(INDENT));
+        let indent = || Span::raw(" ".repeat(INDENT));
         let arrow = Span::styled(format!("{} ", symbols.advice), theme.key);
         let short_title = clip(&symbols.displayed(&finding.title), width, symbols.cut);
         let fix_width = width.saturating_sub(arrow.width());
         Self {
             collapsed: hanging(&start, &short_title, width, theme.strong, symbols).remove(0),
             title: hanging(&start, &finding.title, width, theme.strong, symbols),
-            evidence: hanging(
-                std::slice::from_ref(&indent),
-                &finding.evidence,
-                width,
-                theme.quiet,
-                symbols,
-            ),
-            fix: hanging(&[indent, arrow], &finding.advice, fix_width, theme.text, symbols),
+            evidence: hanging(&[indent()], &finding.evidence, width, theme.quiet, symbols),
+            fix: hanging(&[indent(), arrow], &finding.advice, fix_width, theme.text, symbols),
         }
     }
 
@@ -235,22 +229,4 @@ fn hanging(
         start.iter().cloned().chain([Span::styled(part, style)]).collect()
     };
     wrap(text, width, symbols).into_iter().enumerate().map(line).collect()
-}
-
-/// The symbol of a severity.
-pub fn severity_symbol(severity: Severity, look: &Appearance) -> &'static str {
-    match severity {
-        Severity::Critical => look.symbols.critical,
-        Severity::Warning => look.symbols.warning,
-        Severity::Info => look.symbols.info,
-    }
-}
-
-/// The style of a severity.
-pub fn severity_style(severity: Severity, look: &Appearance) -> Style {
-    match severity {
-        Severity::Critical => look.theme.critical,
-        Severity::Warning => look.theme.warning,
-        Severity::Info => look.theme.info,
-    }
 }

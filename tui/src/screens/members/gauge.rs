@@ -4,7 +4,6 @@ use quorate_cluster::findings::Severity;
 use quorate_cluster::model::MemberSnapshot;
 
 use super::cells::{figure, quota_share};
-use super::{severity_style, severity_symbol};
 use crate::app::World;
 use crate::style::{Align, Area, bytes, percent};
 
@@ -23,8 +22,8 @@ pub fn draw(member: &MemberSnapshot, x: usize, width: usize, world: &World, area
     };
     let thresholds = &world.settings.thresholds;
     let rated = |severity| {
-        let style = severity_style(severity, look);
-        (severity_symbol(severity, look), style, style)
+        let (sign, style) = look.severity_sign(severity);
+        (sign, style, style)
     };
     let (sign, bar_style, text_style) = match share {
         _ if !is_fresh => (symbols.stale, plain, plain),

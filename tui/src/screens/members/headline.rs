@@ -115,16 +115,12 @@ fn metric_tiles(world: &World) -> Vec<Tile> {
     let requests = request_rate(cluster);
     // Without metrics, the writes are the only sign of load.
     let (requests_rank, writes_rank) = if requests.is_some() { (2, 6) } else { (6, 2) };
+    let requests = requests.unwrap_or_else(|| look.symbols.unknown.into());
     let mut tiles = vec![
         Tile::new("LEADER", LEADER_WIDTH, 1, leader(cluster, look)),
         Tile::new("TERM", 7, 7, text(figure(&cluster.term, look, |n| count(*n)))),
         Tile::new("REVISION", 15, 8, text(revision)),
-        Tile::new(
-            "REQUESTS",
-            11,
-            requests_rank,
-            text(requests.unwrap_or_else(|| look.symbols.unknown.into())),
-        ),
+        Tile::new("REQUESTS", 11, requests_rank, text(requests)),
         Tile::new("WRITES", 15, writes_rank, text(writes(cluster, look))),
         Tile::new("ALARMS", 11, 3, alarms(cluster, look)),
     ];

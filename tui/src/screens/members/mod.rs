@@ -13,7 +13,6 @@ mod screen;
 mod table;
 mod trends;
 
-pub use findings::{severity_style, severity_symbol};
 pub use page::draw_plain;
 pub use rating::{mark, percentile_window, rated, severity};
 pub use screen::{Members, member_menu};

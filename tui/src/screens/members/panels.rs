@@ -127,13 +127,8 @@ impl PanelGrid {
                 let x = at * (width + gap) / per_row;
                 let column = ((at + 1) * (width + gap) / per_row).saturating_sub(x + gap);
                 let value = rated(*measure, member, world);
-                area.cell(
-                    x,
-                    column,
-                    Align::Left,
-                    if is_narrow { short } else { long },
-                    theme.quiet,
-                );
+                let label = if is_narrow { short } else { long };
+                area.cell(x, column, Align::Left, label, theme.quiet);
                 area.cell(x, column, Align::Right, &value.content, value.style);
             }
             area.skip();

@@ -7,7 +7,6 @@ use ratatui::text::Span;
 use quorate_cluster::findings::{Finding, Severity};
 use quorate_cluster::model::{Measure, MemberSnapshot, MemberState};
 
-use super::{severity_style, severity_symbol};
 use crate::app::World;
 use crate::style::{measure_text, short_age};
 
@@ -46,8 +45,8 @@ pub fn rated(measure: Measure, member: &MemberSnapshot, world: &World) -> Span<'
     let text = measure_text(measure, value);
     match severity(measure, member, world) {
         Some(severity) => {
-            let text = format!("{} {text}", severity_symbol(severity, look));
-            Span::styled(text, severity_style(severity, look))
+            let (sign, style) = look.severity_sign(severity);
+            Span::styled(format!("{sign} {text}"), style)
         }
         None => Span::styled(text, look.theme.text),
     }
@@ -61,7 +60,7 @@ pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
     };
     match &member.state {
         MemberState::Healthy => match worst(member, world, is_relevant) {
-            Some(severity) => (severity_symbol(severity, look), severity_style(severity, look)),
+            Some(severity) => look.severity_sign(severity),
             None => (symbols.good, theme.good),
         },
         MemberState::Impaired { .. }

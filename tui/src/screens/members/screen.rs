@@ -8,7 +8,7 @@ use quorate_cluster::model::{MemberId, MemberSnapshot, Role};
 use super::cells::{self, state_label};
 use super::columns::Column;
 use super::{page, rating};
-use crate::app::{Hint, Location, Request, Screen, World};
+use crate::app::{Hint, Location, Request, Screen, World, with_unlabelled};
 use crate::commands::quoted;
 use crate::keymap::Action;
 use crate::overlays::{Menu, MenuEntry};
@@ -29,10 +29,7 @@ pub(super) fn rows(world: &World) -> Vec<Row> {
     let row = |member: &MemberSnapshot| Row {
         id: member.id.to_string(),
         sign: Some(rating::mark(member, world)),
-        cells: Column::DISPLAY_ORDER
-            .into_iter()
-            .map(|column| cell(column, member, world))
-            .collect(),
+        cells: Column::DISPLAY_ORDER.map(|column| cell(column, member, world)).into(),
     };
     world.cluster.members.iter().map(row).collect()
 }
@@ -87,14 +84,12 @@ impl Screen for Members {
         if has_room_for_panels(world) && self.list.filter.is_empty() {
             hints.push((Action::View, if self.is_table { "panels" } else { "table" }));
         }
-        hints.extend([Action::Up, Action::Down, Action::First, Action::Last].map(|a| (a, "")));
+        let mut others = vec![Action::First, Action::Last];
         if !self.is_in_findings {
-            hints.extend(
-                [Action::Mark, Action::MarkAll, Action::Sort, Action::ReverseSort].map(|a| (a, "")),
-            );
-            hints.extend([Action::Copy, Action::CopyRow].map(|a| (a, "")));
+            others.extend([Action::Mark, Action::MarkAll, Action::Sort, Action::ReverseSort]);
+            others.extend([Action::Copy, Action::CopyRow]);
         }
-        hints
+        with_unlabelled(hints, &others)
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
@@ -189,8 +184,8 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
         (!member.state.is_removable() && !answers).then(|| "not confirmed down".to_owned());
     let leads = || is_leader.then(|| "already the leader".to_owned());
     let learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
-    let alarms = world.cluster.alarms.last().into_iter().flatten();
-    let has_alarm = alarms.into_iter().any(|alarm| alarm.member == id);
+    let has_alarm =
+        world.cluster.alarms.last().into_iter().flatten().any(|alarm| alarm.member == id);
     let no_alarm = (!has_alarm).then(|| "no active alarm".to_owned());
     let title =
         format!("{} {} {}", member.label(), world.look.symbols.dot, state_label(member, 40));

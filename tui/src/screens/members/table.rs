@@ -8,10 +8,10 @@ use unicode_width::UnicodeWidthStr;
 use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
 use super::cells::{figure, problem, state_label, text};
-use super::columns::{Column, LEFT, Placed, location};
+use super::columns::{Column, LEFT, Placed, place};
+use super::gauge;
 use super::rating::{mark, percentile_window, severity};
 use super::screen::{Members, id_of, rows};
-use super::{gauge, severity_symbol};
 use crate::app::World;
 use crate::style::{Align, Appearance, Area, bytes, distinct, heading, joined};
 use crate::widgets::{Drawn, Panel};
@@ -85,7 +85,7 @@ pub fn draw_rows(
     let (members, unmatched_endpoints) =
         (&world.cluster.members, &world.cluster.unmatched_endpoints);
     // Keep one more column free, for the border.
-    let columns = location(members, area.width().saturating_sub(1), &look.symbols);
+    let columns = place(members, area.width().saturating_sub(1), &look.symbols);
     let mut drawn = places(&columns, rect.width, area.position());
     if !members.is_empty() {
         for Placed { column, x, width } in &columns {
@@ -190,7 +190,7 @@ fn row(
             column.measure().and_then(|measure| severity(measure, member, world))
         {
             let x = x + width - text.width().min(width) - 1;
-            area.cell(x, 1, Align::Left, severity_symbol(severity, look), style);
+            area.cell(x, 1, Align::Left, look.severity_sign(severity).0, style);
         }
     }
     if is_selected {

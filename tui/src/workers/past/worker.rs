@@ -81,7 +81,7 @@ impl PastWorker {
         };
         self.tasks.spawn(ticket, async move {
             let reply = Box::pin(task.answer(query)).await;
-            task.reporter.0.finish(reply).await;
+            task.reporter.0.send(reply).await;
         });
     }
 
