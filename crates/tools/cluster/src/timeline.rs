@@ -131,13 +131,8 @@ impl Timeline {
                 (EventSeverity::Warning, format!("stopped: {why}"))
             }
         };
-        self.push(Event {
-            at: act.ended,
-            source: Source::Here,
-            weight,
-            text: format!("{}: {end}", act.title),
-            places: Vec::new(),
-        });
+        let text = format!("{}: {end}", act.title);
+        self.push(Event { at: act.ended, source: Source::Here, weight, text, places: Vec::new() });
     }
 
     /// The findings of the latest snapshot, each with its start time.
@@ -213,29 +208,21 @@ impl Timeline {
 
     /// Adds the events that the metrics reveal from before the first snapshot.
     fn record_earlier_events(&mut self, cluster: &ClusterSnapshot) {
+        let (source, weight) = (Source::Metrics, EventSeverity::Info);
         for member in &cluster.members {
-            if let Some(at) = member.started.known() {
+            if let Some(&at) = member.started.known() {
                 let changes = member.leader_changes_seen.known().filter(|changes| **changes > 1);
                 let changes = changes.map_or_else(String::new, |changes| {
                     format!("; {changes} leader changes since then")
                 });
-                self.push(Event {
-                    at: *at,
-                    source: Source::Metrics,
-                    weight: EventSeverity::Info,
-                    text: format!("{} started{changes}", member.label()),
-                    places: vec![Location::Member { id: member.id }],
-                });
+                let text = format!("{} started{changes}", member.label());
+                let places = vec![Location::Member { id: member.id }];
+                self.push(Event { at, source, weight, text, places });
             }
         }
         if let Some(at) = compacted(cluster) {
-            self.push(Event {
-                at,
-                source: Source::Metrics,
-                weight: EventSeverity::Info,
-                text: "last compaction before this session".into(),
-                places: Vec::new(),
-            });
+            let text = "last compaction before this session".into();
+            self.push(Event { at, source, weight, text, places: Vec::new() });
         }
     }
 
@@ -255,15 +242,10 @@ impl Timeline {
             format!("; no leader for {}", short_duration(span))
         });
         if let Some((before, term)) = last.leader.filter(|before| *before != present) {
-            let name = |id| cluster.label_of(id);
+            let (old, new) = (cluster.label_of(before), cluster.label_of(leader));
             let text = match before == leader {
-                true => format!("{} re-elected, term {term} → {}{gap}", name(leader), present.1),
-                false => format!(
-                    "leader {} → {}, term {term} → {}{gap}",
-                    name(before),
-                    name(leader),
-                    present.1
-                ),
+                true => format!("{new} re-elected, term {term} → {}{gap}", present.1),
+                false => format!("leader {old} → {new}, term {term} → {}{gap}", present.1),
             };
             let places = vec![
                 Location::Member { id: leader },
@@ -271,12 +253,8 @@ impl Timeline {
             ];
             self.see(cluster.at, EventSeverity::Info, text, places);
         } else if !gap.is_empty() {
-            self.see(
-                cluster.at,
-                EventSeverity::Good,
-                format!("leader available again{gap}"),
-                Vec::new(),
-            );
+            let text = format!("leader available again{gap}");
+            self.see(cluster.at, EventSeverity::Good, text, Vec::new());
         }
         last.leader = Some(present);
     }
@@ -284,9 +262,7 @@ impl Timeline {
     fn record_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let Some(alarms) = cluster.alarms.known() else { return };
         let text = |alarm: &Alarm| {
-            let who = cluster.member(alarm.member);
-            let who = who.map_or_else(|| alarm.member.to_string(), MemberSnapshot::label);
-            format!("alarm {} on {who}", alarm.kind.label())
+            format!("alarm {} on {}", alarm.kind.label(), cluster.label_of(alarm.member))
         };
         for alarm in alarms.iter().filter(|alarm| !last.alarms.contains(alarm)) {
             self.see(cluster.at, EventSeverity::Critical, text(alarm), vec![Location::Alarms]);
@@ -299,13 +275,9 @@ impl Timeline {
     }
 
     fn record_members(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
-        let gone: Vec<MemberId> =
-            last.members.keys().filter(|id| cluster.member(**id).is_none()).copied().collect();
-        for id in gone {
-            if let Some(known) = last.members.remove(&id) {
-                let text = format!("{} ({id}) was removed", known.label);
-                self.see(cluster.at, EventSeverity::Info, text, Vec::new());
-            }
+        for (id, known) in last.members.extract_if(.., |id, _| cluster.member(*id).is_none()) {
+            let text = format!("{} ({id}) was removed", known.label);
+            self.see(cluster.at, EventSeverity::Info, text, Vec::new());
         }
         for member in &cluster.members {
             let places = vec![Location::Member { id: member.id }];
@@ -328,9 +300,7 @@ impl Timeline {
             {
                 changes_found.push((EventSeverity::Info, format!("{label} restarted")));
             }
-            let is_settled =
-                !matches!(member.state, MemberState::Silent { .. } | MemberState::NotPolled);
-            if is_settled && member.state.label() != known.state.label() {
+            if !member.state.is_undecided() && member.state.label() != known.state.label() {
                 changes_found.push(change(member, known, cluster.at));
                 if known.state == MemberState::Healthy {
                     let silence = member.state.silence().unwrap_or_default();
@@ -353,12 +323,8 @@ impl Timeline {
             && last.compacted.is_none_or(|before| now > before)
         {
             if last.compacted.is_some() {
-                self.see(
-                    cluster.at,
-                    EventSeverity::Info,
-                    "history was compacted".into(),
-                    Vec::new(),
-                );
+                let text = "history was compacted".into();
+                self.see(cluster.at, EventSeverity::Info, text, Vec::new());
             }
             last.compacted = Some(now);
         }

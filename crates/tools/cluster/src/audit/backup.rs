@@ -185,10 +185,9 @@ fn in_status(
     let cluster = status.timeline.as_deref().and_then(cluster_of);
     let (last_success, is_agent_healthy) = (status.last_success_at, Some(problem.is_none()));
     let is_agent_starting = status.starting && stopped_at.is_none();
-    Ok((
-        BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting },
-        cluster,
-    ))
+    let status =
+        BackupStatus { source, last_success, is_agent_healthy, problem, is_agent_starting };
+    Ok((status, cluster))
 }
 
 fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {

@@ -149,15 +149,13 @@ async fn presented(
     let source = printable(url.as_bytes());
     let unreadable = |cause: String| {
         let (role, name) = (role.label(), member.label());
+        let kind =
+            if member.term.known().is_some() { GapKind::Open } else { GapKind::SilentMember };
         Gap::new(
             format!("cannot read the {role} certificate of {name} at {source}: {cause}"),
             "Check again from a host that can reach this URL, while the member is running.",
         )
-        .with_kind(if member.term.known().is_some() {
-            GapKind::Open
-        } else {
-            GapKind::SilentMember
-        })
+        .with_kind(kind)
     };
     let found = handshake(url, config.tls.as_ref(), timeout).await;
     let Handshake { host, chain, .. } = found.map_err(|error| unreadable(error.to_string()))?;

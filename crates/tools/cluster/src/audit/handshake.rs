@@ -75,11 +75,8 @@ pub(super) async fn handshake(
         Err(_) => io::Error::other("the TLS handshake timed out"),
     };
     let chain = capture.chain.get().cloned().ok_or(failure)?;
-    Ok(Handshake {
-        host,
-        chain,
-        wants_client_certificate: offer.is_requested.load(Ordering::Relaxed),
-    })
+    let wants_client_certificate = offer.is_requested.load(Ordering::Relaxed);
+    Ok(Handshake { host, chain, wants_client_certificate })
 }
 
 pub(super) async fn read_pem(path: &Path) -> io::Result<Vec<u8>> {

@@ -189,10 +189,8 @@ async fn hash(
     let failed = |reason: String, remedy: &str| HashError::Failed(Gap::new(reason, remedy));
     let (target, allowance) = (Target::of(cluster, voter), distance_allowance(cluster));
     let name = target.label();
-    let member = target
-        .connect_to_read(client, allowance)
-        .await
-        .ok_or_else(|| HashError::Failed(unconfirmed(name)))?;
+    let member = target.connect_to_read(client, allowance).await;
+    let member = member.ok_or_else(|| HashError::Failed(unconfirmed(name)))?;
     let request = async {
         match source {
             Source::Data(revision) => hash_data(&member, revision).await,

@@ -86,11 +86,11 @@ impl Ports {
 
     /// The peer URLs in the member's settings, if it runs on this host.
     pub(crate) fn configured_peer_urls(&self, member: &MemberSnapshot) -> Option<&[String]> {
-        let is_it = |local: &&LocalMember| {
+        let is_member = |local: &&LocalMember| {
             local.name == member.name
                 && member.addresses.iter().any(|address| local.serves(&address.url))
         };
-        self.local.iter().find(is_it).map(|local| &local.peer_urls[..])
+        self.local.iter().find(is_member).map(|local| &local.peer_urls[..])
     }
 
     /// Whether metrics were read, and none of them shows a leader.

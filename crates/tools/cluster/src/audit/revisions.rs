@@ -22,7 +22,7 @@ pub(super) async fn compare(
     cluster: &ClusterSnapshot,
     limit: Duration,
 ) -> (Vec<MemberRevision>, Vec<Gap>) {
-    let (mut ids, mut members, mut gaps) = (Vec::new(), Vec::new(), Vec::new());
+    let (mut members, mut gaps) = (Vec::new(), Vec::new());
     if voters(cluster).count() < 2 {
         return (Vec::new(), gaps);
     }
@@ -33,20 +33,15 @@ pub(super) async fn compare(
     });
     for (voter, connection) in join_all(connections).await {
         match connection {
-            Some(member) => {
-                ids.push(voter.id);
-                members.push(member);
-            }
+            Some(member) => members.push(member),
             None => gaps.push(unconfirmed(&voter.label())),
         }
     }
     let cause = match timeout(limit, simultaneous_revisions(&members)).await {
         Ok(Ok(revisions)) => {
-            let each = ids.into_iter().zip(revisions);
-            return (
-                each.map(|(member, revision)| MemberRevision { member, revision }).collect(),
-                gaps,
-            );
+            let each = members.iter().map(|member| MemberId(member.id())).zip(revisions);
+            let each = each.map(|(member, revision)| MemberRevision { member, revision });
+            return (each.collect(), gaps);
         }
         Ok(Err(error)) => error.message(),
         Err(_) => format!("no response within {}", short_duration(limit)),

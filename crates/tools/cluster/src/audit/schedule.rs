@@ -241,11 +241,9 @@ impl Task {
 pub(super) fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> bool {
     let mut old = old.clone();
     old.hashes.retain(|hash| cluster.member(hash.member).is_some());
-    let is_complete = new.stored_at.is_none()
-        && old
-            .hashes
-            .iter()
-            .all(|earlier| new.hashes.iter().any(|new| new.member == earlier.member));
+    let is_rehashed = |member| new.hashes.iter().any(|hash| hash.member == member);
+    let is_complete =
+        new.stored_at.is_none() && old.hashes.iter().all(|hash| is_rehashed(hash.member));
     is_complete || hashes::differs(new) || !hashes::differs(&old)
 }
 

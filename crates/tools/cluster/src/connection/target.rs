@@ -33,37 +33,50 @@ pub struct Target {
     inherited: EtcdctlVariables,
 }
 
-/// The message ends with a line that starts with `hint: `.
-#[derive(Debug, thiserror::Error)]
+/// Displayed as the message, and then a line that starts with `hint: `.
+#[derive(Debug)]
 pub enum TargetError {
-    #[error(transparent)]
-    Detect(#[from] DetectError),
-    #[error(
-        "the member {0} has no client URL that is reachable from this host\n\
-         hint: name the cluster with --endpoints"
-    )]
+    Detect(DetectError),
     Unreachable(String),
-    #[error(
-        "{listener}, and could be mistaken for {expected}\n\
-         hint: stop that process, or name the cluster with --endpoints. `quoratectl detect` prints the flags for this host's members"
-    )]
     Untrusted { listener: UntrustedListener, expected: String },
-    #[error(
-        "this host's member is {member}, but another process of the user {user} listens at {endpoint}\n\
-         hint: stop that process and start the member, or name the cluster with --endpoints. \
-         `ss --listening --tcp --processes` shows the process"
-    )]
     PortTaken { member: String, user: String, endpoint: String },
 }
 
 impl TargetError {
     /// What failed, and what to do about it.
     pub fn message_and_hint(&self) -> (String, String) {
-        let text = self.to_string();
-        let (message, hint) = text.rsplit_once("\nhint: ").unwrap_or((&text, ""));
-        (message.to_owned(), hint.to_owned())
+        match self {
+            Self::Detect(error) => {
+                // `DetectError` has its hint only as the last line of its text.
+                let text = error.to_string();
+                let (message, hint) = text.rsplit_once("\nhint: ").unwrap_or((&text, ""));
+                (message.into(), hint.into())
+            }
+            Self::Unreachable(member) => (
+                format!("the member {member} has no client URL that is reachable from this host"),
+                "name the cluster with --endpoints".into(),
+            ),
+            Self::Untrusted { listener, expected } => (
+                format!("{listener}, and could be mistaken for {expected}"),
+                "stop that process, or name the cluster with --endpoints. `quoratectl detect` prints the flags for this host's members".into(),
+            ),
+            Self::PortTaken { member, user, endpoint } => (
+                format!("this host's member is {member}, but another process of the user {user} listens at {endpoint}"),
+                "stop that process and start the member, or name the cluster with --endpoints. \
+                 `ss --listening --tcp --processes` shows the process".into(),
+            ),
+        }
     }
 }
+
+impl std::fmt::Display for TargetError {
+    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        let (message, hint) = self.message_and_hint();
+        write!(out, "{message}\nhint: {hint}")
+    }
+}
+
+impl std::error::Error for TargetError {}
 
 /// How the default endpoint responded.
 #[derive(PartialEq)]
@@ -84,16 +97,14 @@ impl Target {
         let is_warning = |kind| matches!(kind, ProblemKind::Warning | ProblemKind::Conflict);
         let warnings = detection.problems.iter().filter(|problem| is_warning(problem.kind));
         let warnings: Vec<_> = warnings.map(ToString::to_string).collect();
-        let member = detection.single()?;
+        let member = detection.single().map_err(TargetError::Detect)?;
         // The other URLs lead to the same member.
         let Some(endpoint) = member.endpoints.first().cloned() else {
             return Err(TargetError::Unreachable(member.to_string()));
         };
         if let Some(listener) = untrusted_listener(&endpoint, std::slice::from_ref(&member)) {
-            return Err(TargetError::Untrusted {
-                listener,
-                expected: format!("this host's member {member}"),
-            });
+            let expected = format!("this host's member {member}");
+            return Err(TargetError::Untrusted { listener, expected });
         }
         if let Some(user) = foreign_listener(&endpoint, &member) {
             return Err(TargetError::PortTaken { member: member.to_string(), user, endpoint });

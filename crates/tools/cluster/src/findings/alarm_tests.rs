@@ -2,20 +2,14 @@
 
 use std::time::Duration;
 
-use super::tests::report;
+use super::tests::{add_learner, finding, found};
 use super::*;
 use crate::model::samples::{self, IDS};
-use crate::model::{
-    Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Value,
-};
+use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Fault, MemberId, MemberState, Value};
 use crate::plan::{self, Operation};
 
 const DISARM: &str = "alarm disarm --guarded";
 const REMOVE_4: &str = "member remove 4 --guarded";
-
-fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
-    report(change).findings.into_iter().find(|finding| finding.rule == rule).unwrap()
-}
 
 fn finding_in(cluster: &ClusterSnapshot, rule: &str) -> Finding {
     finding(rule, |s| s.clone_from(cluster))
@@ -27,12 +21,6 @@ fn offered(finding: &Finding) -> Vec<&str> {
     first
         .map(|line| line.map_or("blocked", |command| command.splitn(3, ' ').last().unwrap()))
         .collect()
-}
-
-fn add_learner(cluster: &mut ClusterSnapshot, n: u64) {
-    let (id, name, peer_urls) = (MemberId(n), format!("n{n}"), vec![format!("http://n{n}:2380")]);
-    let learner = MemberSnapshot { id, name, peer_urls, is_learner: true, ..samples::member(1) };
-    cluster.members.push(learner);
 }
 
 /// Raises CORRUPT in a cluster whose voters were just compared.
@@ -224,9 +212,6 @@ fn nospace_can_be_recovered_without_a_partitioned_voter() {
 fn a_cluster_without_a_leader_is_not_said_to_have_quorum() {
     let mut cluster = samples::one_down();
     (cluster.leader, cluster.is_serving) = (Value::Known(None), Value::Known(false));
-    assert_eq!(
-        super::tests::found(|s| *s = cluster.clone()),
-        ["warning member-up", "critical leader"]
-    );
+    assert_eq!(found(|s| *s = cluster.clone()), ["warning member-up", "critical leader"]);
     assert_eq!(cluster.reachability().headline().unwrap(), "2 of 3 alive, 2 needed");
 }

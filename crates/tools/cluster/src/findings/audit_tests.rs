@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::tests::{found, report};
+use super::tests::{add_learner, finding, found, report};
 use super::*;
 use crate::audit::{BackupStatus, Certificate, CertificateRole as Role, Comparison, Gap};
 use crate::model::samples::{self, IDS};
@@ -119,10 +119,8 @@ fn consistency_passes_only_if_every_voter_was_hashed() {
     assert!(passed.statement.ends_with("(hashed 4m ago)"), "{passed:?}");
     assert!(is_unchecked(&report(|s| s.audit.data = None), "consistency"));
     assert!(is_unchecked(&report(|s| comparison(s).hashes.truncate(2)), "consistency"));
-    assert!(is_unchecked(
-        &report(|s| comparison(s).gaps = vec![Gap::new("a", "b")]),
-        "consistency"
-    ));
+    let partial = report(|s| comparison(s).gaps = vec![Gap::new("a", "b")]);
+    assert!(is_unchecked(&partial, "consistency"));
     assert!(is_unchecked(&report(|s| s.audit.revisions = None), "consistency"));
     let unread = report(|s| s.audit.revision_gaps = vec![Gap::new("a", "b")]);
     assert!(is_unchecked(&unread, "consistency"));
@@ -144,23 +142,15 @@ fn one_member_without_input_keeps_a_rule_from_passing() {
 fn expiry_of_each_kind_of_certificate() {
     let with = |role, member, days| {
         let report = report(|s| add(s, samples::certificate(role, member, days)));
-        report
-            .findings
-            .first()
-            .map(|finding| format!("{} {}", finding.severity.label(), finding.title))
+        let describe = |found: &Finding| format!("{} {}", found.severity.label(), found.title);
+        report.findings.first().map(describe).unwrap_or_default()
     };
-    let expect = |text: &str| Some(text.to_owned());
-    assert_eq!(
-        with(Role::Peer, Some(IDS[2]), -1),
-        expect("critical peer certificate of n3 has expired")
-    );
-    assert_eq!(
-        with(Role::Server, Some(IDS[0]), 9),
-        expect("warning server certificate of n1 expires in 9d")
-    );
-    assert_eq!(with(Role::Ca, None, 9), expect("warning CA certificate expires in 9d"));
-    assert_eq!(with(Role::Client, None, 1), expect("warning client certificate expires in 24h"));
-    assert_eq!(with(Role::Ca, None, 31), None);
+    assert_eq!(with(Role::Peer, Some(IDS[2]), -1), "critical peer certificate of n3 has expired");
+    let server = with(Role::Server, Some(IDS[0]), 9);
+    assert_eq!(server, "warning server certificate of n1 expires in 9d");
+    assert_eq!(with(Role::Ca, None, 9), "warning CA certificate expires in 9d");
+    assert_eq!(with(Role::Client, None, 1), "warning client certificate expires in 24h");
+    assert_eq!(with(Role::Ca, None, 31), "");
     let short_lived = Certificate {
         not_before: samples::moment(),
         ..samples::certificate(Role::Client, None, 1)
@@ -175,21 +165,18 @@ fn names_and_usage_of_certificates() {
     let misnamed = Certificate { missing_name: Some("10.0.0.3".into()), ..peer.clone() };
     assert_eq!(with(misnamed.clone()), ["warning certificate"]);
     assert!(with(Certificate { is_auto_generated: true, ..misnamed }).is_empty());
-    assert_eq!(
-        with(Certificate { allows_client_auth: false, ..peer.clone() }),
-        ["info certificate"]
-    );
+    let server_only = Certificate { allows_client_auth: false, ..peer.clone() };
+    assert_eq!(with(server_only), ["info certificate"]);
     assert_eq!(with(Certificate { not_before: peer.not_after, ..peer }), ["critical certificate"]);
 }
 
 #[test]
 fn member_with_an_expired_peer_certificate_is_not_replaced() {
-    let report = report(|s| {
+    let up = finding("member-up", |s| {
         *s = samples::one_down();
         s.members[2].state = MemberState::Lost { since: Duration::from_secs(9) };
         add(s, samples::certificate(Role::Peer, Some(IDS[2]), -1));
     });
-    let up = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
     assert!(up.title.contains("peer certificate") && up.remedies.is_empty(), "{up:?}");
 }
 
@@ -243,29 +230,25 @@ fn stalled_members() {
     });
     assert_eq!(blocked, ["critical stall"]);
     assert!(with(1, pending).is_empty(), "a follower's proposals wait for the leader");
-    assert_eq!(
-        with(1, Progress { is_disk_stalled: true, ..apply(0) }),
-        ["warning stall", "warning quorum"]
-    );
+    let reported = Progress { is_disk_stalled: true, ..apply(0) };
+    assert_eq!(with(1, reported), ["warning stall", "warning quorum"]);
     let deposed = found(|s| {
         s.members[1].progress = Value::Known(apply(4));
         s.members[1].leader = Value::Known(Some(IDS[1]));
     });
     assert_eq!(deposed, ["warning stall", "warning quorum"], "not a partition");
     let fault = Fault::ReadsFail { reason: "no response".into() };
-    assert_eq!(
-        found(|s| s.members[1].state = MemberState::Impaired { fault }),
-        ["warning serving", "warning quorum"]
-    );
+    let impaired = found(|s| s.members[1].state = MemberState::Impaired { fault });
+    assert_eq!(impaired, ["warning serving", "warning quorum"]);
 }
 
 #[test]
 fn a_defragmentation_explains_a_member_that_is_not_ready() {
-    let mut cluster = samples::unreachable();
-    cluster.members[2].state = MemberState::NotReady { since: Duration::from_secs(4) };
-    cluster.members[2].is_defragmenting = Value::Known(true);
-    let report = evaluate(&cluster, &Thresholds::default());
-    let finding = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
+    let finding = finding("member-up", |s| {
+        *s = samples::unreachable();
+        s.members[2].state = MemberState::NotReady { since: Duration::from_secs(4) };
+        s.members[2].is_defragmenting = Value::Known(true);
+    });
     assert_eq!(finding.title, "n3 is paused by a defragmentation");
 }
 
@@ -341,7 +324,7 @@ fn a_rule_does_not_pass_beside_a_finding_that_contradicts_it() {
 
 #[test]
 fn two_dead_voters_of_five_can_be_removed() {
-    let report = report(|s| {
+    let dead = finding("member-up", |s| {
         for n in 4..=5 {
             let (id, name) = (crate::model::MemberId(n), format!("n{n}"));
             let mut member = crate::model::MemberSnapshot { id, name, ..samples::member(1) };
@@ -350,42 +333,24 @@ fn two_dead_voters_of_five_can_be_removed() {
         }
         s.quorum = Value::Known(crate::model::Quorum { voters: 5, up: 3 });
     });
-    let dead = report.findings.iter().find(|finding| finding.rule == "member-up").unwrap();
     assert!(dead.remedies[1].commands.concat().contains(" member remove "), "{dead:?}");
 }
 
 #[test]
 fn a_blocked_plan_offers_no_commands() {
-    let remedy = |change: fn(&mut ClusterSnapshot), rule: &str| {
-        let findings = report(change).findings;
-        let finding = findings.into_iter().find(|finding| finding.rule == rule).unwrap();
-        finding.remedies.into_iter().find(|remedy| remedy.act.is_some()).unwrap()
+    let remedy = |rule: &str, change: fn(&mut ClusterSnapshot)| {
+        finding(rule, change).remedies.into_iter().find(|remedy| remedy.act.is_some()).unwrap()
     };
-    assert!(!remedy(|s| *s = samples::nospace(), "alarm").commands.is_empty());
-    let full_and_down = remedy(
-        |s| {
-            *s = samples::nospace();
-            samples::mark_dead(&mut s.members[2], Duration::from_secs(9));
-        },
-        "alarm",
-    );
-    assert!(
-        full_and_down.commands.is_empty() && full_and_down.title.contains("n3"),
-        "{full_and_down:?}"
-    );
-    let with_learner = remedy(
-        |s| {
-            *s = samples::one_down();
-            let (id, name) = (crate::model::MemberId(4), "n4".into());
-            s.members.push(crate::model::MemberSnapshot {
-                id,
-                name,
-                is_learner: true,
-                ..samples::member(1)
-            });
-        },
-        "member-up",
-    );
+    assert!(!remedy("alarm", |s| *s = samples::nospace()).commands.is_empty());
+    let with_dead = remedy("alarm", |s| {
+        *s = samples::nospace();
+        samples::mark_dead(&mut s.members[2], Duration::from_secs(9));
+    });
+    assert!(with_dead.commands.is_empty() && with_dead.title.contains("n3"), "{with_dead:?}");
+    let with_learner = remedy("member-up", |s| {
+        *s = samples::one_down();
+        add_learner(s, 4);
+    });
     assert!(with_learner.commands.is_empty() && with_learner.title.contains("n4 is a learner"));
 }
 
@@ -412,10 +377,8 @@ fn unequal_settings() {
     let quota =
         report(|s| s.members[..2].iter_mut().for_each(|m| m.db_quota = Value::Known(8 << 30)));
     assert!(quota.findings[0].advice.contains("Restart n3 with --quota-backend-bytes=8589934592"));
-    assert_eq!(
-        found(|s| s.members[0].features = Value::Known(vec!["A".into()])),
-        ["info settings"]
-    );
+    let gates = Value::Known(vec!["A".into()]);
+    assert_eq!(found(|s| s.members[0].features = gates), ["info settings"]);
     assert_eq!(found(|s| s.members[0].peer_urls = vec!["https://a:1".into()]), ["info settings"]);
 }
 

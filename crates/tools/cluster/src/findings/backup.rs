@@ -24,10 +24,8 @@ pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         status;
     if last_success.is_some_and(|at| at.duration_since(cluster.at) > CLOCK_TOLERANCE) {
         let reason = format!("according to {source}, the last backup is in the future");
-        return Verdict::Blocked(Gap::new(
-            reason,
-            "Check the clocks of this host and of the agent's host.",
-        ));
+        let remedy = "Check the clocks of this host and of the agent's host.";
+        return Verdict::Blocked(Gap::new(reason, remedy));
     }
     let age = last_success.map(|at| cluster.at.duration_since(at).try_into().unwrap_or_default());
     if *is_agent_starting && age.is_none_or(|age| age <= thresholds.backup_age) {

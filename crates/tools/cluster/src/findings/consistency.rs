@@ -284,8 +284,7 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
             .remedy(remove_learner(cluster, member));
     }
     let repair = Operation::RepairMember { member: member.id, name: None, peer_urls: Vec::new() };
-    let is_writable =
-        !cluster.alarms.last().into_iter().flatten().any(|alarm| alarm.kind == AlarmKind::Corrupt);
+    let is_writable = !cluster.has_alarm(&AlarmKind::Corrupt);
     let mut advice = String::from(match (is_writable, is_stored(cluster)) {
         (false, _) => "",
         (true, false) => "The member's clients get wrong answers. ",
@@ -321,12 +320,8 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
 
 /// Includes learners that have never started, because they would copy the leader's data, and they block a repair.
 fn learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
-    remove_first(
-        cluster,
-        cluster.members.iter().filter(|member| member.is_learner),
-        UNHASHED,
-        finding,
-    )
+    let learners = cluster.members.iter().filter(|member| member.is_learner);
+    remove_first(cluster, learners, UNHASHED, finding)
 }
 
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {
@@ -370,10 +365,8 @@ fn snapshot_file(member: &MemberSnapshot) -> String {
 fn save_snapshots(cluster: &ClusterSnapshot, title: &str, members: &[&MemberSnapshot]) -> Remedy {
     let etcdctl = Etcdctl::of(cluster);
     let save = |member: &&MemberSnapshot| {
-        etcdctl.quoratectl_at(
-            &[Target::of(cluster, member)],
-            &["snapshot", "save", &snapshot_file(member)],
-        )
+        let words = ["snapshot", "save", &snapshot_file(member)];
+        etcdctl.quoratectl_at(&[Target::of(cluster, member)], &words)
     };
     Remedy { commands: members.iter().map(save).collect(), ..Remedy::manual(title, &[]) }
 }

@@ -29,6 +29,9 @@ fn is_session_new(cluster: &ClusterSnapshot) -> bool {
     cluster.leader_changes.window < WARNING_WINDOW_MIN
 }
 
+/// Picks a member's recent p99 of one latency, and the value that has recurred.
+type Recent = fn(&MemberSnapshot) -> (&Value<Duration>, Duration);
+
 struct Limits {
     good: Duration,
     warning: Duration,
@@ -64,13 +67,8 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         advice: &advice,
         chart: Measure::Fsync,
     };
-    percentile(
-        snapshot,
-        &rule,
-        &limits,
-        |m| (&m.fsync_p99, m.recurring.fsync),
-        |totals| &totals.fsync_p99,
-    )
+    let recent: Recent = |member| (&member.fsync_p99, member.recurring.fsync);
+    percentile(snapshot, &rule, &limits, recent, |totals| &totals.fsync_p99)
 }
 
 pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -86,13 +84,8 @@ pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ver
         advice: "The disk is slow or busy. Large values and many keys per commit make it worse.",
         chart: Measure::Commit,
     };
-    percentile(
-        snapshot,
-        &rule,
-        &limits,
-        |m| (&m.commit_p99, m.recurring.commit),
-        |totals| &totals.commit_p99,
-    )
+    let recent: Recent = |member| (&member.commit_p99, member.recurring.commit);
+    percentile(snapshot, &rule, &limits, recent, |totals| &totals.commit_p99)
 }
 
 /// Judges each member by its recent writes. If those are too few, it is judged by all writes since it started.
@@ -100,7 +93,7 @@ fn percentile(
     snapshot: &ClusterSnapshot,
     rule: &LatencyRule<'_>,
     limits: &Limits,
-    recent: fn(&MemberSnapshot) -> (&Value<Duration>, Duration),
+    recent: Recent,
     total: fn(&Totals) -> &Value<Duration>,
 ) -> Verdict {
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.metrics_url)) {
@@ -210,13 +203,9 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
         // The cluster's own clients do not pay for the plugin's tunnel.
         let tunnel = Plugin::current().and(member.round_trip.known());
         let limit = limit + tunnel.copied().unwrap_or_default();
+        let is_slow = took.min(member.recurring.read) > limit && !is_session_new(snapshot);
         let measure = "latest read".to_owned();
-        (took.min(member.recurring.read) > limit && !is_session_new(snapshot)).then_some(Slow {
-            severity: Severity::Warning,
-            member,
-            took,
-            measure,
-        })
+        is_slow.then_some(Slow { severity: Severity::Warning, member, took, measure })
     });
     let latency_rule = LatencyRule {
         rule: "read-latency",

@@ -47,11 +47,8 @@ fn of_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
          it with a new voter.",
         learner.id
     );
-    finding.advice(before_adding(cluster, &advice)).remedy(Remedy::by_plan(
-        cluster,
-        "promote the learner",
-        promote,
-    ))
+    let promote = Remedy::by_plan(cluster, "promote the learner", promote);
+    finding.advice(before_adding(cluster, &advice)).remedy(promote)
 }
 
 /// Why no learner is kept when data has diverged. Once the wrong voter is gone, nothing shows that one has copied it.

@@ -190,7 +190,7 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             return None;
         }
         let title = format!("member {} was added but never started", member.label());
-        let voice = if member.is_learner {
+        let caution = if member.is_learner {
             ""
         } else {
             " A voter counts toward the quorum size as soon as it is added."
@@ -205,18 +205,18 @@ pub(super) fn started(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             ))
             .advice(before_adding(
                 snapshot,
-                &format!("Start the member, or remove it if it is not needed.{voice}"),
+                &format!("Start the member, or remove it if it is not needed.{caution}"),
             ))
             .remedy(Remedy::manual("start it with --initial-cluster-state=existing", &[]));
         if !member.is_learner {
             return Some(finding.remedy(remove));
         }
-        let reports = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
+        let words = ["repair", &member.id.to_string(), "--name", "NAME", "--guarded"];
         let title = "if an interrupted repair added it, resume the repair (replace NAME with the member's name)";
         let repair =
             |name| Operation::RepairMember { member: member.id, name, peer_urls: Vec::new() };
         let resume = match commands(snapshot, &repair(Some("NAME".into()))) {
-            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&reports)]),
+            Ok(_) => Remedy::manual(title, &[&Etcdctl::of(snapshot).quoratectl(&words)]),
             Err(_) => Remedy::by_plan(snapshot, "resume an interrupted repair", repair(None)),
         };
         Some(finding.remedy(resume).remedy(remove))

@@ -6,9 +6,10 @@ use super::coverage::{FIX_FINDINGS, failed_reads, names};
 use super::{Finding, Severity, Thresholds, Verdict};
 use crate::audit::Gap;
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
+use crate::plan::voters;
 
 pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
-    if cluster.members.iter().filter(|member| !member.is_learner).count() == 1 {
+    if voters(cluster).count() == 1 {
         return Verdict::NotApplicable("the cluster has a single voter".into());
     }
     let leader =
@@ -16,8 +17,7 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     let Some((leader, to_quorum)) = leader else {
         return Verdict::NotKnown("no linearizable read succeeded on a leader".into());
     };
-    let followers =
-        cluster.members.iter().filter(|member| !member.is_learner && member.id != leader.id);
+    let followers = voters(cluster).filter(|voter| voter.id != leader.id);
     // On etcd, a follower's read includes the leader's round trip to a quorum. On Quorate it may not, because the
     // follower's request counts as its confirmation.
     let to_leader = |delay: Duration| delay.saturating_sub(to_quorum).max(delay.min(to_quorum));

@@ -8,6 +8,7 @@ use crate::model::{
     ClusterSnapshot, Evidence, Failure, Quorum, Reach, Reachability, Refusal, Tolerance,
     UnmatchedEndpoint, UnmatchedState, is_loopback, is_same,
 };
+use crate::plan::voters;
 use crate::plugin::Plugin;
 
 /// Completes a sentence about members that are gone for good.
@@ -40,15 +41,14 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         }
     }
     let mut findings = Vec::new();
-    let severity = |is_all: bool| if is_all { Severity::Critical } else { Severity::Warning };
+    let severity = if is_blind { Severity::Critical } else { Severity::Warning };
     if !silent.is_empty() {
         let is_all = is_blind && refusing.is_empty();
         findings.push(no_response(snapshot, &silent, is_all));
     }
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.label());
-        let finding =
-            Finding::new("reachable", severity(is_blind), title).subject(refusal.subject());
+        let finding = Finding::new("reachable", severity, title).subject(refusal.subject());
         findings.push(finding.evidence(lines.join(", ")).advice(refusal.advice()));
     }
     Verdict::Checked(findings)
@@ -83,10 +83,8 @@ fn no_response(
         recover("this")
     );
     let (title, advice) = if is_all && snapshot.reachability().quorum == Reach::Broken {
-        (
-            format!("quorum lost: {} down, and the rest is waiting", down.join(", ")),
-            start_or_recover(),
-        )
+        let title = format!("quorum lost: {} down, and the rest is waiting", down.join(", "));
+        (title, start_or_recover())
     } else if is_all && ports.is_leaderless() {
         ("no leader: a member is running, and is waiting for a quorum".into(), waiting)
     } else if is_all && endpoints().any(|silent| silent.failure == Some(Failure::NoAnswer)) {
@@ -178,10 +176,8 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             "Bring the failed members back first, and postpone maintenance on the others.",
         ),
         (_, Some(Tolerance { at_least: 0, .. })) => {
-            return Verdict::Partly(
-                even(snapshot, quorum),
-                vec![unknown_tolerance(snapshot, &model)],
-            );
+            let gap = unknown_tolerance(snapshot, &model);
+            return Verdict::Partly(even(snapshot, quorum), vec![gap]);
         }
         (_, Some(_)) => return Verdict::Checked(even(snapshot, quorum)),
     };
@@ -190,12 +186,12 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
 
 /// Why the cluster may or may not survive another failure.
 fn unknown_tolerance(snapshot: &ClusterSnapshot, model: &Reachability) -> Gap {
-    let voters = || snapshot.members.iter().filter(|member| !member.is_learner);
     let is_unseen =
         |id| model.member(id).is_some_and(|found| found.evidence != Evidence::ClientPort);
-    let remedy = if voters().any(|voter| is_unseen(voter.id) && !voter.state.is_removable()) {
+    let remedy = if voters(snapshot).any(|voter| is_unseen(voter.id) && !voter.state.is_removable())
+    {
         "Check again from a host that reaches every member."
-    } else if voters()
+    } else if voters(snapshot)
         .any(|voter| voter.state.is_reached() && voter.inactive_peers.known().is_none())
     {
         PASS_METRICS_URLS
@@ -213,17 +209,17 @@ fn votes(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
     let quorum = model.votes();
     let mut text =
         format!("{} of {} voters alive, {} needed", quorum.up, quorum.voters, quorum.needed());
-    let voters = || snapshot.members.iter().filter(|member| !member.is_learner);
     let is_unknown = |id| model.member(id).is_some_and(|found| found.state == Reach::Unknown);
-    let unknown = names(voters().filter(|voter| is_unknown(voter.id)));
+    let unknown = names(voters(snapshot).filter(|voter| is_unknown(voter.id)));
     if !unknown.is_empty() {
         text += &format!("; unknown: {unknown}");
     }
-    let behind = names(voters().filter(|voter| snapshot.is_left_behind(voter)));
+    let behind = names(voters(snapshot).filter(|voter| snapshot.is_left_behind(voter)));
     if !behind.is_empty() {
         text += &format!("; alive, but not keeping up with the log: {behind}");
     }
-    let counted: Vec<_> = voters().filter(|voter| !snapshot.is_left_behind(voter)).collect();
+    let counted: Vec<_> =
+        voters(snapshot).filter(|voter| !snapshot.is_left_behind(voter)).collect();
     for (at, one) in counted.iter().enumerate() {
         let is_cut = |other| model.is_cut(one.id, other) && model.is_cut(other, one.id);
         for other in counted[at + 1..].iter().filter(|other| is_cut(other.id)) {

@@ -366,12 +366,6 @@ pub fn evaluate(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Report {
 
 /// If every value is unknown, returns the first one's reason.
 pub(super) fn all_unknown<'a, T: 'a>(values: impl Iterator<Item = &'a Value<T>>) -> Option<String> {
-    let mut first = None;
-    for value in values {
-        match value.reason() {
-            Some(reason) => first = first.or(Some(reason.to_owned())),
-            None => return None,
-        }
-    }
-    Some(first.unwrap_or_else(|| "no known members".into()))
+    let reasons: Vec<&str> = values.map(Value::reason).collect::<Option<_>>()?;
+    Some(reasons.first().copied().unwrap_or("no known members").to_owned())
 }

@@ -146,11 +146,8 @@ fn voters_down(
             "if {} is lost: remove it, and add a new member after the recovery",
             voter.label()
         );
-        finding = finding.remedy(Remedy::by_plan(
-            snapshot,
-            &title,
-            Operation::Remove { member: voter.id },
-        ));
+        let remove = Operation::Remove { member: voter.id };
+        finding = finding.remedy(Remedy::by_plan(snapshot, &title, remove));
     }
     let title = format!(
         "if you cannot wait for {who}: reclaim space on the other voters only. The whole cluster can stall while an \
@@ -218,8 +215,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     if let Some(reason) = all_unknown(snapshot.members.iter().map(|member| &member.db_quota)) {
         return Verdict::NotKnown(reason);
     }
-    let mut alarms = snapshot.alarms.last().into_iter().flatten();
-    if alarms.any(|alarm| alarm.kind == AlarmKind::Nospace) {
+    if snapshot.has_alarm(&AlarmKind::Nospace) {
         return Verdict::NotApplicable("the NOSPACE alarm already reports a full database".into());
     }
     let (learners, full): (Vec<_>, Vec<(&MemberSnapshot, u64, u64)>) = snapshot
@@ -320,11 +316,8 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
         if size < thresholds.fragmentation_min_bytes || share >= thresholds.in_use_share {
             return None;
         }
-        let title = format!(
-            "{:.0} % of {}'s database is free space",
-            (1.0 - share) * 100.0,
-            member.label()
-        );
+        let free = (1.0 - share) * 100.0;
+        let title = format!("{free:.0} % of {}'s database is free space", member.label());
         let act = Operation::Defragment { members: vec![member.id] };
         let finding = Finding::new("fragmentation", Severity::Info, title)
             .about([member.id])

@@ -22,6 +22,17 @@ pub(super) fn found(change: impl FnOnce(&mut ClusterSnapshot)) -> Vec<String> {
     report.findings.iter().map(|f| format!("{} {}", f.severity.label(), f.rule)).collect()
 }
 
+/// The first finding of `rule`.
+pub(super) fn finding(rule: &str, change: impl FnOnce(&mut ClusterSnapshot)) -> Finding {
+    report(change).findings.into_iter().find(|finding| finding.rule == rule).unwrap()
+}
+
+pub(super) fn add_learner(cluster: &mut ClusterSnapshot, n: u64) {
+    let (id, name, peer_urls) = (MemberId(n), format!("n{n}"), vec![format!("http://n{n}:2380")]);
+    let learner = MemberSnapshot { id, name, peer_urls, is_learner: true, ..samples::member(1) };
+    cluster.members.push(learner);
+}
+
 /// A healthy cluster has no findings and leaves no rule unchecked.
 #[test]
 fn healthy_cluster_has_no_findings() {
@@ -98,13 +109,9 @@ fn all_endpoints_deny_access() {
             };
         }
     });
-    assert_eq!(report.findings.len(), 1);
-    assert!(
-        report.findings[0].title.contains("cannot access the cluster"),
-        "{:?}",
-        report.findings[0]
-    );
-    assert!(report.findings[0].advice.contains("--user"));
+    let [finding] = &report.findings[..] else { panic!("{report:#?}") };
+    assert!(finding.title.contains("cannot access the cluster"), "{finding:?}");
+    assert!(finding.advice.contains("--user"));
 }
 
 /// A member of another cluster among the endpoints.
@@ -149,11 +156,10 @@ fn quota() {
 #[test]
 fn history_is_kept_if_free_space_fills_the_quota() {
     let fix = |mib_in_use: u64| {
-        let report = report(|cluster| {
+        let finding = finding("quota", |cluster| {
             cluster.members[2].db_size = Value::Known(1800 << 20);
             cluster.members[2].db_in_use = Value::Known(mib_in_use << 20);
         });
-        let finding = report.findings.into_iter().find(|finding| finding.rule == "quota").unwrap();
         finding.remedies.last().unwrap().commands.concat()
     };
     assert!(fix(100).ends_with(" defrag --guarded"), "{}", fix(100));
@@ -276,10 +282,8 @@ fn lag_and_learner() {
 #[test]
 fn learner_in_sync() {
     let report = report(|s| s.members[1].is_learner = true);
-    assert!(
-        report.findings[1].remedies[0].commands[0]
-            .ends_with("member promote 91bc3c398fb3c146 --guarded")
-    );
+    let command = &report.findings[1].remedies[0].commands[0];
+    assert!(command.ends_with("member promote 91bc3c398fb3c146 --guarded"));
 }
 
 /// No leader, disagreement about the leader, frequent elections, and failing or slow reads.
@@ -300,10 +304,7 @@ fn leader_problems() {
 /// A skew of one minor release is a rolling upgrade. Two is unsupported.
 #[test]
 fn versions() {
-    let with = |version: &str| {
-        let version = version.to_owned();
-        found(move |s| s.members[2].version = Value::Known(version))
-    };
+    let with = |version: &str| found(|s| s.members[2].version = Value::Known(version.into()));
     assert_eq!(with("3.6.9"), ["info versions"]);
     assert_eq!(with("3.5.30"), ["warning versions"]);
 }

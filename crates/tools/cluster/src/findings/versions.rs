@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
-use crate::model::ClusterSnapshot;
+use crate::model::{ClusterSnapshot, MemberSnapshot};
 
 /// All members run one version.
 pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
@@ -21,12 +21,9 @@ pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         (Some(low), Some(high)) => low.0 != high.0 || high.1 - low.1 > 1,
         _ => false,
     };
-    let evidence = snapshot
-        .members
-        .iter()
-        .filter_map(|m| Some(format!("{} {}", m.label(), m.version.last()?)))
-        .collect::<Vec<_>>()
-        .join(", ");
+    let describe =
+        |member: &MemberSnapshot| Some(format!("{} {}", member.label(), member.version.last()?));
+    let evidence = snapshot.members.iter().filter_map(describe).collect::<Vec<_>>().join(", ");
     let (severity, title, advice) = if is_wide {
         (
             Severity::Warning,

@@ -53,19 +53,12 @@ pub enum MembershipError {
 #[derive(Clone)]
 pub struct Membership {
     client: Client,
-    metrics_urls: Vec<String>,
 }
 
 impl Membership {
     /// `client` may have any of the cluster's client URLs. The other members are discovered.
     pub fn new(client: Client) -> Self {
-        Self { client, metrics_urls: Vec::new() }
-    }
-
-    /// Where the members serve their metrics, if their client ports do not. Without metrics, a
-    /// member whose host is off looks the same as one that is only unreachable from here.
-    pub fn with_metrics_urls(self, metrics_urls: Vec<String>) -> Self {
-        Self { metrics_urls, ..self }
+        Self { client }
     }
 
     /// A fresh snapshot in which every member's state is decided. It has no members if no endpoint
@@ -171,7 +164,7 @@ impl Membership {
     }
 
     fn collector(&self) -> Collector {
-        Collector::start_once(self.client.config().clone(), &self.metrics_urls, PROBE_TIMEOUT)
+        Collector::start_once(self.client.config().clone(), &[], PROBE_TIMEOUT)
     }
 
     /// Polls only until the leader and `learner` have responded, so that a member that is down

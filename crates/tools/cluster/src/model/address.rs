@@ -52,10 +52,6 @@ impl ClusterSnapshot {
     }
 }
 
-fn of_listed(member: &ListedMember) -> Vec<(String, Origin)> {
-    of(&member.client_urls, &member.peer_urls)
-}
-
 /// Whether two endpoints are the same address, ignoring spelling differences.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
     bare(one) == bare(other)
@@ -75,7 +71,9 @@ fn bare(url: &str) -> String {
 pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool {
     match endpoint.pinned_to.or(endpoint.last_status().map(|status| status.member_id)) {
         Some(id) => id == member.id,
-        None => of_listed(member).iter().any(|(url, _)| is_same(url, &endpoint.endpoint)),
+        None => of(&member.client_urls, &member.peer_urls)
+            .iter()
+            .any(|(url, _)| is_same(url, &endpoint.endpoint)),
     }
 }
 
@@ -85,7 +83,7 @@ pub(super) fn evidence(
     member: &ListedMember,
     moment: PollTime,
 ) -> Address {
-    let known = of_listed(member);
+    let known = of(&member.client_urls, &member.peer_urls);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
     let contact = match endpoint.status.failure(moment.now) {
         Some((error, since)) => {

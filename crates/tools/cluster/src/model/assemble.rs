@@ -7,13 +7,14 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::address::{is_same, leads_to};
 use super::endpoint_cache::{EndpointCache, PollTime};
+use super::history::LeaderHistory;
 use super::is_loopback;
 use super::join::member_snapshot;
 use super::observation::{ListedMember, MemberListReply, StatusReply};
 use super::value::NO_RESPONSE_YET;
 use super::{
-    Access, Alarm, ClusterId, ClusterSnapshot, Failure, LeaderChanges, MemberId, MemberState,
-    Origin, Quorum, UnmatchedEndpoint, UnmatchedState, Value,
+    Access, Alarm, ClusterId, ClusterSnapshot, Failure, MemberId, MemberState, Origin, Quorum,
+    UnmatchedEndpoint, UnmatchedState, Value,
 };
 
 /// Cluster-wide context for building each member's row.
@@ -35,7 +36,7 @@ pub(super) fn assemble(
     moment: PollTime,
     round: u64,
     access: &Access,
-    note_leader: impl FnOnce(&Value<u64>, &Value<Option<MemberId>>) -> LeaderChanges,
+    history: &mut LeaderHistory,
 ) -> ClusterSnapshot {
     let Some(cluster_id) = main_cluster(endpoints) else {
         let mut snapshot = ClusterSnapshot::empty();
@@ -44,12 +45,11 @@ pub(super) fn assemble(
         return snapshot;
     };
     let ours: Vec<_> = endpoints.iter().filter(|e| belongs(e, cluster_id)).collect();
-    let statuses: Vec<_> = ours.iter().map(|e| e.status.value(moment)).collect();
     let statuses: Vec<Value<&StatusReply>> =
-        statuses.into_iter().map(|value| value.map(|(answer, _)| answer)).collect();
+        ours.iter().map(|e| e.status.value(moment).map(|(status, _)| status)).collect();
 
     let (term, leader) = term_and_leader(&statuses);
-    let leader_changes = note_leader(&term, &leader);
+    let leader_changes = history.note(moment.now, &term, &leader);
     let alarms = alarms(&statuses);
     let list = member_list(&ours, moment);
     let listed: &[ListedMember] = list.last().map_or(&[], |list| &list.members);
@@ -64,14 +64,10 @@ pub(super) fn assemble(
         member_endpoints: &member_endpoints,
         members_are_local: members_are_local(listed, endpoints),
     };
-    let members: Vec<_> = listed
-        .iter()
-        .map(|entry| {
-            member_snapshot(entry, owners.get(&entry.id).map(|&at| &endpoints[at]), &frame)
-        })
-        .collect();
-    let leading = leader.last().copied().flatten();
-    let leading = leading.and_then(|id| owners.get(&id)).map(|&at| &endpoints[at]);
+    let endpoint_of = |id: MemberId| owners.get(&id).map(|&at| &endpoints[at]);
+    let members: Vec<_> =
+        listed.iter().map(|entry| member_snapshot(entry, endpoint_of(entry.id), &frame)).collect();
+    let leading = leader.last().copied().flatten().and_then(endpoint_of);
     let mut snapshot = ClusterSnapshot {
         at: moment.at,
         access: access.clone(),
@@ -123,10 +119,8 @@ fn main_cluster(endpoints: &[EndpointCache]) -> Option<ClusterId> {
 }
 
 fn cluster_of(endpoint: &EndpointCache) -> Option<ClusterId> {
-    endpoint
-        .last_status()
-        .map(|status| status.cluster_id)
-        .or_else(|| endpoint.last_members().map(|list| list.cluster_id))
+    let by_status = endpoint.last_status().map(|status| status.cluster_id);
+    by_status.or(endpoint.last_members().map(|list| list.cluster_id))
 }
 
 fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {

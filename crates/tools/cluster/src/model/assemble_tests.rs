@@ -4,12 +4,13 @@ use std::time::Duration;
 
 use super::assemble::assemble;
 use super::endpoint_cache::{EndpointCache, PollTime};
+use super::history::LeaderHistory;
 use super::observation::{
     ListedMember, MemberListReply, Observation, ProbeError, ProbeKind, ProbeResponse, StatusReply,
 };
 use super::{
-    Access, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Failure, Health, LeaderChanges, MemberId,
-    Origin, Quorum, Refusal, Scrape, UnmatchedState, Value, samples,
+    Access, Alarm, AlarmKind, ClusterId, ClusterSnapshot, Failure, Health, MemberId, Origin,
+    Quorum, Refusal, Scrape, UnmatchedState, Value, samples,
 };
 
 const DENIED: Failure = Failure::Refused(Refusal::LoginNeeded);
@@ -89,7 +90,7 @@ impl Scene {
     fn snapshot(&self, second: u64) -> ClusterSnapshot {
         let now = Duration::from_secs(second);
         let moment = PollTime { now, fresh_for: Duration::from_secs(4), at: samples::moment() };
-        assemble(&self.endpoints, moment, 1, &Access::default(), |_, _| LeaderChanges::default())
+        assemble(&self.endpoints, moment, 1, &Access::default(), &mut LeaderHistory::default())
     }
 }
 
@@ -194,10 +195,8 @@ fn foreign_endpoints_and_differing_member_lists() {
     let states: Vec<_> = snapshot.unmatched_endpoints.iter().map(|s| &s.state).collect();
     let reason = "connection refused".to_owned();
     let other = UnmatchedState::OtherCluster { cluster_id: ClusterId(8) };
-    assert_eq!(
-        states,
-        [&other, &UnmatchedState::Refused { reason, refusal: Refusal::LoginNeeded }]
-    );
+    let refused = UnmatchedState::Refused { reason, refusal: Refusal::LoginNeeded };
+    assert_eq!(states, [&other, &refused]);
 }
 
 /// When a different member takes over a URL, it does not inherit its predecessor's counters.
@@ -233,11 +232,8 @@ fn defragmentation_reveals_live_size() {
     let mut scene = Scene::of(&["127.0.0.1:1"]);
     let scrape = |defragmentations| {
         let compact_revision = Some(49.0);
-        Ok(ProbeResponse::Metrics(Box::new(Scrape {
-            defragmentations,
-            compact_revision,
-            ..Scrape::default()
-        })))
+        let scrape = Scrape { defragmentations, compact_revision, ..Scrape::default() };
+        Ok(ProbeResponse::Metrics(Box::new(scrape)))
     };
     let sized = |db_size| StatusReply { db_size, ..status(1) };
     scene.answers(0, 0, sized(1000), &[1]);

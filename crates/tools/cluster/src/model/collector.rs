@@ -3,6 +3,7 @@
 //! Each probe of each endpoint is a separate task with its own timeout, so a hung member delays no other. All tasks
 //! start a round together, so the indexes of different members are sampled at nearly the same instant.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -23,7 +24,7 @@ use super::pinned;
 use super::probe::Probe;
 use super::recording::Recorder;
 use super::{Access, ClusterSnapshot, Contact, MemberSnapshot, Origin};
-use crate::audit::{Audit, AuditOptions, Auditor};
+use crate::audit::{Audit, AuditOptions, Auditor, follow_ports};
 
 /// Capacity of the observation queue. Probe tasks block when it is full.
 const OBSERVATIONS_MAX: usize = 256;
@@ -141,14 +142,15 @@ struct Running {
     access: Access,
     began: Instant,
     endpoints: Vec<EndpointCache>,
-    probe_tasks: Vec<JoinSet<()>>,
+    /// By the endpoint's name.
+    probe_tasks: BTreeMap<String, JoinSet<()>>,
     rounds: watch::Sender<Round>,
-    asked_all: Option<Instant>,
+    last_full_poll: Option<Instant>,
     observe: mpsc::Sender<Observation>,
     observations: mpsc::Receiver<Observation>,
     history: LeaderHistory,
     audit: watch::Sender<Audit>,
-    answers_missing: usize,
+    n_awaited: usize,
     publish_at: Option<tokio::time::Instant>,
 }
 
@@ -166,14 +168,14 @@ impl Running {
             access: Access::of(&options.config),
             began: Instant::now(),
             endpoints: Vec::new(),
-            probe_tasks: Vec::new(),
+            probe_tasks: BTreeMap::new(),
             rounds: watch::channel(Round::default()).0,
-            asked_all: None,
+            last_full_poll: None,
             observe,
             observations,
-            history: LeaderHistory::new(Duration::ZERO),
+            history: LeaderHistory::default(),
             audit: watch::Sender::default(),
-            answers_missing: 0,
+            n_awaited: 0,
             publish_at: None,
             options,
         }
@@ -232,43 +234,39 @@ impl Running {
         let CollectorOptions { config, metrics_urls, audit, .. } = self.options.clone();
         if let Some(audit) = audit {
             let snapshots = self.publish.subscribe();
-            task.spawn(crate::audit::follow_ports(
-                config,
-                metrics_urls,
-                audit.local,
-                snapshots,
-                self.audit.clone(),
-            ));
+            let results = self.audit.clone();
+            task.spawn(follow_ports(config, metrics_urls, audit.local, snapshots, results));
         }
         task
     }
 
     /// The probes to run in the next round.
     fn due(&self) -> &'static [ProbeKind] {
-        let is_recent = self.asked_all.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
+        let is_recent =
+            self.last_full_poll.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
         let is_healthy = self.endpoints.iter().all(EndpointCache::is_healthy);
         if is_recent && is_healthy { &ProbeKind::URGENT } else { &ProbeKind::ALL }
     }
 
     fn begin_round(&mut self, questions: &'static [ProbeKind]) {
         if questions.len() == ProbeKind::ALL.len() {
-            self.asked_all = Some(Instant::now());
+            self.last_full_poll = Some(Instant::now());
         }
         self.rounds.send_modify(|round| *round = Round { number: round.number + 1, questions });
-        self.answers_missing = self.endpoints.len() * questions.len();
+        self.n_awaited = self.endpoints.len() * questions.len();
         self.publish_at = Some(tokio::time::Instant::now() + ROUND_GRACE);
     }
 
     fn note(&mut self, observation: Observation) {
         let is_current = observation.round == self.rounds.borrow().number;
-        if let Some(memory) = self.endpoints.iter_mut().find(|e| e.name == observation.endpoint) {
+        if let Some(cache) = self.endpoints.iter_mut().find(|e| e.name == observation.endpoint) {
             self.recorder.answer(&observation);
-            memory.note(observation);
+            cache.note(observation);
         }
         if is_current {
-            self.answers_missing = self.answers_missing.saturating_sub(1);
+            self.n_awaited = self.n_awaited.saturating_sub(1);
         }
-        if self.answers_missing == 0 {
+        if self.n_awaited == 0 {
             self.publish();
         } else if self.publish_at.is_none() {
             self.publish_at = Some(tokio::time::Instant::now() + LATE_GRACE);
@@ -280,11 +278,9 @@ impl Running {
         let now = self.began.elapsed();
         let fresh_for = self.options.interval * 2 + self.options.timeout;
         let moment = PollTime { now, fresh_for, at: Timestamp::now() };
-        let (history, round) = (&mut self.history, self.rounds.borrow().number);
+        let round = self.rounds.borrow().number;
         let mut snapshot =
-            assemble(&self.endpoints, moment, round, &self.access, |term, leader| {
-                history.note(now, term, leader)
-            });
+            assemble(&self.endpoints, moment, round, &self.access, &mut self.history);
         let found_more = self.follow_member_list(&snapshot);
         // Newly discovered members must be polled before the snapshot is complete.
         if !found_more {
@@ -329,27 +325,20 @@ impl Running {
     }
 
     fn keep(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
-        let keep: Vec<bool> = self.endpoints.iter().map(&is_wanted).collect();
-        for gone in self.endpoints.iter().filter(|endpoint| !is_wanted(endpoint)) {
+        for gone in self.endpoints.extract_if(.., |endpoint| !is_wanted(endpoint)) {
             self.recorder.endpoint_gone(&gone.name);
+            self.probe_tasks.remove(&gone.name);
         }
-        let mut kept = keep.iter();
-        self.endpoints.retain(|_| *kept.next().unwrap_or(&true));
-        let mut kept = keep.iter();
-        self.probe_tasks.retain(|_| *kept.next().unwrap_or(&true));
     }
 
     fn add(&mut self, endpoint: &str, origin: Origin) {
         if self.endpoints.iter().any(|e| e.name == endpoint) {
             return;
         }
-        let probe = match &self.login {
-            Ok(login) => {
-                Ok(Probe::new(login, endpoint, &self.options.metrics_urls, self.options.timeout))
-            }
-            Err(error) => Err(error.clone()),
-        };
-        let probe = Arc::new(probe);
+        let CollectorOptions { metrics_urls, timeout, .. } = &self.options;
+        let login = self.login.as_ref().map_err(ProbeError::clone);
+        let probe =
+            Arc::new(login.map(|login| Probe::new(login, endpoint, metrics_urls, *timeout)));
         let mut tasks = JoinSet::new();
         for question in ProbeKind::ALL {
             tasks.spawn(probe_every_round(ProbeTask {
@@ -363,7 +352,7 @@ impl Running {
         }
         self.recorder.endpoint(endpoint, origin);
         self.endpoints.push(EndpointCache::new(endpoint, origin));
-        self.probe_tasks.push(tasks);
+        self.probe_tasks.insert(endpoint.to_owned(), tasks);
     }
 }
 

@@ -17,12 +17,6 @@ use super::progress::{AppliedProof, ProgressTracker};
 use super::value::NO_RESPONSE_YET;
 use super::{Histogram, HistogramWindow, MemberId, Origin, RateWindow, Scrape, Value};
 
-/// Percentiles cover a minute, so that even an idle member has a few fsyncs in the window.
-const PERCENTILE_WINDOW: Duration = Duration::from_secs(60);
-
-/// Rates cover five seconds: steady enough to read, and still quick to follow a change.
-const RATE_WINDOW: Duration = Duration::from_secs(5);
-
 /// The reported size lags a defragmentation by a few seconds.
 const SIZE_SETTLE_TIME: Duration = Duration::from_secs(5);
 
@@ -199,7 +193,7 @@ impl EndpointCache {
         self.applied.correct(&mut answer);
         self.progress.note_status(at, &answer);
         self.consensus.note_status(took);
-        self.revisions.push(at, answer.revision as f64, RATE_WINDOW);
+        self.revisions.push(at, answer.revision as f64);
         if self.defragmented.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
             let size = self.live_size.map_or(answer.db_size, |size| size.min(answer.db_size));
             self.live_size = Some(size);
@@ -209,13 +203,13 @@ impl EndpointCache {
 
     fn note_scrape(&mut self, at: Duration, scrape: Scrape) {
         if let Some(fsync) = &scrape.fsync {
-            self.fsync.push(at, fsync.clone(), PERCENTILE_WINDOW);
+            self.fsync.push(at, fsync.clone());
         }
         if let Some(commit) = &scrape.commit {
-            self.commit.push(at, commit.clone(), PERCENTILE_WINDOW);
+            self.commit.push(at, commit.clone());
         }
         if let Some(puts) = scrape.puts {
-            self.puts.push(at, puts, RATE_WINDOW);
+            self.puts.push(at, puts);
         }
         let fsyncs = scrape.fsync.as_ref().map(Histogram::count);
         self.progress.note_scrape(at, scrape.pending_proposals, fsyncs);

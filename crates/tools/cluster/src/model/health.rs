@@ -53,10 +53,8 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
         })
     };
     let any_peer = |predicate: fn(&PeerContact) -> bool| {
-        silence
-            .peers
-            .iter()
-            .any(|verdict| matches!(verdict, PeerVerdict::Reported(contact) if predicate(contact)))
+        let mut peers = silence.peers.iter();
+        peers.any(|peer| matches!(peer, PeerVerdict::Reported(contact) if predicate(contact)))
     };
     let has_peer_contact = any_peer(|contact| *contact == PeerContact::InContact);
     if let Some((refusal, reason)) = failures().find_map(|(_, failure, reason)| match failure {

@@ -10,6 +10,9 @@ use serde::{Deserialize, Serialize};
 
 use super::recurring::REPEATS;
 
+/// Percentiles cover a minute, so that even an idle member has a few fsyncs in the window.
+const WINDOW: Duration = Duration::from_secs(60);
+
 /// One sample of a histogram as (upper bound, cumulative count) pairs. Bounds ascend, and the last is infinite.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(from = "Vec<(Option<f64>, f64)>", into = "Vec<(Option<f64>, f64)>")]
@@ -84,16 +87,16 @@ pub struct HistogramWindow {
 }
 
 impl HistogramWindow {
-    /// Adds a sample and drops those older than `keep`, except the newest of them, so the window spans all of `keep`. A
+    /// Adds a sample and drops those older than [`WINDOW`], except the newest of them, so that it is spanned in full. A
     /// counter reset (a restart) clears the window.
-    pub fn push(&mut self, at: Duration, reading: Histogram, keep: Duration) {
+    pub fn push(&mut self, at: Duration, reading: Histogram) {
         if let Some((_, last)) = self.readings.back()
             && reading.since(last).is_none()
         {
             self.readings.clear();
         }
         self.readings.push_back((at, reading));
-        while self.readings.len() > 2 && at.saturating_sub(self.readings[1].0) >= keep {
+        while self.readings.len() > 2 && at.saturating_sub(self.readings[1].0) >= WINDOW {
             self.readings.pop_front();
         }
     }
@@ -141,6 +144,15 @@ mod tests {
         Histogram::new(bounds.into_iter().zip(counts).collect())
     }
 
+    /// A window with a sample at each of the given seconds.
+    fn window(samples: &[(u64, [f64; 4])]) -> HistogramWindow {
+        let mut window = HistogramWindow::default();
+        for (second, counts) in samples {
+            window.push(Duration::from_secs(*second), reading(*counts));
+        }
+        window
+    }
+
     /// The quantile is interpolated linearly within its bucket.
     #[test]
     fn quantile_interpolates_inside_the_bucket() {
@@ -158,10 +170,8 @@ mod tests {
     #[test]
     fn a_latency_recurs_from_the_third_observation() {
         let with = |fast: f64, slow: f64| {
-            let (mut window, keep) = (HistogramWindow::default(), Duration::from_secs(60));
-            window.push(Duration::ZERO, reading([0.0; 4]), keep);
-            window.push(keep, reading([fast, fast, fast + slow, fast + slow]), keep);
-            window.recurring() > Duration::from_millis(2)
+            let counts = [fast, fast, fast + slow, fast + slow];
+            window(&[(0, [0.0; 4]), (60, counts)]).recurring() > Duration::from_millis(2)
         };
         assert!(!with(0.0, 2.0) && !with(8.0, 2.0));
         assert!(with(0.0, 3.0) && with(8.0, 3.0));
@@ -170,35 +180,21 @@ mod tests {
     /// An idle member has no percentile, which is not the same as 0.
     #[test]
     fn no_observations_no_quantile() {
-        let mut window = HistogramWindow::default();
-        let start = Duration::ZERO;
-        for second in 0..2 {
-            let at = start + Duration::from_secs(second);
-            window.push(at, reading([1.0, 1.0, 1.0, 1.0]), Duration::from_secs(60));
-        }
-        assert!(window.quantile(0.99).is_err());
+        assert!(window(&[(0, [1.0; 4]), (1, [1.0; 4])]).quantile(0.99).is_err());
     }
 
     /// Slow fsyncs from before the window no longer affect the quantile.
     #[test]
     fn window_drops_old_observations() {
-        let mut window = HistogramWindow::default();
-        let start = Duration::ZERO;
-        let keep = Duration::from_secs(10);
-        window.push(start, reading([0.0, 0.0, 0.0, 0.0]), keep);
-        window.push(start + Duration::from_secs(5), reading([0.0, 0.0, 50.0, 50.0]), keep);
-        window.push(start + Duration::from_secs(20), reading([10.0, 10.0, 60.0, 60.0]), keep);
-        let p99 = window.quantile(0.99).unwrap();
+        let (slow, then_fast) = ([0.0, 0.0, 50.0, 50.0], [10.0, 10.0, 60.0, 60.0]);
+        let p99 = window(&[(0, [0.0; 4]), (30, slow), (120, then_fast)]).quantile(0.99).unwrap();
         assert!(p99 <= Duration::from_millis(1), "{p99:?}");
     }
 
     /// A restart clears the window instead of producing a negative delta.
     #[test]
     fn restart_clears_the_window() {
-        let mut window = HistogramWindow::default();
-        let start = Duration::ZERO;
-        window.push(start, reading([5.0, 5.0, 5.0, 5.0]), Duration::from_secs(60));
-        window.push(start, reading([1.0, 1.0, 1.0, 1.0]), Duration::from_secs(60));
+        let window = window(&[(0, [5.0; 4]), (0, [1.0; 4])]);
         assert_eq!(window.quantile(0.99), Err("waiting for a second sample".into()));
     }
 }

@@ -8,20 +8,15 @@ use super::{LeaderChanges, MemberId, Value};
 /// The window of the upstream alert "high number of leader changes".
 pub const LEADER_CHANGE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct LeaderHistory {
-    watching_since: Duration,
     last: Option<(u64, MemberId)>,
     changes: VecDeque<Duration>,
 }
 
 impl LeaderHistory {
-    pub(super) fn new(now: Duration) -> Self {
-        Self { watching_since: now, last: None, changes: VecDeque::new() }
-    }
-
     /// Records the current leader and returns the count within the window. Re-election in a new term counts as a
-    /// change.
+    /// change. `now` is the time since the session began.
     pub(super) fn note(
         &mut self,
         now: Duration,
@@ -39,10 +34,9 @@ impl LeaderHistory {
         {
             self.changes.pop_front();
         }
-        let watched = now.saturating_sub(self.watching_since);
         LeaderChanges {
             count: u32::try_from(self.changes.len()).unwrap_or(u32::MAX),
-            window: watched.min(LEADER_CHANGE_WINDOW),
+            window: now.min(LEADER_CHANGE_WINDOW),
         }
     }
 }
@@ -54,10 +48,9 @@ mod tests {
     /// Leader changes count, leaderless periods do not, and old changes expire.
     #[test]
     fn changes_are_counted_inside_the_window() {
-        let start = Duration::ZERO;
-        let mut history = LeaderHistory::new(start);
+        let mut history = LeaderHistory::default();
         let mut note = |seconds, term, leader: Option<u64>| {
-            let at = start + Duration::from_secs(seconds);
+            let at = Duration::from_secs(seconds);
             history.note(at, &Value::Known(term), &Value::Known(leader.map(MemberId))).count
         };
         assert_eq!(note(0, 2, Some(1)), 0);

@@ -15,15 +15,15 @@ pub(super) fn member_snapshot(
     endpoint: Option<&EndpointCache>,
     frame: &Frame<'_>,
 ) -> MemberSnapshot {
-    let silent = EndpointCache::new("", Origin::Given);
-    let asked = endpoint.unwrap_or(&silent);
-    let status = asked.status.value(frame.moment).map(|(answer, _)| answer);
-    let metrics = asked.metrics.value(frame.moment);
+    let unpolled = EndpointCache::new("", Origin::Given);
+    let polled = endpoint.unwrap_or(&unpolled);
+    let status = polled.status.value(frame.moment).map(|(answer, _)| answer);
+    let metrics = polled.metrics.value(frame.moment);
     let measured = |result| metrics.clone().try_map(|_| result);
-    let figures = ScrapeValues(metrics.clone());
-    let count = |pick| figures.figure(pick).map(|value| value as u64);
+    let scraped = ScrapeValues(metrics.clone());
+    let count = |pick| scraped.number(pick).map(|value| value as u64);
     let Liveness { state, addresses, peer_reports } = member_liveness(entry, endpoint, frame);
-    let trackers = frame.member_endpoints.iter().map(|(_, polled)| &polled.progress);
+    let trackers = frame.member_endpoints.iter().map(|(_, cache)| &cache.progress);
     MemberSnapshot {
         id: entry.id,
         name: entry.name.clone(),
@@ -35,8 +35,8 @@ pub(super) fn member_snapshot(
         state,
         addresses,
         peer_reports,
-        inactive_peers: inactive_peers(asked, entry.id, frame),
-        n_unproven_peers: asked.heartbeats.n_unproven(asked.last_status()),
+        inactive_peers: inactive_peers(polled, entry.id, frame),
+        n_unproven_peers: polled.heartbeats.n_unproven(polled.last_status()),
         has_other_data: has_other_data(entry, frame),
         role: status.clone().map(|status| role(status, entry)),
         leader: status.clone().map(|status| status.leader),
@@ -50,36 +50,34 @@ pub(super) fn member_snapshot(
         revision: status.clone().map(|status| status.revision),
         db_size: status.clone().map(|status| status.db_size),
         db_in_use: newer(&status, "size in use", "3.4", |status| status.db_in_use),
-        db_quota: quota(asked, &status, frame),
-        live_size: live_size(asked),
+        db_quota: quota(polled, &status, frame),
+        live_size: live_size(polled),
         alarms: frame.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
-        fsync_p99: measured(asked.fsync.quantile(0.99)),
-        commit_p99: measured(asked.commit.quantile(0.99)),
-        puts_per_second: metrics.clone().try_map(|_| asked.puts.per_second()),
-        load: metrics.clone().try_map(|scrape| asked.load.load(scrape)),
+        fsync_p99: measured(polled.fsync.quantile(0.99)),
+        commit_p99: measured(polled.commit.quantile(0.99)),
+        puts_per_second: metrics.clone().try_map(|_| polled.puts.per_second()),
+        load: metrics.clone().try_map(|scrape| polled.load.load(scrape)),
         memory: count(|scrape| scrape.memory),
-        started: figures.time(|scrape| scrape.started),
+        started: scraped.time(|scrape| scrape.started),
         open_files: count(|scrape| scrape.open_files),
         files_limit: count(|scrape| scrape.files_limit),
         slow_applies: count(|scrape| scrape.slow_applies),
         leader_changes_seen: count(|scrape| scrape.leader_changes),
-        compact_revision: figures.figure(|s| s.compact_revision).map(|value| value as i64),
-        last_compaction: figures.time(|scrape| scrape.last_compaction),
-        stored_hash_revision: metrics.clone().try_map(|_| Ok(asked.stored_hash_revision?)),
-        is_defragmenting: figures.figure(|s| s.defragmenting).map(|value| value > 0.0),
-        certificate_ends: figures.time(|s| s.certificate_ends.map(|at| at as f64)),
-        latency_window: asked.fsync.span(),
-        recurring: super::Recurring::of(asked),
-        metrics_url: metrics
-            .clone()
-            .map(|scrape| scrape.url.as_ref().unwrap_or(&asked.endpoint).clone()),
-        progress: status.map(|_| asked.progress.progress(trackers)),
+        compact_revision: scraped.number(|s| s.compact_revision).map(|value| value as i64),
+        last_compaction: scraped.time(|scrape| scrape.last_compaction),
+        stored_hash_revision: metrics.clone().try_map(|_| Ok(polled.stored_hash_revision?)),
+        is_defragmenting: scraped.number(|s| s.defragmenting).map(|value| value > 0.0),
+        certificate_ends: scraped.time(|s| s.certificate_ends.map(|at| at as f64)),
+        latency_window: polled.fsync.span(),
+        recurring: super::Recurring::of(polled),
+        metrics_url: metrics.clone().map(|scrape| metrics_url(scrape, polled)),
+        progress: status.map(|_| polled.progress.progress(trackers)),
         since_start: metrics.clone().map(Totals::of),
         features: metrics.clone().map(|scrape| scrape.features.clone()),
         clock_ahead_seconds: metrics.try_map(clock_ahead),
-        round_trip: asked.status.value(frame.moment).map(|(_, took)| *took),
-        linearizable_read: asked.read.value(frame.moment).map(|took| *took),
-        consensus_delay: asked.read.value(frame.moment).try_map(|_| asked.consensus.delay()),
+        round_trip: polled.status.value(frame.moment).map(|(_, took)| *took),
+        linearizable_read: polled.read.value(frame.moment).map(|took| *took),
+        consensus_delay: polled.read.value(frame.moment).try_map(|_| polled.consensus.delay()),
     }
 }
 
@@ -90,6 +88,10 @@ fn live_size(endpoint: &EndpointCache) -> Value<u64> {
 fn alarms_of(id: MemberId, alarms: &[Alarm]) -> Vec<AlarmKind> {
     let own = alarms.iter().filter(|alarm| alarm.member == id);
     own.map(|alarm| alarm.kind.clone()).collect()
+}
+
+fn metrics_url(scrape: &Scrape, endpoint: &EndpointCache) -> String {
+    scrape.url.as_ref().unwrap_or(&endpoint.endpoint).clone()
 }
 
 fn clock_ahead(scrape: &Scrape) -> Result<i64, String> {
@@ -104,21 +106,17 @@ fn program(scrape: &Scrape) -> String {
 struct ScrapeValues<'a>(Value<&'a Scrape>);
 
 impl ScrapeValues<'_> {
-    fn figure(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<f64> {
+    fn number(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<f64> {
         let missing = || "not reported by the member".to_owned();
         self.0.clone().try_map(|scrape| pick(scrape).ok_or_else(missing))
     }
 
     /// A timestamp metric. Servers report 0 for "never".
     fn time(&self, pick: fn(&Scrape) -> Option<f64>) -> Value<Timestamp> {
-        self.figure(pick).try_map(|seconds| {
-            let at = Timestamp::from_second(seconds as i64)
-                .map_err(|_| "invalid timestamp".to_owned())?;
-            if at == Timestamp::UNIX_EPOCH {
-                Err("none since the member started".into())
-            } else {
-                Ok(at)
-            }
+        self.number(pick).try_map(|seconds| match Timestamp::from_second(seconds as i64) {
+            Ok(at) if at == Timestamp::UNIX_EPOCH => Err("none since the member started".into()),
+            Ok(at) => Ok(at),
+            Err(_) => Err("invalid timestamp".into()),
         })
     }
 }
@@ -135,10 +133,7 @@ fn role(status: &StatusReply, entry: &ListedMember) -> Role {
 /// The leader's commit index minus the member's applied index.
 fn lag(status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
     let (Some(status), Some(leader)) = (status.known(), frame.leader_commit_index) else {
-        return match status.reason() {
-            Some(reason) => Value::unknown(reason),
-            None => Value::unknown("member not responding"),
-        };
+        return Value::unknown(status.reason().unwrap_or("member not responding"));
     };
     Value::Known(leader.saturating_sub(status.applied_index.unwrap_or(status.commit_index)))
 }

@@ -32,24 +32,9 @@ pub(super) fn member_liveness(
     // A search that failed is worth mentioning only if nothing else could be tried.
     let has_others = endpoints.clone().any(|endpoint| !endpoint.is_speculative());
     let endpoints = endpoints.filter(|endpoint| !(has_others && endpoint.is_speculative()));
-    let mut addresses: Vec<Address> =
-        endpoints.clone().map(|endpoint| address::evidence(endpoint, entry, moment)).collect();
-    // If a balancer refuses connections, that says nothing about a member, even if the member advertises it.
-    let balancers = frame
-        .endpoints
-        .iter()
-        .filter(|endpoint| endpoint.pinned_to.is_some() && !endpoint.is_speculative());
-    for address in &mut addresses {
-        if balancers.clone().any(|balancer| address::is_same(&balancer.endpoint, &address.url)) {
-            address.origin = Origin::Given;
-        }
-    }
-    addresses.sort_by_key(|address| address.contact != Contact::Answers);
+    let addresses = addresses(entry, endpoints.clone(), frame);
     let others = frame.member_endpoints.iter().filter(|(id, _)| *id != entry.id);
-    if let Some(polled) = polled
-        && polled.status.failure(moment.now).is_none()
-        && !polled.status.never_succeeded()
-    {
+    if let Some(polled) = polled.filter(|polled| polled.responding_member().is_some()) {
         let state = match fault(entry, polled, frame) {
             Some(fault) => MemberState::Impaired { fault },
             None => MemberState::Healthy,
@@ -57,11 +42,11 @@ pub(super) fn member_liveness(
         return Liveness { state, addresses, peer_reports: lost_connections(entry, frame) };
     }
     let since = silence(endpoints, frame);
-    let answers: Vec<_> = others
+    let verdicts: Vec<_> = others
         .clone()
         .map(|(id, endpoint)| (*id, peer_report::ask(endpoint, entry.id, since, moment)))
         .collect();
-    let reports = answers.iter().filter_map(|(peer, answered)| match answered {
+    let reports = verdicts.iter().filter_map(|(peer, verdict)| match verdict {
         PeerVerdict::Reported(PeerContact::CannotTell) | PeerVerdict::NotYet => None,
         PeerVerdict::Reported(contact) => Some(PeerReport { peer: *peer, contact: *contact }),
     });
@@ -73,11 +58,11 @@ pub(super) fn member_liveness(
     let has_just_reconnected = others
         .filter(|(id, _)| is_in_contact(*id))
         .any(|(_, endpoint)| peer_report::was_interrupted(endpoint, entry.id, moment));
-    let peers: Vec<PeerVerdict> = answers.into_iter().map(|(_, answered)| answered).collect();
-    let is_asked = addresses.iter().any(|address| address.contact != Contact::NotPolled)
+    let peers: Vec<PeerVerdict> = verdicts.into_iter().map(|(_, verdict)| verdict).collect();
+    let was_polled = addresses.iter().any(|address| address.contact != Contact::NotPolled)
         || (addresses.is_empty() && is_displaced(entry, frame));
     let has_peer_contact = reports.iter().any(|report| report.contact == PeerContact::InContact);
-    let state = match is_asked {
+    let state = match was_polled {
         _ if is_searching => MemberState::Silent { since },
         true => classify(&FailureEvidence {
             addresses: &addresses,
@@ -95,6 +80,26 @@ pub(super) fn member_liveness(
         false => MemberState::NotPolled,
     };
     Liveness { state, addresses, peer_reports: reports }
+}
+
+/// The result of polling each of the member's `endpoints`, responding ones first.
+fn addresses<'a>(
+    entry: &ListedMember,
+    endpoints: impl Iterator<Item = &'a EndpointCache>,
+    frame: &Frame<'_>,
+) -> Vec<Address> {
+    let mut addresses: Vec<Address> =
+        endpoints.map(|endpoint| address::evidence(endpoint, entry, frame.moment)).collect();
+    // If a balancer refuses connections, that says nothing about a member, even if the member advertises it.
+    let pinned = frame.endpoints.iter().filter(|endpoint| endpoint.pinned_to.is_some());
+    let balancers = pinned.filter(|endpoint| !endpoint.is_speculative());
+    for address in &mut addresses {
+        if balancers.clone().any(|balancer| address::is_same(&balancer.endpoint, &address.url)) {
+            address.origin = Origin::Given;
+        }
+    }
+    addresses.sort_by_key(|address| address.contact != Contact::Answers);
+    addresses
 }
 
 /// The reports of the peers that have no connection to a responding member.

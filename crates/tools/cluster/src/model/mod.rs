@@ -61,7 +61,7 @@ pub use reachability::{Evidence, Link, MemberReach, Reach, Reachability};
 pub use recording::{RECORD_VERSION, RecordHeader, Recorder};
 pub use recurring::Recurring;
 pub use replay::{Played, Replay, ReplayError};
-pub use series::{Measure, Point, Series};
+pub use series::{Measure, Series};
 pub use snapshot::{
     Access, Alarm, AlarmKind, ClusterSnapshot, Health, LeaderChanges, MemberSnapshot, Quorum, Role,
     UnmatchedEndpoint, UnmatchedState, is_majority,

@@ -138,16 +138,16 @@ pub(super) fn ask(
     let lost = PeerVerdict::Reported(PeerContact::HasLost {
         since: moment.now.saturating_sub(traffic.grew_at),
     });
+    let undecided = match expects_traffic {
+        true => PeerVerdict::NotYet,
+        false => PeerVerdict::Reported(PeerContact::CannotTell),
+    };
     // A member that the peer cannot connect to may still connect to the peer.
     if still.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     if traffic.read_at < began {
-        return if expects_traffic {
-            PeerVerdict::NotYet
-        } else {
-            PeerVerdict::Reported(PeerContact::CannotTell)
-        };
+        return undecided;
     }
     if traffic.is_active == Some(false) {
         return lost;
@@ -157,11 +157,7 @@ pub(super) fn ask(
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     let threshold = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
-    match expects_traffic {
-        true if still >= threshold => lost,
-        true => PeerVerdict::NotYet,
-        false => PeerVerdict::Reported(PeerContact::CannotTell),
-    }
+    if expects_traffic && still >= threshold { lost } else { undecided }
 }
 
 /// The report of a peer that has no metrics about a member that stopped responding at `began`. etcd creates them on the

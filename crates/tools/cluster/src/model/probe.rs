@@ -19,7 +19,7 @@ use tokio::sync::watch;
 
 use super::observation::{ProbeError, ProbeKind, ProbeResponse};
 use super::pinned::{self, PinnedConnection};
-use super::scraper::{ScrapeError, Scraper};
+use super::scraper::{RequestError, Scraper};
 use super::value::NO_RESPONSE_YET;
 use super::{Failure, MemberId, Refusal, own_request};
 
@@ -46,7 +46,8 @@ pub(super) struct Probe {
     scraper: Scraper,
     /// The member ID in the last Status response. The outer `None` means that no attempt has finished.
     member: watch::Sender<Option<Option<MemberId>>>,
-    found: Mutex<Option<(Instant, String, Obstacle)>>,
+    /// The last diagnosis, with its time and the error that it explains.
+    diagnosis: Mutex<Option<(Instant, String, Obstacle)>>,
     /// Whether the user may not read [`HEALTH_KEY`].
     is_key_denied: AtomicBool,
     /// etcd 3.4 ignores the request for one.
@@ -73,7 +74,7 @@ impl Probe {
             member: watch::Sender::new(None),
             config,
             timeout,
-            found: Mutex::new(None),
+            diagnosis: Mutex::new(None),
             is_key_denied: AtomicBool::new(false),
             has_linearizable_member_list: AtomicBool::new(false),
         }
@@ -172,7 +173,7 @@ impl Probe {
         match tokio::time::timeout(self.timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
             Ok(Err(RequestError::Call(error))) => Err(self.explain(question, &error).await),
-            Ok(Err(RequestError::Page(error))) => Err(error),
+            Ok(Err(RequestError::Page(reason))) => Err(ProbeError { failure: OTHER, reason }),
             Err(_) => Err(self.classify_timeout(question).await),
         }
     }
@@ -218,13 +219,8 @@ impl Probe {
 
     async fn scrape(&self) -> Result<ProbeResponse, RequestError> {
         // A metrics page can only be matched to a member once Status has reported this endpoint's member ID.
-        match self.scraper.scrape(self.reported_member().await).await {
-            Ok(scrape) => Ok(ProbeResponse::Metrics(Box::new(scrape))),
-            Err(ScrapeError::Request(error)) => Err(error.into()),
-            Err(ScrapeError::Page(reason)) => {
-                Err(RequestError::Page(ProbeError { failure: OTHER, reason }))
-            }
-        }
+        let scrape = self.scraper.scrape(self.reported_member().await).await?;
+        Ok(ProbeResponse::Metrics(Box::new(scrape)))
     }
 
     /// Classifies a timeout by checking whether the host accepts connections.
@@ -264,7 +260,7 @@ impl Probe {
     }
 
     async fn diagnose_connection(&self, reason: &str) -> Option<Obstacle> {
-        let held = self.found.lock().ok()?.clone();
+        let held = self.diagnosis.lock().ok()?.clone();
         if let Some((at, of, obstacle)) = held
             && of == reason
             && at.elapsed() < DIAGNOSIS_TTL
@@ -272,7 +268,7 @@ impl Probe {
             return Some(obstacle);
         }
         let obstacle = diagnose(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await?;
-        *self.found.lock().ok()? = Some((Instant::now(), reason.to_owned(), obstacle));
+        *self.diagnosis.lock().ok()? = Some((Instant::now(), reason.to_owned(), obstacle));
         Some(obstacle)
     }
 }
@@ -283,18 +279,6 @@ pub async fn diagnose_rejection(config: &Config, endpoint: &str) -> Option<Refus
     match failure(diagnose(config, endpoint, DIAGNOSIS_TIMEOUT).await?) {
         Failure::Refused(refusal) => Some(refusal),
         _ => None,
-    }
-}
-
-/// A failed request, or an unusable metrics page.
-enum RequestError {
-    Call(ClientError),
-    Page(ProbeError),
-}
-
-impl From<ClientError> for RequestError {
-    fn from(error: ClientError) -> Self {
-        Self::Call(error)
     }
 }
 

@@ -61,7 +61,6 @@ pub struct Replay {
     history: LeaderHistory,
     audit: Audit,
     n_skipped: usize,
-    ends: Timestamp,
 }
 
 impl Replay {
@@ -87,17 +86,13 @@ impl Replay {
         }
         let header: RecordHeader =
             serde_json::from_value(version).map_err(|error| no_record(error.to_string()))?;
-        let (mut minutes, mut ends) = (Vec::new(), header.began);
+        let mut minutes = Vec::new();
         while !rest.is_empty() {
             let offset = file.len() - rest.len();
             let Ok(text) = part(&mut rest) else { break };
-            let times = text.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
-            let times: Vec<Timestamp> =
-                times.filter_map(|line| line["at"].as_str()?.parse().ok()).collect();
-            if let (Some(begins), Some(last)) = (times.first(), times.last()) {
-                minutes.push((offset, *begins));
-                ends = *last;
-            }
+            let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
+            let begins = lines.find_map(|line| line["at"].as_str()?.parse::<Timestamp>().ok());
+            minutes.extend(begins.map(|begins| (offset, begins)));
         }
         Ok(Self {
             header,
@@ -108,20 +103,14 @@ impl Replay {
             endpoints: Vec::new(),
             written: BTreeMap::new(),
             newest: BTreeMap::new(),
-            history: LeaderHistory::new(Duration::ZERO),
+            history: LeaderHistory::default(),
             audit: Audit::default(),
             n_skipped: 0,
-            ends,
         })
     }
 
     pub fn header(&self) -> &RecordHeader {
         &self.header
-    }
-
-    /// The first and last timestamps.
-    pub fn span(&self) -> (Timestamp, Timestamp) {
-        (self.minutes.first().map_or(self.header.began, |(_, at)| *at), self.ends)
     }
 
     /// The number of lines that this release does not understand.
@@ -134,34 +123,10 @@ impl Replay {
         let after = self.minutes.partition_point(|(_, begins)| *begins <= at);
         self.next_minute = after.saturating_sub(1);
         self.lines.clear();
-        self.forget();
-    }
-
-    fn forget(&mut self) {
         self.audit = Audit::default();
         self.endpoints.clear();
         self.written.clear();
         self.newest.clear();
-    }
-
-    fn play_next(&mut self) -> Option<Played> {
-        loop {
-            while let Some(line) = self.lines.pop_front() {
-                match serde_json::from_value(line) {
-                    Ok(line) => {
-                        if let Some(played) = self.play(line) {
-                            return Some(played);
-                        }
-                    }
-                    Err(_) => self.n_skipped += 1,
-                }
-            }
-            let (offset, _) = *self.minutes.get(self.next_minute)?;
-            self.next_minute += 1;
-            let mut rest = &self.file[offset..];
-            let text = part(&mut rest).ok()?;
-            self.lines = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
-        }
     }
 
     fn play(&mut self, line: Line) -> Option<Played> {
@@ -184,12 +149,9 @@ impl Replay {
                 }
             }
             Line::Snapshot { round, now, fresh_for, at } => {
-                let (moment, history) = (PollTime { now, fresh_for, at }, &mut self.history);
-                let access = &self.header.access;
+                let (moment, access) = (PollTime { now, fresh_for, at }, &self.header.access);
                 let mut snapshot =
-                    assemble(&self.endpoints, moment, round, access, |term, leader| {
-                        history.note(now, term, leader)
-                    });
+                    assemble(&self.endpoints, moment, round, access, &mut self.history);
                 snapshot.audit = self.audit.clone();
                 return Some(Played::Snapshot(Arc::new(snapshot)));
             }
@@ -208,12 +170,10 @@ impl Replay {
         let key = (observation.endpoint.clone(), observation.question);
         self.written.insert(key.clone(), answer);
         // Each minute of a recording starts by repeating the latest responses, which may have been played already.
-        let newest = self.newest.insert(key, observation.at);
-        if newest.is_some_and(|newest| observation.at <= newest) {
-            let key = (observation.endpoint, observation.question);
-            self.newest.insert(key, newest.unwrap_or_default());
+        if self.newest.get(&key).is_some_and(|newest| observation.at <= *newest) {
             return;
         }
+        self.newest.insert(key, observation.at);
         let known = self.endpoints.iter_mut().find(|known| known.name == observation.endpoint);
         if let Some(known) = known {
             known.note(observation);
@@ -225,7 +185,19 @@ impl Iterator for Replay {
     type Item = Played;
 
     fn next(&mut self) -> Option<Played> {
-        self.play_next()
+        loop {
+            while let Some(line) = self.lines.pop_front() {
+                match serde_json::from_value(line).map(|line| self.play(line)) {
+                    Ok(Some(played)) => return Some(played),
+                    Ok(None) => {}
+                    Err(_) => self.n_skipped += 1,
+                }
+            }
+            let (offset, _) = *self.minutes.get(self.next_minute)?;
+            self.next_minute += 1;
+            let text = part(&mut &self.file[offset..]).ok()?;
+            self.lines = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
+        }
     }
 }
 

@@ -21,10 +21,17 @@ const RECONNECTS_MAX: usize = 16;
 /// How long to wait before searching the `--metrics-urls` again.
 const SEARCH_PAUSE: Duration = Duration::from_secs(10);
 
-pub(super) enum ScrapeError {
-    Request(ClientError),
+/// Why a probe got no usable response.
+pub(super) enum RequestError {
+    Call(ClientError),
     /// A lower-case description of a response that is not this member's metrics.
     Page(String),
+}
+
+impl From<ClientError> for RequestError {
+    fn from(error: ClientError) -> Self {
+        Self::Call(error)
+    }
 }
 
 pub(super) struct Scraper {
@@ -65,7 +72,7 @@ impl Scraper {
     }
 
     /// `member` is the ID that the endpoint reports over gRPC, if it has responded.
-    pub(super) async fn scrape(&self, member: Option<MemberId>) -> Result<Scrape, ScrapeError> {
+    pub(super) async fn scrape(&self, member: Option<MemberId>) -> Result<Scrape, RequestError> {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let State::Found(source) = &state {
             match self.fetch(source).await {
@@ -93,7 +100,7 @@ impl Scraper {
             listed_error = Some("none of the --metrics-urls serves this member's metrics");
         }
         let own = self.search(&self.endpoint, member, RECONNECTS_MAX).await;
-        own.map_err(|error| listed_error.map_or(error, |text| ScrapeError::Page(text.into())))
+        own.map_err(|error| listed_error.map_or(error, |text| RequestError::Page(text.into())))
     }
 
     /// Opens connections to `url` until one leads to `member`, and keeps that one.
@@ -102,9 +109,9 @@ impl Scraper {
         url: &str,
         member: Option<MemberId>,
         attempts: usize,
-    ) -> Result<Scrape, ScrapeError> {
+    ) -> Result<Scrape, RequestError> {
         for _ in 0..attempts {
-            let http = HttpEndpoint::new(self.login.config(), url).map_err(ScrapeError::Request)?;
+            let http = HttpEndpoint::new(self.login.config(), url)?;
             let source = Source { url: url.to_owned(), http };
             let scrape = self.fetch(&source).await?;
             // A page without an ID can only be attributed to the endpoint that serves it.
@@ -113,14 +120,14 @@ impl Scraper {
                 return Ok(scrape);
             }
         }
-        Err(ScrapeError::Page(format!("{url} serves the metrics of another member")))
+        Err(RequestError::Page(format!("{url} serves the metrics of another member")))
     }
 
-    async fn fetch(&self, source: &Source) -> Result<Scrape, ScrapeError> {
+    async fn fetch(&self, source: &Source) -> Result<Scrape, RequestError> {
         let (start, own) = (Instant::now(), CountsBefore::now());
-        let page = source.http.get("/metrics", self.timeout).await.map_err(ScrapeError::Request)?;
+        let page = source.http.get("/metrics", self.timeout).await?;
         if page.status != 200 {
-            return Err(ScrapeError::Page(format!("GET /metrics returned HTTP {}", page.status)));
+            return Err(RequestError::Page(format!("GET /metrics returned HTTP {}", page.status)));
         }
         let text = page.text();
         let (mut scrape, mut load) = (Scrape::parse(&text), LoadCounters::parse(&text));

@@ -104,12 +104,6 @@ impl Measure {
     }
 }
 
-#[derive(Debug, Clone, Copy, PartialEq, Serialize, Deserialize)]
-pub struct Point {
-    pub at: Timestamp,
-    pub value: f64,
-}
-
 /// The time series of all members.
 #[derive(Debug, Clone, Default)]
 pub struct Series {
@@ -209,11 +203,6 @@ impl Series {
         self.columns(measure, member, span, 1).pop().flatten()
     }
 
-    pub fn last(&self, measure: Measure, member: MemberId) -> Option<Point> {
-        let (at, value) = *self.lines.get(&(member, measure))?.fine.back()?;
-        Some(Point { at: Timestamp::from_millisecond(at).ok()?, value: f64::from(value) })
-    }
-
     /// Growth per second over the recorded period, or `None` if that period is shorter than `least`.
     pub fn growth(&self, measure: Measure, member: MemberId, least: Duration) -> Option<f64> {
         let line = self.lines.get(&(member, measure))?;
@@ -275,7 +264,6 @@ mod tests {
         }
         let columns = series.columns(Measure::Lag, samples::IDS[0], (at(0), at(100)), 10);
         assert_eq!(columns[2..6], [Some(2.0), None, Some(2.0), Some(900.0)]);
-        assert_eq!(series.last(Measure::Lag, samples::IDS[0]).unwrap().value, 2.0);
     }
 
     /// Slightly late rounds leave no gap. A missed response or a pause in polling does.

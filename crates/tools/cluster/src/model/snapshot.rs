@@ -95,6 +95,16 @@ impl ClusterSnapshot {
     pub fn leader_member(&self) -> Option<&MemberSnapshot> {
         self.leader.last().copied().flatten().and_then(|id| self.member(id))
     }
+
+    /// The last known alarms of one kind.
+    pub(crate) fn alarms_of(&self, kind: &AlarmKind) -> Vec<Alarm> {
+        let alarms = self.alarms.last().into_iter().flatten();
+        alarms.filter(|alarm| alarm.kind == *kind).cloned().collect()
+    }
+
+    pub(crate) fn has_alarm(&self, kind: &AlarmKind) -> bool {
+        !self.alarms_of(kind).is_empty()
+    }
 }
 
 /// Connection settings as `etcdctl` flags. Contains no password.
@@ -311,13 +321,6 @@ pub enum Health {
     },
     /// In the member list, never started: no name and no client URL.
     NotStarted,
-}
-
-impl Health {
-    /// Whether the member's process responds.
-    pub fn answers(&self) -> bool {
-        matches!(self, Self::Up | Self::Impaired { .. })
-    }
 }
 
 /// The Raft role, as far as Status reveals it.

@@ -74,11 +74,6 @@ pub enum MemberState {
 }
 
 impl MemberState {
-    /// Alias of [`Self::label`].
-    pub fn word(&self) -> &str {
-        self.label()
-    }
-
     /// The display label. Healthy members show their role instead.
     pub fn label(&self) -> &str {
         match self {

@@ -86,15 +86,11 @@ impl<T> Value<T> {
     /// Like [`Value::map`], but an error makes the value unknown.
     pub fn try_map<U>(self, change: impl FnOnce(T) -> Result<U, String>) -> Value<U> {
         match self {
-            Self::Known(value) => match change(value) {
-                Ok(value) => Value::Known(value),
-                Err(reason) => Value::Unknown(reason),
-            },
+            Self::Known(value) => change(value).map_or_else(Value::Unknown, Value::Known),
             Self::Unknown(reason) => Value::Unknown(reason),
-            Self::Stale { value, age } => match change(value) {
-                Ok(value) => Value::Stale { value, age },
-                Err(reason) => Value::Unknown(reason),
-            },
+            Self::Stale { value, age } => {
+                change(value).map_or_else(Value::Unknown, |value| Value::Stale { value, age })
+            }
         }
     }
 

@@ -3,6 +3,9 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+/// Rates cover five seconds: steady enough to read, and still quick to follow a change.
+const WINDOW: Duration = Duration::from_secs(5);
+
 /// Recent samples of one counter.
 #[derive(Debug, Default)]
 pub struct RateWindow {
@@ -11,12 +14,12 @@ pub struct RateWindow {
 
 impl RateWindow {
     /// Adds a sample. A counter reset (a restart) clears the window.
-    pub fn push(&mut self, at: Duration, count: f64, keep: Duration) {
+    pub fn push(&mut self, at: Duration, count: f64) {
         if self.readings.back().is_some_and(|(_, last)| count < *last) {
             self.readings.clear();
         }
         self.readings.push_back((at, count));
-        while self.readings.len() > 2 && at.saturating_sub(self.readings[1].0) >= keep {
+        while self.readings.len() > 2 && at.saturating_sub(self.readings[1].0) >= WINDOW {
             self.readings.pop_front();
         }
     }
@@ -42,16 +45,13 @@ impl RateWindow {
 mod tests {
     use super::*;
 
-    const KEEP: Duration = Duration::from_secs(5);
-
     #[test]
     fn rate_needs_two_readings() {
         let mut window = RateWindow::default();
-        let start = Duration::ZERO;
         assert!(window.per_second().is_err());
-        window.push(start, 100.0, KEEP);
+        window.push(Duration::ZERO, 100.0);
         assert!(window.per_second().is_err());
-        window.push(start + Duration::from_secs(2), 300.0, KEEP);
+        window.push(Duration::from_secs(2), 300.0);
         assert_eq!(window.per_second(), Ok(100.0));
     }
 
@@ -59,9 +59,8 @@ mod tests {
     #[test]
     fn counter_reset_clears_the_window() {
         let mut window = RateWindow::default();
-        let start = Duration::ZERO;
-        window.push(start, 100.0, KEEP);
-        window.push(start + Duration::from_secs(1), 5.0, KEEP);
+        window.push(Duration::ZERO, 100.0);
+        window.push(Duration::from_secs(1), 5.0);
         assert!(window.per_second().is_err());
     }
 }

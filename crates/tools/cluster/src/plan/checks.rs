@@ -1,10 +1,10 @@
 //! Safety checks. Plans display them, and the runner repeats them before each step.
 
 use super::{Check, Verdict};
-use crate::findings::Agreement;
+use crate::findings::{Agreement, names};
 use crate::model::{
-    AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, Quorum, Role,
-    has_full_mesh,
+    AlarmKind, ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, PeerContact, Quorum,
+    Role, has_full_mesh,
 };
 
 /// The maximum lag of a voter, in entries, while another voter is taken out of service.
@@ -44,8 +44,8 @@ pub(super) fn quorum(cluster: &ClusterSnapshot) -> Quorum {
 /// Linearizable reads succeed.
 pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
     let serves = cluster.is_serving.known() == Some(&true);
-    let found = if serves { "" } else { "the cluster is not serving linearizable reads" };
-    Check::new("cluster is serving reads", found, serves, Verdict::Blocks)
+    let problem = "the cluster is not serving linearizable reads";
+    Check::required("cluster is serving reads", serves, problem)
 }
 
 /// Every started voter is healthy and keeps up with the log. A NOSPACE alarm is accepted, since such a member still serves reads.
@@ -67,11 +67,8 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
         _ => member.label(),
     };
     let ill: Vec<String> = voters(cluster).filter(is_ill).map(describe).collect();
-    let found = match ill.is_empty() {
-        true => String::new(),
-        false => format!("unhealthy members: {}", ill.join(", ")),
-    };
-    Check::new("all members are healthy", found, ill.is_empty(), Verdict::Blocks)
+    let problem = format!("unhealthy members: {}", ill.join(", "));
+    Check::required("all members are healthy", ill.is_empty(), problem)
 }
 
 /// No voter is far behind: when one goes out of service, the others must take over immediately.
@@ -82,23 +79,19 @@ pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
             (lag > CLOSE_ENOUGH).then(|| format!("{} by {lag} entries", member.label()))
         })
         .collect();
-    let found = match behind.is_empty() {
-        true => String::new(),
-        false => format!("voters lag behind the leader: {}", behind.join(", ")),
-    };
-    Check::new("no voter is lagging", found, behind.is_empty(), Verdict::Blocks)
+    let problem = format!("voters lag behind the leader: {}", behind.join(", "));
+    Check::required("no voter is lagging", behind.is_empty(), problem)
 }
 
 pub(super) fn none_defragmenting(cluster: &ClusterSnapshot) -> Check {
     let busy = cluster.members.iter().find(|m| m.is_defragmenting.known() == Some(&true));
-    let found =
-        busy.map(|m| format!("{} is already being defragmented", m.label())).unwrap_or_default();
-    Check::new("no other defragmentation is running", found, busy.is_none(), Verdict::Blocks)
+    let problem = format!("{} is already being defragmented", names(busy));
+    Check::required("no other defragmentation is running", busy.is_none(), problem)
 }
 
 pub(super) fn known(member: Option<&MemberSnapshot>, id: impl std::fmt::Display) -> Check {
-    let found = member.map_or_else(|| format!("{id} is not in the member list"), |_| String::new());
-    Check::new("member is in the member list", found, member.is_some(), Verdict::Blocks)
+    let problem = format!("{id} is not in the member list");
+    Check::required("member is in the member list", member.is_some(), problem)
 }
 
 /// The cluster still has quorum without the member.
@@ -200,10 +193,8 @@ pub(super) fn confirmed_down(cluster: &ClusterSnapshot, member: &MemberSnapshot)
             Verdict::Blocks,
         ),
         MemberState::Unreachable { has_peer_contact: true, .. } => {
-            let in_contact = member
-                .peer_reports
-                .iter()
-                .find(|report| report.contact == crate::model::PeerContact::InContact);
+            let mut reports = member.peer_reports.iter();
+            let in_contact = reports.find(|report| report.contact == PeerContact::InContact);
             let peer = in_contact.and_then(|report| cluster.member(report.peer));
             let who = peer.map_or_else(|| "another member".into(), MemberSnapshot::label);
             check(
@@ -237,17 +228,12 @@ pub(super) fn no_voter_down(cluster: &ClusterSnapshot) -> Check {
     let down: Vec<&MemberSnapshot> = voters(cluster)
         .filter(|member| !member.state.is_alive() && member.state != MemberState::NeverStarted)
         .collect();
-    let names: Vec<String> = down.iter().map(|member| member.label()).collect();
-    let found = match down.first() {
-        None => String::new(),
-        Some(_) if down.iter().all(|member| member.state.is_removable()) => {
-            format!("voters are down ({}): remove them before adding a member", names.join(", "))
-        }
-        Some(_) => {
-            format!("cannot determine whether these voters are running: {}", names.join(", "))
-        }
+    let names = names(down.iter().copied());
+    let problem = match down.iter().all(|member| member.state.is_removable()) {
+        true => format!("voters are down ({names}): remove them before adding a member"),
+        false => format!("cannot determine whether these voters are running: {names}"),
     };
-    Check::new("no voter is down", found, down.is_empty(), Verdict::Blocks)
+    Check::required("no voter is down", down.is_empty(), problem)
 }
 
 /// The voters agree on the data that a new member copies. `None` if there is only one to copy from.
@@ -263,24 +249,23 @@ pub(super) fn same_data(cluster: &ClusterSnapshot, leaving: &[MemberId]) -> Opti
     Some(Check { wanted: "voters hold the same data".into(), found, verdict })
 }
 
-pub(super) fn new_peer_urls(cluster: &ClusterSnapshot, peer_urls: &[String]) -> Check {
-    let has_one =
-        |member: &&MemberSnapshot| member.peer_urls.iter().any(|url| peer_urls.contains(url));
-    let taken = cluster.members.iter().find(has_one);
-    let found = taken
-        .map(|member| format!("{} already uses one of the peer URLs", member.label()))
-        .unwrap_or_default();
-    Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks)
+/// No member other than `except` has one of the peer URLs.
+pub(super) fn new_peer_urls(
+    cluster: &ClusterSnapshot,
+    peer_urls: &[String],
+    except: Option<MemberId>,
+) -> Check {
+    let mut others = cluster.members.iter().filter(|member| Some(member.id) != except);
+    let taken = others.find(|member| member.peer_urls.iter().any(|url| peer_urls.contains(url)));
+    let problem = format!("{} already uses one of the peer URLs", names(taken));
+    Check::required("peer URLs are not in use", taken.is_none(), problem)
 }
 
 pub(super) fn one_change_at_a_time(cluster: &ClusterSnapshot) -> Check {
     let waiting = cluster.members.iter().filter(|m| m.state == MemberState::NeverStarted);
     let waiting: Vec<String> = waiting.map(|member| member.id.to_string()).collect();
-    let found = match waiting.is_empty() {
-        true => String::new(),
-        false => format!("an added member has not started yet: {}", waiting.join(", ")),
-    };
-    Check::new("no other membership change is pending", found, waiting.is_empty(), Verdict::Blocks)
+    let problem = format!("an added member has not started yet: {}", waiting.join(", "));
+    Check::required("no other membership change is pending", waiting.is_empty(), problem)
 }
 
 /// The member is the leader.

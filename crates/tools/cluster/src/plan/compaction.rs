@@ -43,10 +43,8 @@ pub(super) async fn compact(
         match members.find(|member| is_quorate(member) && !has_compacted_since(member, began)) {
             None => return Ok(()),
             Some(slow) if Instant::now() >= deadline => {
-                return Err(StepError::Refused(format!(
-                    "{} has not finished compacting",
-                    slow.label()
-                )));
+                let reason = format!("{} has not finished compacting", slow.label());
+                return Err(StepError::Refused(reason));
             }
             Some(_) => tokio::time::sleep(PAUSE).await,
         }

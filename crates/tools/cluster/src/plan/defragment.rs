@@ -107,11 +107,10 @@ fn checks(cluster: &ClusterSnapshot, has_voter: bool, n_learners: usize) -> Vec<
         all_healthy(cluster),
         all_close(cluster),
         none_defragmenting(cluster),
-        Check::new(
+        Check::required(
             "at least one voting member is selected",
-            if has_voter { "" } else { "no voting member is selected" },
             has_voter,
-            Verdict::Blocks,
+            "no voting member is selected",
         ),
     ];
     if n_learners > 0 {
@@ -124,8 +123,8 @@ fn checks(cluster: &ClusterSnapshot, has_voter: bool, n_learners: usize) -> Vec<
 fn has_free_space(members: &[&MemberSnapshot]) -> Check {
     let is_worth_it =
         members.iter().any(|member| free_share(member).unwrap_or(1.0) >= FREE_FRACTION_MIN);
-    let found = if is_worth_it { "" } else { "less than 10% of each database is free space" };
-    Check::new("there is free space to reclaim", found, is_worth_it, Verdict::Warns)
+    let problem = "less than 10% of each database is free space";
+    Check::advised("there is free space to reclaim", is_worth_it, problem)
 }
 
 /// Describes the impact of a rolling defragmentation on quorum and clients.

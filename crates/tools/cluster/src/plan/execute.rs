@@ -189,11 +189,7 @@ async fn defragment(
                 && !error.is_outcome_unknown() =>
         {
             let (cause, needed) = (Box::new(error), before.db_size_in_use.unsigned_abs());
-            return Err(StepError::Defragment {
-                cause,
-                member: target.label().to_string(),
-                needed,
-            });
+            return Err(StepError::Defragment { cause, member: target.label().into(), needed });
         }
         Err(error) => return Err(error.into()),
     }

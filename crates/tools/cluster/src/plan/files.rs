@@ -84,34 +84,33 @@ fn base64(bytes: &[u8]) -> String {
     base64::engine::general_purpose::STANDARD.encode(bytes)
 }
 
+fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> StepError {
+    |cause| StepError::File { path: path.display().to_string(), cause }
+}
+
 /// A file being written. Dropping it before `finish` deletes it.
 struct Part {
     file: File,
     part: PathBuf,
     path: PathBuf,
-    is_done: bool,
 }
 
 impl Part {
     async fn create(path: &Path) -> Result<Self, StepError> {
         if tokio::fs::try_exists(path).await.unwrap_or(false) {
-            let cause = ErrorKind::AlreadyExists.into();
-            return Err(StepError::File { path: path.display().to_string(), cause });
+            return Err(file_error(path)(ErrorKind::AlreadyExists.into()));
         }
         let mut name = path.as_os_str().to_owned();
         name.push(".part");
         let part = PathBuf::from(name);
         let mut options = std::fs::OpenOptions::new();
         options.write(true).create(true).truncate(true).owner_only();
-        let file = OpenOptions::from(options).open(&part).await;
-        let file =
-            file.map_err(|cause| StepError::File { path: part.display().to_string(), cause })?;
-        Ok(Self { file, part, path: path.to_owned(), is_done: false })
+        let file = OpenOptions::from(options).open(&part).await.map_err(file_error(&part))?;
+        Ok(Self { file, part, path: path.to_owned() })
     }
 
     async fn write(&mut self, bytes: &[u8]) -> Result<(), StepError> {
-        let written = self.file.write_all(bytes).await;
-        written.map_err(|cause| StepError::File { path: self.part.display().to_string(), cause })
+        self.file.write_all(bytes).await.map_err(file_error(&self.part))
     }
 
     /// Syncs the file, then gives it its final name.
@@ -130,20 +129,13 @@ impl Part {
             let dir = self.path.parent().unwrap_or(Path::new(".")).to_owned();
             tokio::task::spawn_blocking(move || quorate_files::sync_directory(&dir)).await?
         };
-        let done = whole.await;
-        self.is_done = done.is_ok();
-        done.map_err(|cause| StepError::File { path: self.path.display().to_string(), cause })?;
-        // This only removes the temporary name, so a failure is harmless.
-        let _ = tokio::fs::remove_file(&self.part).await;
-        Ok(())
+        whole.await.map_err(file_error(&self.path))
     }
 }
 
 impl Drop for Part {
     fn drop(&mut self) {
-        if !self.is_done {
-            // A failure cannot be handled here, and the `.part` suffix marks the leftover.
-            let _ = std::fs::remove_file(&self.part);
-        }
+        // After `finish`, this only removes the temporary name. If it fails, the `.part` suffix marks the leftover.
+        let _ = std::fs::remove_file(&self.part);
     }
 }

@@ -40,8 +40,7 @@ pub(super) fn put(
         action: Action::Put { key: key.to_vec(), value: value.to_vec(), read_at, lease },
     };
     let mut checks = write_checks(cluster);
-    let found = if key.is_empty() { "the key is empty" } else { "" };
-    checks.push(Check::new("key is not empty", found, !key.is_empty(), Verdict::Blocks));
+    checks.push(Check::required("key is not empty", !key.is_empty(), "the key is empty"));
     let undo = match read_at {
         0 => "Delete the key.",
         _ => "Restore the previous value. It stays in the history until the next compaction.",
@@ -147,13 +146,10 @@ pub fn write_checks(cluster: &ClusterSnapshot) -> Vec<Check> {
 }
 
 fn takes_writes(cluster: &ClusterSnapshot) -> Check {
-    let alarm = cluster.alarms.last().and_then(|alarms| {
-        alarms.iter().find(|a| matches!(a.kind, AlarmKind::Nospace | AlarmKind::Corrupt))
-    });
-    let found = alarm
-        .map(|alarm| format!("alarm {} blocks writes", alarm.kind.label()))
-        .unwrap_or_default();
-    Check::new("cluster accepts writes", found, alarm.is_none(), Verdict::Blocks)
+    let mut kinds = cluster.alarms.last().into_iter().flatten().map(|alarm| &alarm.kind);
+    let alarm = kinds.find(|kind| matches!(kind, AlarmKind::Nospace | AlarmKind::Corrupt));
+    let problem = format!("alarm {} blocks writes", alarm.map_or("", AlarmKind::label));
+    Check::required("cluster accepts writes", alarm.is_none(), problem)
 }
 
 /// Inserts `--` before arguments that `etcdctl` would parse as flags.

@@ -37,7 +37,7 @@ pub(super) fn add_checks(
     let mut checks = vec![
         serving(cluster),
         no_voter_down(cluster),
-        new_peer_urls(cluster, peer_urls),
+        new_peer_urls(cluster, peer_urls, None),
         one_change_at_a_time(cluster),
     ];
     let (before, after) = (quorum(cluster), with_unstarted(cluster, is_learner));
@@ -155,22 +155,13 @@ pub(super) fn update_peer_urls(
     peer_urls: &[String],
 ) -> Plan {
     let member = cluster.member(id);
-    let others = cluster.members.iter().filter(|other| other.id != id);
-    let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
     let is_new = member.is_some_and(|member| member.peer_urls != peer_urls);
-    let taken_by = taken
-        .map(|m| format!("{} already uses one of the peer URLs", m.label()))
-        .unwrap_or_default();
+    let unchanged = "the peer URLs are unchanged";
     let mut checks = vec![
         serving(cluster),
         known(member, id),
-        Check::new("peer URLs are not in use", taken_by, taken.is_none(), Verdict::Blocks),
-        Check::new(
-            "peer URLs differ from the current ones",
-            if is_new { "" } else { "the peer URLs are unchanged" },
-            is_new,
-            Verdict::Warns,
-        ),
+        new_peer_urls(cluster, peer_urls, Some(id)),
+        Check::advised("peer URLs differ from the current ones", is_new, unchanged),
     ];
     checks.extend(stays_a_learner(cluster, id));
     let urls = peer_urls.join(",");
@@ -183,13 +174,8 @@ pub(super) fn update_peer_urls(
         action: Action::UpdatePeerUrls { id, peer_urls: peer_urls.to_vec() },
     };
     let effect = "The other members connect to the new URLs immediately. Restart the member so that it listens on them.";
-    single_step_plan(
-        cluster,
-        step,
-        checks,
-        &[effect],
-        &format!("Set the previous peer URLs again: {old}"),
-    )
+    let undo = format!("Set the previous peer URLs again: {old}");
+    single_step_plan(cluster, step, checks, &[effect], &undo)
 }
 
 pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
@@ -197,18 +183,14 @@ pub fn move_leader(cluster: &ClusterSnapshot, to: MemberId) -> Plan {
     let target = cluster.member(to);
     let from = leader.map_or_else(Target::nobody, |leader| Target::of(cluster, leader));
     let is_other = leader.is_none_or(|leader| leader.id != to);
+    let already = "the target is already the leader";
     let checks = vec![
         serving(cluster),
         all_healthy(cluster),
         leads(cluster, from.id()),
         known(target, to),
         can_lead(cluster, target),
-        Check::new(
-            "target is not already the leader",
-            if is_other { "" } else { "the target is already the leader" },
-            is_other,
-            Verdict::Warns,
-        ),
+        Check::advised("target is not already the leader", is_other, already),
     ];
     let step = transfer_step(cluster, from, to);
     let effect = "Writes pause for a few milliseconds during the transfer.";

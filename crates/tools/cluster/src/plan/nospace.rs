@@ -7,7 +7,7 @@ use super::command::Etcdctl;
 use super::members::{remove_command, remove_step};
 use super::operation::command;
 use super::preconditions::has_started;
-use super::space::{compact_step, disarm_steps, set};
+use super::space::{compact_step, disarm_steps};
 use super::{Action, Check, Confirmation, Operation, Plan, Step, Target, Verdict, defragment};
 use crate::findings::names;
 use crate::model::{AlarmKind, ClusterSnapshot, Fault, MemberSnapshot, MemberState};
@@ -23,15 +23,14 @@ const FREE_AFTER_DEFRAGMENTATION: u64 = 64 << 10;
 /// Recovers from NOSPACE: compact, defragment all voters, verify the sizes, disarm, then verify a write.
 pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
     let members = defragment::rolling_order(cluster.members.iter().collect());
-    let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Nospace);
+    let alarms = cluster.alarms_of(&AlarmKind::Nospace);
     let has_alarm = !alarms.is_empty();
-    let found =
-        if has_alarm { "" } else { "no NOSPACE alarm is active: this only reclaims free space" };
+    let no_alarm = "no NOSPACE alarm is active: this only reclaims free space";
     let mut checks = vec![
         serving(cluster),
         voters_healthy(cluster),
         none_defragmenting(cluster),
-        Check::new("NOSPACE alarm is active", found, has_alarm, Verdict::Warns),
+        Check::advised("NOSPACE alarm is active", has_alarm, no_alarm),
         reclaimable_space(cluster),
     ];
     checks.extend(full_learner_check(cluster));
@@ -195,7 +194,7 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
 /// NOSPACE prevents that write. The size is only reliable after a defragmentation, which can be recognised by the file
 /// having almost no free pages.
 fn may_overstate_use(cluster: &ClusterSnapshot) -> bool {
-    let has_alarm = !set(cluster, |alarm| alarm.kind == AlarmKind::Nospace).is_empty();
+    let has_alarm = cluster.has_alarm(&AlarmKind::Nospace);
     let mut full = voters(cluster).filter(|voter| is_full(voter, defragmented_size(voter)));
     has_alarm && !full.any(|voter| is_quorate(voter) || is_defragmented(voter))
 }
@@ -257,10 +256,8 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
 }
 
 fn full_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    cluster
-        .members
-        .iter()
-        .filter(|member| member.is_learner && is_full(member, member.db_size.known()))
+    let learners = cluster.members.iter().filter(|member| member.is_learner);
+    learners.filter(|learner| is_full(learner, learner.db_size.known()))
 }
 
 /// The learners that would raise a disarmed alarm again. etcd raises it when any member applies a write that exceeds its
@@ -317,10 +314,6 @@ pub(super) fn learner_has_room(
         };
         found += &format!(", and can raise the NOSPACE alarm: {advice}");
     }
-    Some(Check::new(
-        "learner's database is below 90% of its quota",
-        found,
-        has_room,
-        Verdict::Blocks,
-    ))
+    let wanted = "learner's database is below 90% of its quota";
+    Some(Check::new(wanted, found, has_room, Verdict::Blocks))
 }

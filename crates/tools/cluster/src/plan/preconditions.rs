@@ -103,6 +103,5 @@ pub(super) fn has_started(member: &MemberSnapshot) -> bool {
 
 fn responds(cluster: &ClusterSnapshot, id: MemberId) -> Check {
     let holds = cluster.member(id).is_some_and(|member| member.state.is_reached());
-    let found = if holds { "" } else { "the member is not responding" };
-    Check::new("member is responding", found, holds, Verdict::Blocks)
+    Check::required("member is responding", holds, "the member is not responding")
 }

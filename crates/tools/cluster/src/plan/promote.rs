@@ -5,7 +5,6 @@ use super::checks::{known, quorum, same_data, serving};
 use super::command::Etcdctl;
 use super::members::{majorities, single_step_plan};
 use super::nospace::{below_quota, learner_has_room};
-use super::space::set;
 use super::{Action, Check, Plan, Step, Verdict};
 use crate::findings::{Agreement, differs_from_a_voter};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, Quorum};
@@ -20,11 +19,10 @@ pub fn promote(cluster: &ClusterSnapshot, id: MemberId) -> Plan {
     let member = cluster.member(id);
     let is_learner = member.is_some_and(|member| member.is_learner);
     let label = cluster.label_of(id);
-    let voter = if is_learner { "" } else { "the member is already a voter" };
     let mut checks = vec![
         serving(cluster),
         known(member, id),
-        Check::new("member is a learner", voter, is_learner, Verdict::Blocks),
+        Check::required("member is a learner", is_learner, "the member is already a voter"),
     ];
     checks.extend(fitness(cluster, id));
     checks.extend(progress(cluster, member));
@@ -87,7 +85,7 @@ pub(crate) fn doubt_about_learner(cluster: &ClusterSnapshot, id: MemberId) -> Op
         )
     } else if differs_from_a_voter(cluster, id) {
         Some("the learner's data differs from a voter's")
-    } else if !set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt).is_empty() {
+    } else if cluster.has_alarm(&AlarmKind::Corrupt) {
         Some(
             "a CORRUPT alarm is active, and the learner cannot be hashed, so it may hold the wrong data",
         )
@@ -98,8 +96,7 @@ pub(crate) fn doubt_about_learner(cluster: &ClusterSnapshot, id: MemberId) -> Op
 
 fn progress(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check; 2] {
     let responds = member.is_some_and(|member| member.state.is_reached());
-    let silent =
-        if responds { "" } else { "the learner is not responding: check that it is running" };
+    let silent = "the learner is not responding: check that it is running";
     let (found, verdict) = match ready_share(cluster, member) {
         None => ("the learner's replication progress is unknown".to_owned(), Verdict::Warns),
         Some(share) => {
@@ -114,7 +111,7 @@ fn progress(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Chec
         }
     };
     [
-        Check::new("learner is responding", silent, responds, Verdict::Blocks),
+        Check::required("learner is responding", responds, silent),
         Check { wanted: "learner has caught up with the leader".into(), found, verdict },
     ]
 }

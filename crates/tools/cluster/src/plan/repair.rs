@@ -4,7 +4,7 @@ use super::checks::voters;
 use super::command::Etcdctl;
 use super::members::step_down;
 use super::preconditions::has_started;
-use super::space::{compare_step, hash_pause, set};
+use super::space::{compare_step, hash_pause};
 use super::{Action, Check, Plan, Step, Verdict, replace};
 use crate::model::{AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot};
 
@@ -36,7 +36,7 @@ pub(super) fn repair(
     plan.effects.push(format!(
         "The data has not been compared yet. Step 1 does that, and stops unless {label} differs."
     ));
-    if set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt).is_empty() {
+    if !cluster.has_alarm(&AlarmKind::Corrupt) {
         plan.title = format!("replace divergent member {label}");
     } else {
         plan.title = format!("replace corrupt member {label} and disarm the alarm");
@@ -97,6 +97,6 @@ fn checks(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check;
     let blocks = Verdict::Blocks;
     [
         Check::new("enough voters to identify the divergent member", enough, n_voters >= 3, blocks),
-        Check::new("member is responding", if responds { "" } else { silent }, responds, blocks),
+        Check::required("member is responding", responds, silent),
     ]
 }

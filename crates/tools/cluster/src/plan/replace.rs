@@ -1,7 +1,7 @@
 //! Plans that add or replace a member. The new member always joins as a learner, so it does not count toward quorum
 //! until it has caught up.
 
-use super::checks::{no_voter_down, quorum, same_data, serving, without};
+use super::checks::{new_peer_urls, no_voter_down, quorum, same_data, serving, without};
 use super::command::Etcdctl;
 use super::members::{add_checks, add_step, majorities, majorities_at, remove_checks, remove_step};
 use super::promote::promote;
@@ -43,8 +43,7 @@ pub(super) fn finish_joining(
     plan.title = format!("promote {} once it has caught up", learner.label());
     let unnamed =
         "the learner has never started, so its name is unknown: pass --name to `quoratectl repair`";
-    let found = if name.is_empty() { unnamed } else { "" };
-    let is_named = Check::new("learner has a name", found, !name.is_empty(), Verdict::Blocks);
+    let is_named = Check::required("learner has a name", !name.is_empty(), unnamed);
     plan.checks = vec![serving(cluster), no_voter_down(cluster), is_named];
     plan.steps = join_steps(&new);
     plan.steps.retain(|step| !matches!(step.action, Action::AddMember { .. }));
@@ -68,12 +67,8 @@ pub(super) fn replace(
             "the old member is still running: it is safer to add the new one first (member-add), then remove the old one"
         }
     };
-    plan.checks.push(Check::new(
-        "replacement stops no running member",
-        found,
-        !lives,
-        Verdict::Warns,
-    ));
+    let wanted = "replacement stops no running member";
+    plan.checks.push(Check::new(wanted, found, !lives, Verdict::Warns));
     plan
 }
 
@@ -92,12 +87,8 @@ pub(super) fn replace_even_if_running(
     };
     let mut checks = remove_checks(cluster, id);
     checks.push(is_named(name, peer_urls));
+    checks.push(new_peer_urls(cluster, peer_urls, Some(id)));
     let others = cluster.members.iter().filter(|other| other.id != id);
-    let taken = others.clone().find(|m| m.peer_urls.iter().any(|url| peer_urls.contains(url)));
-    let found = taken
-        .map(|member| format!("{} already uses one of the peer URLs", member.label()))
-        .unwrap_or_default();
-    checks.push(Check::new("peer URLs are not in use", found, taken.is_none(), Verdict::Blocks));
     // etcd allows one learner by default. The old member would be removed, and the new one rejected.
     let learner = others.clone().find(|other| other.is_learner);
     checks.extend(learner.map(|learner| {
@@ -109,16 +100,8 @@ pub(super) fn replace_even_if_running(
         Check::new("there is no other learner", found, false, Verdict::Blocks)
     }));
     let missing = names(others.filter(|m| !m.is_learner && !m.state.is_alive()));
-    let found = match missing.is_empty() {
-        true => String::new(),
-        false => format!("other voters are also down: {missing}"),
-    };
-    checks.push(Check::new(
-        "all other voters are alive",
-        found,
-        missing.is_empty(),
-        Verdict::Blocks,
-    ));
+    let problem = format!("other voters are also down: {missing}");
+    checks.push(Check::required("all other voters are alive", missing.is_empty(), problem));
     let (before, between) = (quorum(cluster), without(cluster, member));
     let label = cluster.label_of(id);
     let mut steps = vec![remove_step(cluster, id)];
@@ -143,8 +126,8 @@ pub(super) fn replace_even_if_running(
 
 fn is_named(name: &str, peer_urls: &[String]) -> Check {
     let holds = !name.is_empty() && !peer_urls.is_empty();
-    let found = if holds { "" } else { "the new member needs a name and a peer URL" };
-    Check::new("new member has a name and a peer URL", found, holds, Verdict::Blocks)
+    let problem = "the new member needs a name and a peer URL";
+    Check::required("new member has a name and a peer URL", holds, problem)
 }
 
 /// The steps to add, start, catch up and promote a member.

@@ -298,9 +298,9 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
             Ok(()) => {
                 self.listener.report_progress(Progress::Begun { step: self.at }).await;
                 match self.execute().await {
-                    Ok(made) => {
-                        let (text, revision) = (made.to_string(), made.revision());
-                        (self.listener.done)(self.step, made);
+                    Ok(output) => {
+                        let (text, revision) = (output.to_string(), output.revision());
+                        (self.listener.done)(self.step, output);
                         let done = Progress::Done { step: self.at, text: text.clone(), revision };
                         self.listener.report_progress(done).await;
                         (Outcome::Done, text, Ok(()))
@@ -322,8 +322,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
             if self.is_stopped() {
                 return Err(self.stopped("stopped by the operator".into()));
             }
-            let blocking = self.blocking().await?;
-            let Some(reason) = blocking else { return Ok(()) };
+            let Some(reason) = self.blocking().await? else { return Ok(()) };
             if Instant::now() >= deadline {
                 return Err(self.stopped(reason));
             }
@@ -360,28 +359,22 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
             // Intermediate progress may be dropped, since the next report supersedes it.
             let _ = progress_tx.as_ref().map(|progress_tx| progress_tx.try_send(progress));
         };
-        if wait::is_for(&self.step.action) {
-            return wait::run(
-                self.runner,
-                &self.step.action,
-                at,
-                self.stop.clone(),
-                &mut report_progress,
-            )
-            .await;
+        let action = &self.step.action;
+        if wait::is_for(action) {
+            let stop = self.stop.clone();
+            return wait::run(self.runner, action, at, stop, &mut report_progress).await;
         }
-        let deadline = Instant::now() + retry_timeout(&self.step.action);
+        let deadline = Instant::now() + retry_timeout(action);
         loop {
             let mut doing = |text| report_progress(Progress::Doing { step: at, text });
-            let made = execute(&self.step.action, self.runner, &mut doing).await;
-            match made {
+            match execute(action, self.runner, &mut doing).await {
                 Err(StepError::Call(error))
                     if is_transient(&error) && Instant::now() < deadline =>
                 {
                     doing(error.message());
                     tokio::time::sleep(PAUSE).await;
                 }
-                made => return made,
+                result => return result,
             }
         }
     }

@@ -18,7 +18,7 @@ pub(super) fn save_snapshot(
         None => best_source(cluster),
     };
     let target = source.map_or_else(Target::nobody, |member| Target::of(cluster, member));
-    let answers = source.is_some_and(|member| member.state.is_reached());
+    let responds = source.is_some_and(|member| member.state.is_reached());
     let label = target.label();
     let lag = source.and_then(|member| member.lag.known().copied());
     let is_close = lag.is_some_and(|lag| lag < 1_000);
@@ -28,16 +28,12 @@ pub(super) fn save_snapshot(
     };
     let is_new = !file.exists();
     let path = file.display().to_string();
-    let is_absent = if is_new { "" } else { "the file already exists and will not be overwritten" };
+    let exists = "the file already exists and will not be overwritten";
+    let silent = format!("source {label} is not responding");
     let checks = vec![
-        Check::new(
-            "source is responding",
-            if answers { String::new() } else { format!("source {label} is not responding") },
-            answers,
-            Verdict::Blocks,
-        ),
+        Check::required("source is responding", responds, silent),
         Check::new("source is up to date", how_close, is_close, Verdict::Warns),
-        Check::new("file does not exist yet", is_absent, is_new, Verdict::Blocks),
+        Check::required("file does not exist yet", is_new, exists),
     ];
     let size = source.and_then(|member| member.db_size.last());
     let size = size.map_or_else(String::new, |size| format!(", {} MiB", size >> 20));

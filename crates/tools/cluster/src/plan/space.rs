@@ -49,7 +49,8 @@ pub(super) fn compact_step(
 
 /// Disarms alarms: NOSPACE only if there is enough space, and CORRUPT only if all members' hashes agree.
 pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Plan {
-    let alarms = set(cluster, |alarm| member.is_none_or(|member| member == alarm.member));
+    let mut alarms = cluster.alarms.last().cloned().unwrap_or_default();
+    alarms.retain(|alarm| member.is_none_or(|member| member == alarm.member));
     let found = match alarms.is_empty() {
         true => "no alarm is active".to_owned(),
         false => format!("active alarms: {}", names(cluster, &alarms)),
@@ -88,16 +89,14 @@ pub(super) fn disarm(cluster: &ClusterSnapshot, member: Option<MemberId>) -> Pla
 
 /// The learners that may hold wrong data. One that has never started has no data.
 pub(crate) fn started_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnapshot> {
-    cluster
-        .members
-        .iter()
-        .filter(|member| member.is_learner && member.state != MemberState::NeverStarted)
+    let learners = cluster.members.iter().filter(|member| member.is_learner);
+    learners.filter(|learner| learner.state != MemberState::NeverStarted)
 }
 
 /// One check per learner, because the comparison of the voters says nothing about it. An alarm that names a learner is
 /// the only evidence against it, so disarming that alarm would allow its promotion.
 pub(super) fn learners_not_corrupt(cluster: &ClusterSnapshot) -> impl Iterator<Item = Check> {
-    let alarms = set(cluster, |alarm| alarm.kind == AlarmKind::Corrupt);
+    let alarms = cluster.alarms_of(&AlarmKind::Corrupt);
     started_learners(cluster).map(move |learner| {
         let (problem, verdict) = match alarms.iter().any(|alarm| alarm.member == learner.id) {
             true => ("is named by a CORRUPT alarm", Verdict::Blocks),
@@ -121,12 +120,6 @@ fn voters_respond(cluster: &ClusterSnapshot) -> Check {
         format!("{} is not responding, so its data cannot be compared: {fix}", voter.label())
     });
     Check::new("all voters are responding", found, silent.is_none(), Verdict::Blocks)
-}
-
-/// The active alarms that match `is_wanted`.
-pub(super) fn set(cluster: &ClusterSnapshot, is_wanted: impl Fn(&Alarm) -> bool) -> Vec<Alarm> {
-    let all = cluster.alarms.last().map_or(&[][..], Vec::as_slice);
-    all.iter().filter(|alarm| is_wanted(alarm)).cloned().collect()
 }
 
 fn names(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> String {

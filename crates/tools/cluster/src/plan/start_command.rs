@@ -207,10 +207,8 @@ mod tests {
         assert!(new.start_command().contains(" --quota-backend-bytes=8589934592"));
         assert!(new.start_command().contains(" --listen-peer-urls=http://0.0.0.0:2380 "));
         assert!(!new.unobservable_settings().contains("--quota"));
-        cluster
-            .members
-            .iter_mut()
-            .for_each(|member| member.db_quota = Value::unknown("no metrics"));
+        let unknown = Value::unknown("no metrics");
+        cluster.members.iter_mut().for_each(|member| member.db_quota = unknown.clone());
         let new = new_member(&cluster, &peer_urls);
         assert!(!new.start_command().contains("--quota"));
         assert!(new.unobservable_settings().contains("--quota-backend-bytes"));

@@ -92,6 +92,16 @@ impl Check {
         }
         Check { wanted, found, verdict }
     }
+
+    /// A check that blocks the plan with `problem`, unless it `holds`.
+    pub(super) fn required(wanted: &str, holds: bool, problem: impl AsRef<str>) -> Check {
+        Check::new(wanted, if holds { "" } else { problem.as_ref() }, holds, Verdict::Blocks)
+    }
+
+    /// A check that warns of `problem`, unless it `holds`.
+    pub(super) fn advised(wanted: &str, holds: bool, problem: &str) -> Check {
+        Check::new(wanted, if holds { "" } else { problem }, holds, Verdict::Warns)
+    }
 }
 
 /// The result of a check.

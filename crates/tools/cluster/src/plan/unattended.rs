@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::checks::{is_quorate, one_change_at_a_time, voters};
 use super::{MinGain, Plan, Verdict, defragment};
+use crate::findings::minor_and_patch;
 use crate::model::ClusterSnapshot;
 
 /// Why an unattended defragmentation does not start.
@@ -58,8 +59,7 @@ pub fn defragment_unattended(
 /// The releases with a bug that no check can avoid (etcd-io/etcd#11613 and #14733). A later one, #20653, needs a member
 /// that is applying a snapshot, and the plan runs only while every voter keeps up with the log.
 fn unsafe_release(version: &str) -> Option<Obstacle> {
-    let mut numbers = version.strip_prefix("3.")?.split(['.', '-', '+']).map(str::parse::<u32>);
-    let fixed_in = match (numbers.next()?.ok()?, numbers.next()?.ok()?) {
+    let fixed_in = match minor_and_patch(version)? {
         (4, ..4) => "3.4.4",
         (5, ..6) => "3.5.6",
         _ => return None,

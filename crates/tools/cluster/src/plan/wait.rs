@@ -58,7 +58,7 @@ pub(super) async fn run(
             _ => check_state(&cluster, action, start.elapsed())?,
         };
         match state {
-            State::Done(made) => return Ok(made),
+            State::Done(output) => return Ok(output),
             State::Doing(text) => report_progress(Progress::Doing { step, text }),
             State::WaitingForOperator(text) => report_progress(Progress::Waits { step, text }),
         }
@@ -99,11 +99,9 @@ fn check_state(
                 }
                 // The member is running, but its progress cannot be read from here. It is safe to continue, because the
                 // leader rejects the promotion until the member has caught up.
-                None if member.is_some_and(|member: &MemberSnapshot| member.state.is_running()) => {
-                    done(
-                        "running, but it cannot be queried from here: its quota is not checked, and the leader checks its progress",
-                    )
-                }
+                None if member.is_some_and(|member| member.state.is_running()) => done(
+                    "running, but it cannot be queried from here: its quota is not checked, and the leader checks its progress",
+                ),
                 None => Ok(State::Doing("not responding yet".into())),
             }
         }
@@ -113,10 +111,10 @@ fn check_state(
             let summary = format!("{found}{}", learner.unwrap_or_default());
             // An unknown quota is fine, since some versions do not report it. An unknown size means that a member has
             // failed.
-            let tells = |member: &MemberSnapshot| member.db_size.known().is_some();
+            let has_size = |member: &MemberSnapshot| member.db_size.known().is_some();
             match verdict {
                 Verdict::Holds => done(&summary),
-                Verdict::Warns if voters(cluster).all(tells) => done(&summary),
+                Verdict::Warns if voters(cluster).all(has_size) => done(&summary),
                 _ if waited < SIZE_SETTLE_TIMEOUT => Ok(State::Doing(found)),
                 _ => Err(StepError::Refused(found)),
             }

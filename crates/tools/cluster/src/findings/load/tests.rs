@@ -47,11 +47,8 @@ fn writes(per_second: f64, bytes: f64, pending: f64) -> ClusterSnapshot {
 fn reads_are_judged_by_size() {
     assert_eq!(found(&cluster(reads(0.5, 24.0 * MIB))), ["warning large-reads"]);
     assert_eq!(found(&cluster(reads(200.0, 0.2 * MIB))), ["warning large-reads"]);
-    assert_eq!(
-        found(&cluster(reads(8.0, 1.5 * MIB))),
-        ["warning large-reads"],
-        "one list among 7 gets"
-    );
+    let diluted = cluster(reads(8.0, 1.5 * MIB));
+    assert_eq!(found(&diluted), ["warning large-reads"], "one list among 7 gets");
     assert_eq!(found(&cluster(reads(30_000.0, 4096.0))), [""; 0], "many small reads");
     let once = cluster(reads(0.1, 24.0 * MIB));
     assert_eq!(found(&once), ["info large-reads"]);
@@ -141,11 +138,10 @@ fn leases_leak_if_they_pile_up_unused() {
 fn renewals_do_not_hide_overdue_leases() {
     let with_overdue = |estimated_overdue| {
         let leases = LeaseLoad {
-            granted_per_second: 0.0,
-            ended_per_second: 0.0,
             renewed_per_second: 500.0,
             added_since_start: 5000,
             mean_ttl_seconds: Some(600.0),
+            ..LeaseLoad::default()
         };
         let mut cluster = cluster(|load| load.leases = Some(leases));
         let count = LeaseCount {
