@@ -16,9 +16,8 @@ pub async fn connect(
 ) -> Result<MemberClient, MemberError> {
     let advertised = survey.member(state.member_id).map_or(&[][..], |member| &member.client_urls);
     let mut routes = vec![Route::search(&state.endpoint)];
-    routes.extend(
-        advertised.iter().filter(|url| **url != state.endpoint).map(|url| Route::direct(url)),
-    );
+    let others = advertised.iter().filter(|url| **url != state.endpoint);
+    routes.extend(others.map(|url| Route::direct(url)));
     let connected = connect_member(client, MemberId(state.member_id), &routes).await;
     // The first route is the endpoint that the operator knows.
     connected.map_err(|mut errors| errors.remove(0))

@@ -39,11 +39,8 @@ pub async fn cross_check_hash(
     let mut answers = join_all(asked).await;
     answers.extend(survey.silent.iter().map(|(endpoint, reason)| HashAnswer {
         endpoint: endpoint.clone(),
-        member_id: String::new(),
-        outcome: HashOutcome::NotComparable,
-        hash: None,
-        compact_revision: None,
         detail: Some(reason.clone()),
+        ..HashAnswer::default()
     }));
     Proof { verdict: Verdict::of(&answers), answers }
 }
@@ -92,14 +89,8 @@ fn compare(
     answer: Result<pb::HashKvResponse, MemberError>,
     hash_after: HashAfterCompaction<'_>,
 ) -> HashAnswer {
-    let mut result = HashAnswer {
-        endpoint: state.endpoint.clone(),
-        member_id: format!("{:x}", state.member_id),
-        outcome: HashOutcome::NotComparable,
-        hash: None,
-        compact_revision: None,
-        detail: None,
-    };
+    let (endpoint, member_id) = (state.endpoint.clone(), format!("{:x}", state.member_id));
+    let mut result = HashAnswer { endpoint, member_id, ..HashAnswer::default() };
     let answer = match answer {
         Ok(answer) => answer,
         Err(error) => return HashAnswer { detail: Some(error.to_string()), ..result },
@@ -132,16 +123,13 @@ mod tests {
     use super::*;
     use crate::format::manifest::tests::sample;
 
-    fn answer(hash: u32, compact_revision: i64) -> pb::HashKvResponse {
-        pb::HashKvResponse { hash, compact_revision, ..Default::default() }
-    }
-
     fn outcome(hash: u32, compact_revision: i64) -> HashOutcome {
         let state = MemberState::follower("e", 9, 7);
         // The sample has revision 7, compact revision -1 and hash 2.
         let snapshot = sample("20261121T085857Z-7-0123abcd").snapshot;
         let after = |compact: i64| Ok(100 + u32::try_from(compact).expect("positive"));
-        compare(&state, &snapshot, Ok(answer(hash, compact_revision)), &after).outcome
+        let answer = pb::HashKvResponse { hash, compact_revision, ..Default::default() };
+        compare(&state, &snapshot, Ok(answer), &after).outcome
     }
 
     /// A later compaction is simulated on the file. A compaction beyond the snapshot's revision cannot be compared.

@@ -15,7 +15,9 @@ mod survey;
 mod upload;
 
 pub use cross_check::hash_at;
-pub use pipeline::{BackupOptions, disputed, store_import, store_snapshot, take, take_witnessed};
+pub use pipeline::{
+    BackupOptions, disputed, store_import, store_snapshot, take, take_witnessed, within_deadline,
+};
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};
 pub use survey::Survey;

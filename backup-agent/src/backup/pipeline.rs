@@ -1,6 +1,7 @@
 //! Runs the steps of one backup. If a snapshot fails, the next member is tried. A partial backup never gets a manifest.
 
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use jiff::Timestamp;
 use quorate_client::{Client, KvClient, MaintenanceClient, MemberError};
@@ -18,7 +19,6 @@ use crate::backup::import::ExternalSnapshot;
 use crate::backup::included;
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
-use crate::format::import_facts::IMPORTED;
 use crate::format::manifest::{Manifest, Verdict};
 use crate::format::packing::Packing;
 use crate::format::pin::Pin;
@@ -97,6 +97,15 @@ pub async fn take_witnessed(
     }
     let Some(((manifest, placement), file)) = disputed else { return Err(last_error) };
     finish(manifest, placement, store, &file, options, spool.path()).await
+}
+
+/// Fails a backup that takes longer than `--deadline`.
+pub async fn within_deadline(
+    deadline: Duration,
+    backup: impl Future<Output = Result<Manifest>>,
+) -> Result<Manifest> {
+    let what = format!("the backup was not finished within {deadline:?}");
+    tokio::time::timeout(deadline, backup).await.unwrap_or(Err(AgentError::Cluster { what }))
 }
 
 /// The error for a disputed backup.
@@ -194,17 +203,11 @@ pub async fn store_snapshot(
 ) -> Result<Manifest> {
     // Date the backup by its file, not by the current time. If it looked newer than the recovered cluster's backups,
     // both the old and the recovered cluster would count as live.
-    let written = file
-        .metadata()
-        .and_then(|metadata| metadata.modified())
-        .map_err(AgentError::io("stat", file))?;
+    let written = file.metadata().and_then(|metadata| metadata.modified());
+    let written = written.map_err(AgentError::io("stat", file))?;
     let captured_at = Timestamp::try_from(written).unwrap_or_else(|_| Timestamp::now());
     let manifest = seal(provenance, content, hash_file(file).await?, captured_at);
-    let placement = {
-        let history = &SnapshotHistory::open(file, content)?;
-        let capture = Capture { manifest: &manifest, history, captured_at, has_quorum: false };
-        capture.within(catalogue, &manifest.cluster_id)?
-    };
+    let placement = place_file(catalogue, &manifest, file, content)?;
     let spool = Spool::open(&options.spool_dir)?;
     finish(manifest, placement, store, file, options, spool.path()).await
 }
@@ -218,14 +221,22 @@ pub async fn store_import(
     spool: &Path,
 ) -> Result<Manifest> {
     let ExternalSnapshot { file, content, manifest } = snapshot;
-    let placement = {
-        let (history, captured_at) =
-            (&SnapshotHistory::open(&file, &content)?, manifest.started_at);
-        let capture = Capture { manifest: &manifest, history, captured_at, has_quorum: false };
-        capture.within(catalogue, IMPORTED)?
-    };
+    let placement = place_file(catalogue, &manifest, &file, &content)?;
     Pin::Manual.set(store, &manifest).await?;
     finish(manifest, placement, store, &file, options, spool).await
+}
+
+/// Places a snapshot that no member has streamed, and so no quorum has confirmed, in its manifest's timeline.
+fn place_file(
+    catalogue: &Catalogue,
+    manifest: &Manifest,
+    file: &Path,
+    content: &SnapshotContent,
+) -> Result<Placement> {
+    let history = &SnapshotHistory::open(file, content)?;
+    let capture =
+        Capture { manifest, history, captured_at: manifest.started_at, has_quorum: false };
+    capture.within(catalogue, &manifest.cluster_id)
 }
 
 async fn finish(

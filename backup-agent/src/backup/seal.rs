@@ -61,13 +61,9 @@ impl Provenance {
             cluster_id,
             source: Source {
                 endpoint,
-                member_id: String::new(),
-                member_name: String::new(),
-                is_leader: false,
-                server_version: String::new(),
                 cluster_version: content.cluster_version.clone(),
                 storage_version: content.storage_version.clone(),
-                applied_index: None,
+                ..Source::default()
             },
             members,
             alarms: alarms.collect(),

@@ -54,30 +54,17 @@ mod tests {
         rank(states).ranked.into_iter().map(|state| state.endpoint).collect()
     }
 
-    /// A follower that keeps up comes before the leader, and the leader before a follower that lags.
     #[test]
-    fn ranks_caught_up_follower_then_leader_then_lagging_follower() {
-        let leader =
-            MemberState { is_leader: true, ..MemberState::follower("leader", 50_000, 900) };
+    fn ranks_caught_up_followers_then_the_leader_then_cut_off_and_lagging_members() {
         let states = [
-            leader,
+            MemberState { is_leader: true, ..MemberState::follower("leader", 50_000, 900) },
             MemberState::follower("lags", 40_000, 700),
-            MemberState::follower("close", 49_990, 899),
-        ];
-        assert_eq!(order(&states), ["close", "leader", "lags"]);
-    }
-
-    /// Of two followers the more advanced one is taken, and a cut-off member comes last.
-    #[test]
-    fn the_newest_revision_wins() {
-        let alone =
-            MemberState { has_leader: false, ..MemberState::follower("alone", 50_000, 905) };
-        let states = [
-            alone,
+            MemberState { has_leader: false, ..MemberState::follower("alone", 50_000, 905) },
             MemberState::follower("older", 49_990, 898),
             MemberState::follower("newer", 49_991, 899),
         ];
-        assert_eq!(order(&states), ["newer", "older", "alone"]);
+        assert_eq!(order(&states), ["newer", "older", "leader", "alone", "lags"]);
+        assert_eq!(order(&states[2..3]), ["alone"], "a survivor without quorum can be backed up");
     }
 
     /// Learners and corrupt members are never used, even if no other member is available.
@@ -88,12 +75,5 @@ mod tests {
         let selection = rank(&[learner, corrupt]);
         assert!(selection.ranked.is_empty());
         assert_eq!(selection.excluded.len(), 2);
-    }
-
-    /// A survivor without a quorum can still be backed up.
-    #[test]
-    fn a_survivor_without_quorum_is_selected() {
-        let survivor = MemberState { has_leader: false, ..MemberState::follower("survivor", 5, 5) };
-        assert_eq!(order(&[survivor]), ["survivor"]);
     }
 }

@@ -100,7 +100,7 @@ pub async fn check_stored(store: &dyn SnapshotStore, snapshot: &SnapshotFacts) -
 
 /// Writes the manifest and reads it back.
 pub async fn write_manifest(store: &dyn SnapshotStore, manifest: &Manifest) -> Result<()> {
-    let name = manifest.id.manifest_object(&manifest.cluster_id);
+    let name = manifest.object();
     let bytes = bytes::Bytes::from(manifest.encode());
     store.put_bytes(&name, bytes.clone()).await?;
     let stored = store.get_bytes(&name, crate::format::manifest::MANIFEST_SIZE_MAX).await?;

@@ -49,9 +49,7 @@ impl Index {
             let bytes = store.get_bytes(name, SIZE_MAX).await?;
             let damaged = |error: String| AgentError::damaged(format!("index {name}: {error}"));
             let text = zstd::decode_all(&bytes[..]).map_err(|error| damaged(error.to_string()))?;
-            let index: Self =
-                serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
-            Ok::<_, AgentError>(index)
+            serde_json::from_slice::<Self>(&text).map_err(|error| damaged(error.to_string()))
         };
         match read.await {
             Ok(index) if index.format_version == FORMAT_VERSION => index,

@@ -55,36 +55,20 @@ impl KeyLoss {
         let ids = self.pinned.iter().map(BackupId::as_str);
         let unpin = advice::command(["unpin"].into_iter().chain(ids));
         let timeline = selector(&self.timeline);
-        let restore = |flag: &str, value: &str| {
-            advice::cluster_command([
-                "restore-keys",
-                "--all-keys",
-                flag,
-                value,
-                "--cluster-id",
-                timeline.as_str(),
-            ])
+        let in_timeline = |words: &[&str]| {
+            advice::cluster_command([words, &["--cluster-id", &timeline]].concat())
         };
         let choice = match self.last_good_revision {
             Some(revision) => format!(
                 "To restore the last recorded state before the loss, run `{}`.",
-                restore("--revision", &revision.to_string())
+                in_timeline(&["restore-keys", "--all-keys", "--revision", &revision.to_string()])
             ),
             None => {
                 let since = self.last_good_backup_at.to_string();
-                let history = [
-                    "history",
-                    "",
-                    "--deletions",
-                    "--since",
-                    since.as_str(),
-                    "--cluster-id",
-                    timeline.as_str(),
-                ];
                 format!(
                     "To find the deletion and the command that undoes it, run `{}`. If it is not listed, run `{}`.",
-                    advice::cluster_command(history),
-                    restore("--from-backup", self.last_good())
+                    in_timeline(&["history", "", "--deletions", "--since", &since]),
+                    in_timeline(&["restore-keys", "--all-keys", "--from-backup", self.last_good()])
                 )
             }
         };
@@ -94,12 +78,8 @@ impl KeyLoss {
 
 impl fmt::Display for KeyLoss {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let id = self.last_good();
-        write!(
-            f,
-            "the cluster lost most of its keys after backup {id}, which has {} keys",
-            self.keys_before
-        )?;
+        let (id, keys) = (self.last_good(), self.keys_before);
+        write!(f, "the cluster lost most of its keys after backup {id}, which has {keys} keys")?;
         if self.keys_now != self.keys_before {
             write!(f, "; the newest backup has {}", self.keys_now)?;
         }

@@ -13,7 +13,7 @@ use super::index::{Index, UNINDEXED_MAX, is_index};
 use crate::catalogue::notes::{Notes, notes_object};
 use crate::catalogue::quarantine::{delta_marker, quarantine_object, read_quarantine};
 use crate::error::{AgentError, Result};
-use crate::format::backup_id::{ObjectKind, object_kind};
+use crate::format::backup_id::{BackupId, ObjectKind, object_kind};
 use crate::format::checkpoint::{Checkpoint, checkpoint_object};
 use crate::format::delta::DeltaName;
 use crate::format::manifest::{MANIFEST_SIZE_MAX, Manifest};
@@ -50,9 +50,9 @@ impl Catalogue {
                     timeline.deltas.push(delta);
                 }
             } else if let ObjectKind::Snapshot(id) = object_kind(&object.name) {
-                catalogue
-                    .unfinished
-                    .extend((!finished.contains(id.as_str())).then(|| object.clone()));
+                if !finished.contains(&id) {
+                    catalogue.unfinished.push(object.clone());
+                }
             } else if let Some(directory) = unreadable_directory(&object.name) {
                 let timeline = directory.split('/').next().unwrap_or(directory);
                 catalogue.timelines.entry(timeline.to_owned()).or_default();
@@ -71,9 +71,7 @@ impl Catalogue {
         }
         for backup in &catalogue.backups {
             if let Some(what) = catalogue.quarantine.get(&backup.id) {
-                catalogue
-                    .damaged
-                    .push((backup.id.manifest_object(&backup.cluster_id), what.clone()));
+                catalogue.damaged.push((backup.object(), what.clone()));
             }
         }
         for timeline in catalogue.with_orphaned_checkpoint(&sizes) {
@@ -104,7 +102,7 @@ impl Catalogue {
         store: &dyn SnapshotStore,
         objects: &[StoredObject],
         sizes: &Sizes<'_>,
-    ) -> Result<BTreeSet<String>> {
+    ) -> Result<BTreeSet<BackupId>> {
         let mut index = Index::default();
         for object in objects.iter().filter(|object| is_index(&object.name)) {
             index.merge(Index::read(store, &object.name).await);
@@ -125,7 +123,7 @@ impl Catalogue {
             .buffered(CONCURRENT_READS);
         let mut finished = BTreeSet::new();
         while let Some((id, read, object, is_copy)) = reads.next().await {
-            finished.insert(id.to_string());
+            finished.insert(id.clone());
             match read {
                 Ok(manifest) => self.add(manifest, object, is_copy, sizes),
                 // Another agent has pruned it since the listing.
@@ -246,7 +244,7 @@ async fn read_manifest(store: &dyn SnapshotStore, name: &str) -> Result<Manifest
     };
     let manifest = Manifest::decode(name, &bytes)?;
     // A manifest that was moved or copied would lead prune and restore to the wrong objects.
-    let own = manifest.id.manifest_object(&manifest.cluster_id);
+    let own = manifest.object();
     if let Some(prefix) = name.strip_suffix(&own).and_then(|rest| rest.strip_suffix('/')) {
         let what = format!("{own} is a backup of another store: append /{prefix} to --store");
         return Err(AgentError::damaged(what));

@@ -9,21 +9,14 @@ use super::flags::{BackupFlags, ClusterFlags, Output, StoreFlags};
 use super::notify::NotifyFlags;
 use super::print;
 use crate::backup::included::require_complete;
-use crate::backup::{disputed, take};
+use crate::backup::{disputed, take, within_deadline};
 use crate::catalogue::Catalogue;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::{Manifest, Verdict};
 use crate::notify::{Event, Kind, no_quorum};
 
-/// Flags of `backup`.
-#[derive(Args, Debug)]
-pub struct BackupCommand {
-    #[command(subcommand)]
-    when: BackupSubcommand,
-}
-
 #[derive(Debug, Subcommand)]
-enum BackupSubcommand {
+pub enum BackupCommand {
     /// Take one backup now
     ///
     /// Streams a snapshot from one member (preferably an up-to-date follower), verifies it, cross-checks its hash with the other
@@ -36,7 +29,7 @@ enum BackupSubcommand {
 }
 
 #[derive(Args, Debug)]
-struct NowCommand {
+pub struct NowCommand {
     #[command(flatten)]
     cluster: ClusterFlags,
     #[command(flatten)]
@@ -52,7 +45,7 @@ struct NowCommand {
 
 impl BackupCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let BackupSubcommand::Now(command) = self.when;
+        let Self::Now(command) = self;
         let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
         let taken = Box::pin(command.back_up(output)).await;
         let mut events = taken.as_ref().map(Event::findings).unwrap_or_default();
@@ -86,10 +79,8 @@ impl NowCommand {
         let store = self.store.open().await?;
         let deadline = Duration::from_secs(self.deadline);
         let options = self.take.options(self.store.keys()?);
-        let taken = tokio::time::timeout(deadline, take(&client, store.as_ref(), &options));
-        let manifest = taken.await.map_err(|_| AgentError::Cluster {
-            what: format!("the backup was not finished within {deadline:?}"),
-        })??;
+        let manifest =
+            within_deadline(deadline, Box::pin(take(&client, store.as_ref(), &options))).await?;
         match output {
             Output::Json => print::json(&manifest),
             Output::Table => print_manifest(&manifest),
@@ -102,7 +93,7 @@ impl NowCommand {
             && manifest.is_valid_backup()
             && manifest.has_quorum()
             && require_complete(&manifest).is_ok()
-            && let Err(error) = heartbeat.beat().await
+            && let Err(error) = heartbeat.call(None).await
         {
             tracing::warn!(%error, "backup stored, but the heartbeat URL is unreachable");
         }
@@ -118,10 +109,8 @@ fn print_manifest(manifest: &Manifest) {
     println!("  from      {} ({})", source.endpoint, printable(name.as_bytes()));
     println!("  revision  {}", snapshot.revision);
     println!("  keys      {}", snapshot.total_keys);
-    let stored = match &snapshot.stored {
-        Some(stored) => format!(", {} stored", print::bytes(stored.size_bytes)),
-        None => String::new(),
-    };
+    let stored = snapshot.stored.as_ref().map(|stored| print::bytes(stored.size_bytes));
+    let stored = stored.map(|size| format!(", {size} stored")).unwrap_or_default();
     println!("  size      {}{stored}", print::bytes(snapshot.size_bytes));
     println!("  sha256    {}", snapshot.sha256);
     println!("  content   {}", verdict(manifest));

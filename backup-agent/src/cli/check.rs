@@ -15,7 +15,6 @@ use crate::catalogue::pins::KeyLoss;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::health::{Health, Limits, StoreSummary};
-use crate::policy::parse_duration;
 use crate::store::SnapshotStore;
 
 #[derive(Args, Debug)]
@@ -31,18 +30,8 @@ pub struct HealthFlags {
     /// Cluster ID (hex), if several clusters share the store
     #[arg(long)]
     cluster_id: Option<String>,
-    /// Maximum age of the newest backup, for example "90m" or "26h"
-    #[arg(long, env = "QUORATE_BACKUP_MAX_AGE", default_value = "26h", value_parser = parse_duration)]
-    max_age: SignedDuration,
-    /// Maximum age of the last successful restore drill [default: not checked]
-    #[arg(long, env = "QUORATE_BACKUP_MAX_DRILL_AGE", value_parser = parse_duration)]
-    max_drill_age: Option<SignedDuration>,
-    /// Maximum age of the recorded changes [default: the agent's --delta-every plus 2m, if an agent has been recording]
-    #[arg(long, env = "QUORATE_BACKUP_MAX_RECORDING_AGE", value_parser = parse_duration)]
-    max_recording_age: Option<SignedDuration>,
-    /// Do not check the recording, for example after replacing `run --delta-every` with `backup now`
-    #[arg(long, conflicts_with = "max_recording_age")]
-    ignore_recording: bool,
+    #[command(flatten)]
+    limits: Limits,
 }
 
 #[derive(Serialize)]
@@ -67,9 +56,8 @@ impl HealthFlags {
     pub async fn assess(&self) -> Result<(Arc<dyn SnapshotStore>, Catalogue, Health)> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let Self { max_age, max_drill_age, max_recording_age, ignore_recording, .. } = *self;
-        let limits = Limits { max_age, max_drill_age, max_recording_age, ignore_recording };
-        let health = Health::assess(&store, &catalogue, self.cluster_id.as_deref(), limits).await?;
+        let health =
+            Health::assess(&store, &catalogue, self.cluster_id.as_deref(), self.limits).await?;
         Ok((store, catalogue, health))
     }
 }
@@ -86,13 +74,11 @@ impl CheckCommand {
             revision: newest.snapshot.revision,
             age_seconds: Timestamp::now().duration_since(taken_at).as_secs(),
         };
+        let from_future = catalogue.from_future(Some(&newest.cluster_id));
         let report = Report {
             checked,
-            max_age_seconds: self.flags.max_age.as_secs(),
-            from_future: catalogue
-                .from_future(Some(&newest.cluster_id))
-                .map(|backup| &backup.id)
-                .collect(),
+            max_age_seconds: self.flags.limits.max_age.as_secs(),
+            from_future: from_future.map(|backup| &backup.id).collect(),
             pruning_fails: health.notes.pruning_fails.as_ref(),
             proved: health.notes.proved.as_ref(),
             stores: &health.stores,

@@ -72,7 +72,9 @@ impl ClusterFlags {
 
     /// Creates a client, which connects on first use.
     pub async fn connect(&self) -> Result<Client> {
-        client(self.config().await?).await
+        let hint = "Check --endpoints and the TLS files.";
+        let client = Client::connect(self.config().await?).await;
+        client.map_err(|error| AgentError::configuration(error.to_string(), hint))
     }
 
     /// The client configuration. If no endpoint is configured, the first call chooses the cluster and logs the choice.
@@ -118,12 +120,6 @@ impl ClusterFlags {
     }
 }
 
-async fn client(config: Config) -> Result<Client> {
-    Client::connect(config).await.map_err(|error| {
-        AgentError::configuration(error.to_string(), "Check --endpoints and the TLS files.")
-    })
-}
-
 impl AccessFlags {
     /// The client configuration for other endpoints. `ETCDCTL_*` variables fill in missing TLS files and credentials.
     pub fn config(&self, endpoints: Vec<String>) -> Result<Config> {
@@ -148,13 +144,9 @@ impl AccessFlags {
     /// The TLS files, if any are configured.
     fn tls(&self) -> Option<Tls> {
         let [ca, cert, key] = SYSTEMD_TLS_FILES.map(systemd_credential);
-        let (cert, key) = match &self.cert {
-            Some(own) => (
-                Some(own.clone()),
-                self.key.clone().or_else(|| systemd_credential(SYSTEMD_CLIENT_KEY)),
-            ),
-            None => (cert, self.key.clone().or(key)),
-        };
+        // The key that `setup` has added belongs only to its certificate.
+        let key = if self.cert.is_some() { systemd_credential(SYSTEMD_CLIENT_KEY) } else { key };
+        let (cert, key) = (self.cert.clone().or(cert), self.key.clone().or(key));
         let ca = self.cacert.clone().or(ca);
         (ca.is_some() || cert.is_some()).then(|| Tls { ca, cert, key, ..Tls::default() })
     }

@@ -110,6 +110,7 @@ enum Command {
     Setup(Box<SetupCommand>),
     /// Take a backup
     #[command(
+        subcommand,
         after_help = "Example:\n  quorate-backup-agent backup now --endpoints http://10.0.0.1:2379 --store s3://backups/etcd"
     )]
     Backup(BackupCommand),

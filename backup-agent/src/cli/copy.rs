@@ -15,7 +15,7 @@ use crate::format::backup_id::BackupId;
 use crate::format::delta::DELTA_SIZE_MAX;
 use crate::format::manifest::Manifest;
 use crate::format::pin::Pin;
-use crate::format::timeline_name::is_of;
+use crate::format::timeline_name::in_scope;
 use crate::resolve::find_backup;
 use crate::store::{SnapshotStore, replicas};
 use crate::system::spool::Spool;
@@ -109,11 +109,8 @@ impl CopyCommand {
         other: &Catalogue,
         to: &Arc<dyn SnapshotStore>,
     ) -> Result<usize> {
-        let requested = self.cluster_id.as_deref();
-        let mut n_copied = 0;
-        let is_selected =
-            |timeline: &&str| requested.is_none_or(|cluster| is_of(timeline, cluster));
-        for timeline in catalogue.timelines().filter(is_selected) {
+        let (scope, mut n_copied) = (self.cluster_id.as_deref(), 0);
+        for timeline in catalogue.timelines().filter(|timeline| in_scope(timeline, scope)) {
             let coverage = other.coverage(timeline);
             for delta in catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
@@ -127,10 +124,8 @@ impl CopyCommand {
     fn requested(&self, catalogue: &Catalogue) -> Result<Vec<Manifest>> {
         let cluster_id = self.cluster_id.as_deref();
         let Some(requested) = &self.id else {
-            let all = catalogue.backups.iter();
-            let is_selected =
-                |backup: &&Manifest| cluster_id.is_none_or(|id| is_of(&backup.cluster_id, id));
-            return Ok(all.filter(is_selected).cloned().collect());
+            let is_selected = |backup: &&Manifest| in_scope(&backup.cluster_id, cluster_id);
+            return Ok(catalogue.backups.iter().filter(is_selected).cloned().collect());
         };
         match find_backup(catalogue, cluster_id, requested).map_err(AgentError::from) {
             Ok(backup) => Ok(vec![backup]),

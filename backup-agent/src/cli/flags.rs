@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use jiff::SignedDuration;
 use quorate_host::MemberUrl;
 
 pub use super::cluster_flags::{AccessFlags, ClusterFlags};
@@ -13,11 +12,10 @@ use crate::backup::{BackupOptions, ReadBack};
 use crate::error::{AgentError, Result};
 use crate::format::encryption::{Keys, Recipient};
 use crate::format::packing::{Compression, Packing};
-use crate::notify::heartbeat::Heartbeat;
-use crate::policy::{RetentionPolicy, parse_duration};
+use crate::notify::webhook::Webhook;
 use crate::store::{
     LockMode, MultiStore, ObjectLock, Replica, S3Checksum, S3Options, STORE_TIMEOUT, SnapshotStore,
-    StoreList, StoreLocation, open_store,
+    StoreList, open_store,
 };
 use crate::system::secret::{first_line, systemd_credential};
 
@@ -112,10 +110,7 @@ impl OptionalStoreFlags {
 
     /// The stores that are directories.
     pub fn directories(&self) -> impl Iterator<Item = &PathBuf> {
-        self.store.iter().flat_map(|list| &list.0).filter_map(|spec| match &spec.location {
-            StoreLocation::Directory(path) => Some(path),
-            StoreLocation::S3 { .. } => None,
-        })
+        self.store.iter().flat_map(StoreList::directories)
     }
 
     /// Opens the store, if one is configured.
@@ -250,6 +245,8 @@ impl S3Flags {
                 "Use --s3-endpoint http://host:port or https://host.",
             ));
         }
+        let lock =
+            self.object_lock_days.map(|days| ObjectLock { days, mode: self.object_lock_mode });
         let id_file = self.s3_access_key_id_file.clone();
         Ok(S3Options {
             endpoint: self.s3_endpoint.clone(),
@@ -260,9 +257,7 @@ impl S3Flags {
             checksum: self.s3_checksum,
             ca_file: self.s3_cacert.clone(),
             key_files: id_file.zip(self.s3_secret_access_key_file.clone()),
-            lock: self
-                .object_lock_days
-                .map(|days| ObjectLock { days, mode: self.object_lock_mode }),
+            lock,
             timeout: Duration::from_secs(self.store_timeout),
         })
     }
@@ -290,8 +285,8 @@ pub struct BackupFlags {
 }
 
 impl BackupFlags {
-    /// The heartbeat URL, if one is configured.
-    pub fn heartbeat(&self) -> Result<Option<Heartbeat>> {
+    /// The URL to call after each successful backup, so that a monitor can alert when the calls stop.
+    pub fn heartbeat(&self) -> Result<Option<Webhook>> {
         let variable = std::env::var("QUORATE_BACKUP_HEARTBEAT_URL").ok();
         let url = match (&self.heartbeat_url_file, variable.filter(|url| !url.trim().is_empty())) {
             (Some(path), _) => Some(first_line(path)?),
@@ -300,7 +295,7 @@ impl BackupFlags {
                 systemd_credential(SYSTEMD_HEARTBEAT).map(|path| first_line(&path)).transpose()?
             }
         };
-        url.map(|url| Heartbeat::new(&url)).transpose()
+        url.map(|url| Webhook::new("heartbeat", &url)).transpose()
     }
 
     pub fn options(&self, keys: Keys) -> BackupOptions {
@@ -310,50 +305,6 @@ impl BackupFlags {
             packing: Packing { compression: self.compression, keys },
             include: self.include.clone(),
             expects_new_timeline: false,
-        }
-    }
-}
-
-#[derive(Args, Clone, Debug)]
-#[command(next_help_heading = "Retention")]
-pub struct RetentionFlags {
-    /// Keep the newest N backups
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_LAST", default_value_t = 0, value_name = "N")]
-    pub keep_last: u32,
-    /// Keep one backup per hour, for the last N hours that have backups
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_HOURLY", default_value_t = 0, value_name = "N")]
-    pub keep_hourly: u32,
-    /// Keep one backup per day (UTC), for the last N days that have backups
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_DAILY", default_value_t = 0, value_name = "N")]
-    pub keep_daily: u32,
-    /// Keep one backup per ISO week, for the last N weeks that have backups
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_WEEKLY", default_value_t = 0, value_name = "N")]
-    pub keep_weekly: u32,
-    /// Keep one backup per month, for the last N months that have backups
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_MONTHLY", default_value_t = 0, value_name = "N")]
-    pub keep_monthly: u32,
-    /// Keep all backups newer than this, for example "36h" or "7d 12h"
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_duration)]
-    pub keep_within: Option<SignedDuration>,
-    /// Days to keep a backup that failed the cross-check with other members, for investigation
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_DISPUTED_DAYS", default_value_t = 30, value_name = "N")]
-    pub keep_disputed_days: u32,
-    /// How long to keep deltas (--delta-every). This is the window for point-in-time restore
-    #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
-    pub keep_deltas: SignedDuration,
-}
-
-impl RetentionFlags {
-    pub fn policy(&self) -> RetentionPolicy {
-        RetentionPolicy {
-            keep_last: self.keep_last,
-            keep_hourly: self.keep_hourly,
-            keep_daily: self.keep_daily,
-            keep_weekly: self.keep_weekly,
-            keep_monthly: self.keep_monthly,
-            keep_within: self.keep_within,
-            keep_disputed_days: self.keep_disputed_days,
-            keep_deltas: Some(self.keep_deltas),
         }
     }
 }

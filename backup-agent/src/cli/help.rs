@@ -5,8 +5,9 @@ use std::fmt::Write;
 
 use clap::{Arg, Args, Command};
 
-use super::flags::{BackupFlags, ClusterFlags, RetentionFlags, StoreFlags};
+use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
 use super::notify::NotifyFlags;
+use crate::policy::RetentionPolicy;
 
 /// clap has no headings for subcommands.
 const GROUPS: [(&str, &[&str]); 5] = [
@@ -47,7 +48,7 @@ pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
         StoreFlags::augment_args,
         ClusterFlags::augment_args,
         BackupFlags::augment_args,
-        RetentionFlags::augment_args,
+        RetentionPolicy::augment_args,
         NotifyFlags::augment_args,
     ]
     .map(|add| add(Command::new("shared")));

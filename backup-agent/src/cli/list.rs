@@ -12,7 +12,7 @@ use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::manifest::Manifest;
 use crate::format::origin::Origin;
-use crate::format::timeline_name::is_of;
+use crate::format::timeline_name::in_scope;
 use crate::health::store_summaries;
 
 /// Public keys are truncated to this width, because post-quantum keys are 2,000 characters long.
@@ -31,8 +31,7 @@ impl ListCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let store = self.store.open().await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
-        let is_selected =
-            |id: &str| self.cluster_id.as_deref().is_none_or(|requested| is_of(id, requested));
+        let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
         let backups = catalogue.backups.iter().filter(|backup| is_selected(&backup.cluster_id));
         let backups: Vec<_> = backups.collect();
         let timelines = timelines::summaries(&catalogue, is_selected);

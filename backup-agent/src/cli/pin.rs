@@ -48,7 +48,7 @@ impl PinCommand {
         let mut changes = Vec::new();
         for backup in backups {
             Pin::Manual.set(store.as_ref(), &backup).await?;
-            if store.stat(&backup.id.manifest_object(&backup.cluster_id)).await?.is_none() {
+            if store.stat(&backup.object()).await?.is_none() {
                 store.delete(&Pin::Manual.object(&backup)).await?;
                 let what = format!("backup {} was pruned before it could be pinned", backup.id);
                 return Err(AgentError::NotFound { what });

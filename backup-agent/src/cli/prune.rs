@@ -4,15 +4,15 @@ use clap::Args;
 use jiff::Timestamp;
 use serde::Serialize;
 
-use super::flags::{Output, RetentionFlags, StoreFlags};
+use super::flags::{Output, StoreFlags};
 use super::print;
 use super::prompt::{confirm, is_interactive};
 use crate::catalogue::Catalogue;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
-use crate::format::timeline_name::is_of;
-use crate::policy::Decision;
+use crate::format::timeline_name::in_scope;
+use crate::policy::{Decision, RetentionPolicy};
 use crate::retention::prune::{Locked, PrunePlan, Pruned, plan_prune, prune};
 use crate::store::{PinsAcrossStores, Replica, replicas};
 
@@ -21,7 +21,7 @@ pub struct PruneCommand {
     #[command(flatten)]
     store: StoreFlags,
     #[command(flatten)]
-    retention: RetentionFlags,
+    retention: RetentionPolicy,
     /// Prune only this cluster's backups (hex ID) [default: all clusters]
     #[arg(long)]
     cluster_id: Option<String>,
@@ -74,9 +74,8 @@ impl PruneCommand {
         let store = replica.store.as_ref();
         let mut catalogue = Catalogue::read(store).await?;
         catalogue.add_pins(other_pins);
-        let rules = replica.retention(&self.retention.policy());
-        let requested = self.cluster_id.as_deref();
-        let is_selected = |id: &str| requested.is_none_or(|requested| is_of(id, requested));
+        let rules = replica.retention(&self.retention);
+        let is_selected = |id: &str| in_scope(id, self.cluster_id.as_deref());
         let plan = plan_prune(&catalogue, &rules, Timestamp::now(), is_selected)?;
         if output == Output::Table {
             print_plan(&plan);
@@ -93,10 +92,8 @@ impl PruneCommand {
                 for Locked { id, until } in &done.locked {
                     println!("locked  {id} stays until {}: Object Lock", print::time(*until));
                 }
-                println!(
-                    "{} backups deleted, {} leftover objects removed",
-                    done.n_backups, done.n_abandoned
-                );
+                let Pruned { n_backups, n_abandoned, .. } = done;
+                println!("{n_backups} backups deleted, {n_abandoned} leftover objects removed");
             }
             (Output::Table, None) => println!("dry run: nothing was deleted"),
         }
@@ -116,12 +113,8 @@ impl PruneCommand {
 fn print_plan(plan: &PrunePlan) {
     let row = |decision: &Decision| {
         let reasons: Vec<_> = decision.reasons.iter().map(ToString::to_string).collect();
-        [
-            if decision.keep { "keep" } else { "delete" }.to_owned(),
-            decision.id.clone(),
-            print::time(decision.taken_at),
-            reasons.join(", "),
-        ]
+        let action = if decision.keep { "keep" } else { "delete" };
+        [action.to_owned(), decision.id.clone(), print::time(decision.taken_at), reasons.join(", ")]
     };
     let rows: Vec<_> = plan.decisions.iter().map(row).collect();
     print::table(["", "ID", "TAKEN", "REASON"], &rows);

@@ -346,10 +346,8 @@ fn print_restored(restored: &Restored<'_>, state: &Materialized, target: &Target
         println!("\nOn {name}, run:\n  {command}");
     }
     if !restored.other_members.is_empty() {
-        println!(
-            "\nEach command must print cluster {}. Then start all members.",
-            restored.member.cluster_id
-        );
+        let cluster_id = restored.member.cluster_id;
+        println!("\nEach command must print cluster {cluster_id}. Then start all members.");
     }
     if let Some(NewerChanges { revision, command }) = &restored.newer_changes {
         println!(

@@ -13,14 +13,14 @@ use quorate_host::ServiceManager;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio_util::sync::CancellationToken;
 
-use super::flags::{BackupFlags, ClusterFlags, RetentionFlags, StoreFlags};
+use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
 use super::notify::{NotifyFlags, host_name, state_file};
 use crate::daemon::{
     Connect, Connections, Daemon, DaemonOptions, DefragOptions, DrillOptions, Reloader, StatusFile,
     serve,
 };
 use crate::error::{AgentError, Result};
-use crate::policy::{Jitter, Schedule, parse_duration};
+use crate::policy::{Jitter, RetentionPolicy, Schedule, parse_duration};
 use crate::restore::drill::default_server;
 use crate::system::secret::systemd_credentials;
 
@@ -35,7 +35,7 @@ pub struct RunCommand {
     #[command(flatten)]
     notify: NotifyFlags,
     #[command(flatten)]
-    retention: RetentionFlags,
+    retention: RetentionPolicy,
     /// Cron expression: five fields, six with seconds first, a name such as @hourly, or "@every 90m"
     #[arg(long, env = "QUORATE_BACKUP_SCHEDULE", default_value = "0 * * * *")]
     schedule: String,
@@ -116,14 +116,13 @@ impl RunCommand {
         self.cluster.choose_or_keep_default().await?;
         let reloader = Reloader::open(Rc::new(self)).await?;
         let connections = reloader.current();
-        let keys = &connections.take.packing.keys;
+        let (keys, include) = (&connections.take.packing.keys, &connections.take.include);
         if options.drill.is_some() && keys.encrypts() && !keys.decrypts() {
             tracing::error!(
                 "no drill will succeed: backups are encrypted, and --identity-file has no key to decrypt them"
             );
         }
-        let take = &connections.take;
-        crate::backup::included::check_options(&take.include, &take.packing.keys)?;
+        crate::backup::included::check_options(include, keys)?;
         let stop = stop_on_signal()?;
         if let Some(address) = address {
             serve(address, status.subscribe()).await?;
@@ -153,7 +152,7 @@ impl RunCommand {
         Ok(DaemonOptions {
             schedule: Schedule::parse(&self.schedule, &self.time_zone)?,
             jitter: Jitter::stable(positive(self.jitter)?, &jitter_seed),
-            retention: self.retention.policy(),
+            retention: self.retention.clone(),
             deadline: Duration::from_secs(self.deadline),
             overdue_after: self.overdue_after,
             grace: Duration::from_secs(self.grace),

@@ -70,10 +70,7 @@ pub fn read() -> Result<ServiceSettings, Problem> {
     Ok(ServiceSettings {
         files: vec![file],
         command: Vec::new(),
-        environment: assignments
-            .into_iter()
-            .map(|assignment| (assignment.name, assignment.value))
-            .collect(),
+        environment: assignments.into_iter().map(|line| (line.name, line.value)).collect(),
         credentials: credentials.collect(),
     })
 }

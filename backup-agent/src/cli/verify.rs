@@ -72,13 +72,11 @@ impl VerifyCommand {
         verified.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
         match output {
             Output::Json => print::json(&verified),
-            Output::Table => println!(
-                "{kind} {} is intact: {}, revision {}, HashKV {}",
-                verified.id,
-                print::bytes(verified.size_bytes),
-                verified.revision,
-                verified.hash_kv
-            ),
+            Output::Table => {
+                let Verified { id, size_bytes, revision, hash_kv, .. } = verified;
+                let size = print::bytes(size_bytes);
+                println!("{kind} {id} is intact: {size}, revision {revision}, HashKV {hash_kv}");
+            }
         }
         Ok(())
     }

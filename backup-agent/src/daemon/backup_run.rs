@@ -10,7 +10,7 @@ use super::scheduled_drill::drill_if_due;
 use super::state::{Daemon, Retry};
 use super::status_file::{DaemonState, LastBackup, Status};
 use crate::backup::included::require_complete;
-use crate::backup::{disputed, take_witnessed};
+use crate::backup::{disputed, take_witnessed, within_deadline};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::health::Cause;
@@ -24,16 +24,9 @@ impl Daemon {
         let (started_at, deadline, grace) =
             (Timestamp::now(), self.options.deadline, self.options.grace);
         let finished_by = started_at.checked_add(deadline).unwrap_or(Timestamp::MAX);
-        self.set_watchdog_deadline(
-            finished_by,
-            format!("the backup that began at {started_at:.0} is stuck"),
-        );
-        let attempt = async {
-            let timed_out = AgentError::Cluster {
-                what: format!("the backup was not finished within {deadline:?}"),
-            };
-            tokio::time::timeout(deadline, Box::pin(self.attempt())).await.unwrap_or(Err(timed_out))
-        };
+        let stuck = format!("the backup that began at {started_at:.0} is stuck");
+        self.set_watchdog_deadline(finished_by, stuck);
+        let attempt = within_deadline(deadline, Box::pin(self.attempt()));
         match with_grace(attempt, stop, grace).await {
             Ok(manifest) => self.conclude(&manifest, stop).await,
             Err(AgentError::Cancelled) => {
@@ -140,10 +133,8 @@ impl Daemon {
         // A backup that took longer than the period has already delayed the next one.
         let Ok(due_at) = next.map(|next| next.max(last.finished_at)) else { return };
         self.status.update_if_changed(|status| status.next_run_at = Some(due_at));
-        self.set_watchdog_deadline(
-            due_at,
-            format!("the backup due at {due_at:.0} is waiting for {activity}"),
-        );
+        let overdue = format!("the backup due at {due_at:.0} is waiting for {activity}");
+        self.set_watchdog_deadline(due_at, overdue);
     }
 
     fn note_success(&mut self, manifest: &Manifest) {
@@ -183,7 +174,7 @@ impl Daemon {
     /// A failed heartbeat is reported, but does not fail the backup.
     async fn beat(&mut self) {
         let Some(heartbeat) = &self.connections.heartbeat else { return };
-        let error = heartbeat.beat().await.err();
+        let error = heartbeat.call(None).await.err();
         if let Some(error) = &error {
             tracing::warn!(%error, "backup stored, but the heartbeat URL is unreachable");
         }
@@ -221,18 +212,14 @@ fn note_stored(status: &mut Status, manifest: &Manifest) {
     status.last_success_at = Some(manifest.started_at);
     status.n_stored += 1;
     status.store_problem.take_if(|(cause, _)| *cause != Cause::PruningFails);
-    status.last_backup = Some(last_backup(manifest));
-    status.corrupt_members =
-        manifest.contradicting().map(|answer| answer.endpoint.clone()).collect();
-}
-
-fn last_backup(manifest: &Manifest) -> LastBackup {
-    LastBackup {
+    status.last_backup = Some(LastBackup {
         revision: manifest.snapshot.revision,
         size_bytes: manifest.snapshot.size_bytes,
         stored_bytes: manifest.snapshot.object_bytes(),
         seconds: manifest.finished_at.duration_since(manifest.started_at).as_secs_f64(),
-    }
+    });
+    status.corrupt_members =
+        manifest.contradicting().map(|answer| answer.endpoint.clone()).collect();
 }
 
 fn is_store_outage(error: &AgentError) -> bool {

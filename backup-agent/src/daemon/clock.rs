@@ -52,13 +52,9 @@ mod tests {
     #[test]
     fn a_backward_clock_jump_is_detected() {
         let then: Timestamp = "2026-06-01T12:00:00Z".parse().expect("a time");
-        let is_back = |seconds: i64| {
-            is_backward_jump(
-                then,
-                Duration::from_secs(20),
-                then + SignedDuration::from_secs(seconds),
-            )
-        };
+        let passed = Duration::from_secs(20);
+        let is_back =
+            |seconds| is_backward_jump(then, passed, then + SignedDuration::from_secs(seconds));
         assert!(!is_back(20) && !is_back(0) && !is_back(86_400));
         assert!(is_back(-41) && is_back(-30 * 86_400));
     }

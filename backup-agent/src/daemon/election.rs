@@ -15,6 +15,7 @@ use super::identity::Identity;
 use super::lease::{Candidate, Claim, Lease};
 use super::probe::{Contact, Reachability};
 use super::reload::Connections;
+use super::state::DaemonOptions;
 use super::status_file::{Role, StatusFile};
 use crate::store::{Replica, replicas};
 
@@ -57,10 +58,10 @@ impl Election {
     pub(super) fn new(
         connections: watch::Receiver<Arc<Connections>>,
         status: StatusFile,
-        identity: Identity,
-        host: &str,
-        duration: Duration,
+        options: &DaemonOptions,
     ) -> Self {
+        let (host, duration) = (&options.host, options.lease_duration);
+        let identity = Identity::claim(&options.identity_lock, host);
         let own = Lease {
             holder: format!("{host} (pid {})", std::process::id()),
             agent: identity.agent.clone(),
@@ -68,15 +69,14 @@ impl Election {
             duration_seconds: duration.as_secs(),
             ..Lease::default()
         };
-        let (cluster_id, candidates, failing_since) = (None, Vec::new(), None);
         Self {
             connections,
             status,
             duration,
             own,
-            cluster_id,
-            candidates,
-            failing_since,
+            cluster_id: None,
+            candidates: Vec::new(),
+            failing_since: None,
             _identity: identity,
         }
     }

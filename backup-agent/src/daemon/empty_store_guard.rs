@@ -8,7 +8,7 @@ use std::sync::Arc;
 use crate::error::{AgentError, Result};
 use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::format::manifest::Manifest;
-use crate::store::{SnapshotStore, replicas};
+use crate::store::{SnapshotStore, StoredObject, replicas};
 
 /// The stores that have had a backup since the agent started, by index.
 #[derive(Debug, Default)]
@@ -37,21 +37,18 @@ impl KnownManifests {
         if self.directory.is_some() && self.directory == directory_id(store.as_ref()).await {
             return false;
         }
-        let is_evidence = |name: &str| {
+        let is_evidence = |StoredObject { name, .. }: &StoredObject| {
             matches!(object_kind(name), ObjectKind::Manifest(_)) && !self.strays.contains(name)
         };
         matches!(store.stat(&self.newest).await, Ok(None))
-            && store
-                .list()
-                .await
-                .is_ok_and(|all| !all.iter().any(|object| is_evidence(&object.name)))
+            && store.list().await.is_ok_and(|all| !all.iter().any(is_evidence))
     }
 }
 
 impl EmptyStoreGuard {
     /// Records which stores have this backup.
     pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
-        let object = backup.id.manifest_object(&backup.cluster_id);
+        let object = backup.object();
         for (number, replica) in replicas(store).iter().enumerate() {
             let directory = directory_id(replica.store.as_ref()).await;
             if replica.store.directory().is_none()

@@ -47,10 +47,10 @@ async fn metrics(State(status): State<watch::Receiver<Status>>) -> impl IntoResp
 async fn health(State(status): State<watch::Receiver<Status>>) -> impl IntoResponse {
     let status = status.borrow();
     let reason = problem(&status);
-    let (is_well, reason) = (reason.is_none(), reason.unwrap_or_default());
+    let (is_healthy, reason) = (reason.is_none(), reason.unwrap_or_default());
     // Uses etcd's response format, so that the same probe works for both.
-    let body = serde_json::json!({ "health": is_well.to_string(), "reason": reason });
-    let code = if is_well { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
+    let body = serde_json::json!({ "health": is_healthy.to_string(), "reason": reason });
+    let code = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     (code, [(header::CONTENT_TYPE, "application/json")], body.to_string())
 }
 

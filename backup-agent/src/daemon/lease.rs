@@ -149,11 +149,8 @@ impl Candidate {
             return Ok(());
         }
         let current = store.observe(&self.object).await?;
-        if current
-            .as_ref()
-            .and_then(Lease::decode)
-            .is_some_and(|lease| lease.process == own.process)
-        {
+        let holder = current.as_ref().and_then(Lease::decode);
+        if holder.is_some_and(|holder| holder.process == own.process) {
             let released = Lease { is_released: true, ..own.clone() };
             store.replace(&self.object, released.encode(), current.as_ref()).await?;
         }

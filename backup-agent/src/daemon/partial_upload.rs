@@ -13,11 +13,8 @@ use crate::system::spool::Spool;
 impl Daemon {
     /// Remembers a backup that the failed run stored in some of the stores.
     pub(super) async fn note_partial_upload(&mut self, started_at: Timestamp) {
-        let Some(cluster_id) =
-            self.cluster_id.as_deref().filter(|_| self.store.replicas().len() > 1)
-        else {
-            return;
-        };
+        let cluster_id = self.cluster_id.as_deref().filter(|_| self.store.replicas().len() > 1);
+        let Some(cluster_id) = cluster_id else { return };
         let Ok(catalogue) = Catalogue::read(&*self.store).await else { return };
         let newest =
             catalogue.newest_of(cluster_id).filter(|backup| backup.started_at >= started_at);
@@ -34,7 +31,7 @@ impl Daemon {
 
     /// Copies the backup to every store that lacks it.
     pub(super) async fn complete(&self, backup: &Manifest) -> Result<Manifest> {
-        let object = backup.id.manifest_object(&backup.cluster_id);
+        let object = backup.object();
         let (mut having, mut lacking) = (Vec::new(), Vec::new());
         let mut failed = None;
         for replica in self.store.replicas() {

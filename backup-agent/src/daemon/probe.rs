@@ -64,10 +64,8 @@ async fn probe(client: &Client, known: Option<u64>) -> Contact {
     let mut answers = FuturesUnordered::new();
     for endpoint in client.endpoints() {
         for reach in [Reachability::Quorum, Reachability::MemberWithoutQuorum] {
-            answers.push(tokio::time::timeout(
-                TIMEOUT,
-                probe_endpoint(client, endpoint.clone(), reach),
-            ));
+            let answer = probe_endpoint(client, endpoint.clone(), reach);
+            answers.push(tokio::time::timeout(TIMEOUT, answer));
         }
     }
     let mut best = Contact { reach: Reachability::Nothing, cluster_id: known };

@@ -91,11 +91,8 @@ async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue,
     let mut timelines = BTreeSet::from_iter(catalogue.related_timelines(own));
     timelines.extend(catalogue.last_recorded_timeline(cluster_of(own)));
     for timeline in timelines {
-        let Some(last) =
-            catalogue.checkpoint(timeline).filter(|checkpoint| checkpoint.interval.is_some())
-        else {
-            continue;
-        };
+        let last = catalogue.checkpoint(timeline).filter(|last| last.interval.is_some());
+        let Some(last) = last else { continue };
         let off = Checkpoint { interval: None, ..last.clone() };
         if let Err(error) = store.put_bytes(&checkpoint_object(timeline), off.encode()).await {
             tracing::warn!(%error, "cannot note that recording is turned off");

@@ -14,7 +14,7 @@ use tokio::sync::{Mutex, watch};
 use crate::backup::BackupOptions;
 use crate::error::Result;
 use crate::notify::Notifier;
-use crate::notify::heartbeat::Heartbeat;
+use crate::notify::webhook::Webhook;
 use crate::store::SnapshotStore;
 
 const CHECK_EVERY: Duration = Duration::from_secs(5);
@@ -24,7 +24,7 @@ pub struct Connections {
     pub client: Client,
     pub store: Arc<dyn SnapshotStore>,
     pub take: BackupOptions,
-    pub heartbeat: Option<Heartbeat>,
+    pub heartbeat: Option<Webhook>,
     pub notifier: Notifier,
 }
 

@@ -10,6 +10,7 @@ use quorate_cluster::plan::{Obstacle, Plan, PlanError, StepOutput, defragment_un
 use quorate_cluster::text::bytes;
 use tokio_util::sync::CancellationToken;
 
+use super::election::Decision;
 use super::state::{Daemon, DefragOptions};
 use super::status_file::{DefragOutcome, DefragRun, DefragStatus, Role};
 use crate::notify::{Event, Kind};
@@ -62,10 +63,7 @@ impl Daemon {
     async fn lease_lost(&self) {
         let mut decisions = self.decisions.clone();
         loop {
-            let (role, at) = {
-                let decision = decisions.borrow_and_update();
-                (decision.role, decision.at)
-            };
+            let Decision { role, at, .. } = *decisions.borrow_and_update();
             let expires_at = at + self.options.lease_duration;
             if role != Role::Active || expires_at <= tokio::time::Instant::now() {
                 return;
@@ -105,10 +103,8 @@ impl Daemon {
         let Err(error) = result else {
             let reclaimed = bytes(reclaimed.max(0).unsigned_abs());
             let members = if n_members == 1 { "member" } else { "members" };
-            return ended(
-                DefragOutcome::Done,
-                format!("reclaimed {reclaimed} on {n_members} {members}"),
-            );
+            let message = format!("reclaimed {reclaimed} on {n_members} {members}");
+            return ended(DefragOutcome::Done, message);
         };
         match (&error, error.call()) {
             (_, Some(call)) if call.etcd() == Some(EtcdError::PermissionDenied) => {

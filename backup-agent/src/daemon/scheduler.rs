@@ -82,10 +82,8 @@ impl Daemon {
     }
 
     fn expect_backup_at(&self, due_at: Timestamp) {
-        self.set_watchdog_deadline(
-            due_at.max(Timestamp::now()),
-            format!("the backup due at {due_at:.0} has not started"),
-        );
+        let overdue = format!("the backup due at {due_at:.0} has not started");
+        self.set_watchdog_deadline(due_at.max(Timestamp::now()), overdue);
     }
 
     /// Waits until a backup is due, is requested, or is worth retrying early. Defragments on schedule meanwhile.
@@ -259,11 +257,10 @@ impl Daemon {
             }
         }
         self.last_run_at = catalogue.last_success(self.cluster_id.as_deref());
-        let last_success_at = self.last_run_at;
         let timeline = self.cluster_id.as_deref().filter(|_| self.options.drill.is_some());
         let proved = timeline.and_then(|timeline| catalogue.last_drill(timeline));
         self.status.update(|status| {
-            status.last_success_at = last_success_at;
+            status.last_success_at = self.last_run_at;
             status.last_proved_at = proved.map(|proved| proved.at);
         });
         self.report_health(&catalogue).await;

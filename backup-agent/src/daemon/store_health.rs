@@ -156,11 +156,8 @@ impl Daemon {
         if stores.iter().any(|summary| summary.error.is_some()) {
             return;
         }
-        let empty: Vec<_> = stores
-            .iter()
-            .filter(|summary| summary.n_backups == 0)
-            .map(|summary| summary.store.as_str())
-            .collect();
+        let empty = stores.iter().filter(|summary| summary.n_backups == 0);
+        let empty: Vec<_> = empty.map(|summary| summary.store.as_str()).collect();
         let is_emptied = empty.len() > watch.n_empty;
         let is_gone =
             |old: &Manifest| catalogue.valid_backups(None).all(|backup| backup.id != old.id);

@@ -10,7 +10,6 @@ use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use super::election::{Decision, Election};
-use super::identity::Identity;
 use super::notifications::Notifications;
 use super::probe::{Reachability, keep_probing};
 use super::reload::Reloader;
@@ -46,16 +45,8 @@ impl Daemon {
         let decisions = watch::Sender::new(Decision::new(role));
         if role == Role::Starting {
             let (contact, contacts) = watch::channel(None);
-            let DaemonOptions { host, identity_lock, lease_duration, .. } = &options;
-            helpers.spawn(keep_probing(reloader.subscribe(), contact, *lease_duration / 6));
-            let identity = Identity::claim(identity_lock, host);
-            let own = Election::new(
-                reloader.subscribe(),
-                status.clone(),
-                identity,
-                host,
-                *lease_duration,
-            );
+            helpers.spawn(keep_probing(reloader.subscribe(), contact, options.lease_duration / 6));
+            let own = Election::new(reloader.subscribe(), status.clone(), &options);
             election.spawn(own.run(contacts, decisions.clone(), resign.clone()));
         }
         let mut daemon = Self::new(

@@ -83,13 +83,12 @@ pub(super) async fn compacted_at(
         member.watch().start(WatchOptions { key, start_revision: revision, ..Default::default() });
     let rejected = async {
         loop {
-            match watch.next().await {
-                Some(Ok(_)) => {}
-                Some(Err(ClientError::Compacted { compact_revision })) => {
+            match watch.next().await.ok_or_else(|| broken("the watch ended"))? {
+                Ok(_) => {}
+                Err(ClientError::Compacted { compact_revision }) => {
                     return Ok(Some(compact_revision));
                 }
-                Some(Err(error)) => return Err(broken(error)),
-                None => return Err(broken("the watch ended")),
+                Err(error) => return Err(broken(error)),
             }
         }
     };

@@ -75,17 +75,13 @@ impl FromStr for BackupId {
 
     fn from_str(text: &str) -> Result<Self, AgentError> {
         let parts: Vec<_> = text.split('-').collect();
-        let is_id = match parts.as_slice() {
-            [time, revision, random] => {
-                time.len() == 16
-                    && jiff::civil::DateTime::strptime(TIME_FORMAT, time).is_ok()
-                    && revision.parse::<i64>().is_ok_and(|revision| revision >= 0)
-                    && random.len() == 8
-                    && u32::from_str_radix(random, 16).is_ok()
-            }
-            _ => false,
-        };
-        if is_id {
+        if let [time, revision, random] = parts[..]
+            && time.len() == 16
+            && jiff::civil::DateTime::strptime(TIME_FORMAT, time).is_ok()
+            && revision.parse::<i64>().is_ok_and(|revision| revision >= 0)
+            && random.len() == 8
+            && u32::from_str_radix(random, 16).is_ok()
+        {
             return Ok(Self(text.to_owned()));
         }
         Err(AgentError::configuration(

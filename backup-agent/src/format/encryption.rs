@@ -43,12 +43,7 @@ impl std::fmt::Debug for Recipient {
 
 impl std::fmt::Debug for Keys {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(
-            f,
-            "Keys({} recipients, {} identities)",
-            self.recipients.len(),
-            self.identities.len()
-        )
+        f.write_str("Keys")
     }
 }
 
@@ -130,12 +125,9 @@ impl Keys {
             Identity::PostQuantum(identity) => identity.as_ref(),
         });
         let opened = age::Decryptor::new(input).and_then(|decryptor| decryptor.decrypt(identities));
-        match opened {
-            Ok(reader) => Ok(Box::new(reader)),
-            Err(error) => {
-                Err(AgentError::refused(format!("{name} cannot be decrypted: {error}"), hint))
-            }
-        }
+        let refused =
+            |error| AgentError::refused(format!("{name} cannot be decrypted: {error}"), hint);
+        Ok(Box::new(opened.map_err(refused)?))
     }
 }
 

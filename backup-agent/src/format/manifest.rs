@@ -55,7 +55,7 @@ pub struct Manifest {
 }
 
 /// Where a snapshot came from.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Source {
     /// Endpoint that streamed it, or the data directory it was rescued from.
     pub endpoint: String,
@@ -149,7 +149,7 @@ impl Verdict {
 }
 
 /// What one member answered.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct HashAnswer {
     pub endpoint: String,
     /// Member id, hexadecimal.
@@ -164,7 +164,7 @@ pub struct HashAnswer {
 }
 
 /// Outcome of one comparison.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum HashOutcome {
     /// Same hash for the same revision and compact revision.
@@ -172,6 +172,7 @@ pub enum HashOutcome {
     /// A different hash for the same revision and compact revision.
     Different,
     /// No answer that could be compared.
+    #[default]
     NotComparable,
 }
 
@@ -193,16 +194,8 @@ impl MemberFacts {
     }
 }
 
-#[derive(Serialize)]
-struct EnvelopeOut<'a> {
-    format: &'a str,
-    format_version: u32,
-    sha256: String,
-    manifest: &'a RawValue,
-}
-
-#[derive(Deserialize)]
-struct EnvelopeIn<'a> {
+#[derive(Serialize, Deserialize)]
+struct Envelope<'a> {
     format: String,
     format_version: u32,
     sha256: String,
@@ -211,6 +204,11 @@ struct EnvelopeIn<'a> {
 }
 
 impl Manifest {
+    /// The name of this manifest in the store.
+    pub fn object(&self) -> String {
+        self.id.manifest_object(&self.cluster_id)
+    }
+
     /// True unless the backup is disputed (other members reported a different hash). Only valid backups count for
     /// retention and as `latest`.
     pub fn is_valid_backup(&self) -> bool {
@@ -259,8 +257,8 @@ impl Manifest {
     /// The bytes to store.
     pub fn encode(&self) -> Vec<u8> {
         let inner = serde_json::value::to_raw_value(self).expect("a manifest is plain data");
-        let envelope = EnvelopeOut {
-            format: FORMAT,
+        let envelope = Envelope {
+            format: FORMAT.to_owned(),
             // Use the oldest version that can describe the backup, so that older releases can read it.
             format_version: if self.snapshot.stored.is_some() { 2 } else { 1 },
             sha256: hex(&Sha256::digest(inner.get())),
@@ -277,7 +275,7 @@ impl Manifest {
     /// [`AgentError::Integrity`] for a foreign, newer, modified or truncated manifest.
     pub fn decode(name: &str, bytes: &[u8]) -> Result<Self> {
         let damaged = |what: String| AgentError::damaged(format!("manifest {name} {what}"));
-        let envelope: EnvelopeIn<'_> = serde_json::from_slice(bytes)
+        let envelope: Envelope<'_> = serde_json::from_slice(bytes)
             .map_err(|error| damaged(format!("is not a manifest: {error}")))?;
         if envelope.format != FORMAT {
             return Err(damaged(format!("has the foreign format \"{}\"", envelope.format)));
@@ -293,9 +291,9 @@ impl Manifest {
         }
         let sha256 = hex(&Sha256::digest(envelope.manifest.get()));
         if sha256 != envelope.sha256 {
+            let expected = envelope.sha256;
             return Err(damaged(format!(
-                "was changed: its text hashes to {sha256}, expected {}",
-                envelope.sha256
+                "was changed: its text hashes to {sha256}, expected {expected}"
             )));
         }
         let mut manifest: Self = serde_json::from_str(envelope.manifest.get())
@@ -317,16 +315,7 @@ pub(crate) mod tests {
         Manifest {
             id: id.parse().expect("an id"),
             cluster_id: "cdf818194e3a8c32".into(),
-            source: Source {
-                endpoint: "http://127.0.0.1:2379".into(),
-                member_id: "8e9e05c52164694d".into(),
-                member_name: "m1".into(),
-                is_leader: false,
-                server_version: "3.7.4".into(),
-                cluster_version: "3.7.0".into(),
-                storage_version: "3.7.0".into(),
-                applied_index: None,
-            },
+            source: Source { endpoint: "http://127.0.0.1:2379".into(), ..Source::default() },
             snapshot: SnapshotFacts {
                 object: "cdf818194e3a8c32/x.db".into(),
                 stored: None,
@@ -367,14 +356,7 @@ pub(crate) mod tests {
                 vec![HashOutcome::Different; n_different],
                 vec![HashOutcome::NotComparable; n_silent],
             ];
-            let answer = |outcome| HashAnswer {
-                endpoint: String::new(),
-                member_id: String::new(),
-                outcome,
-                hash: None,
-                compact_revision: None,
-                detail: None,
-            };
+            let answer = |outcome| HashAnswer { outcome, ..HashAnswer::default() };
             Verdict::of(&outcomes.concat().into_iter().map(answer).collect::<Vec<_>>())
         };
         assert_eq!([of(2, 0, 0), of(1, 1, 0), of(1, 0, 1)], [Verdict::Confirmed; 3]);

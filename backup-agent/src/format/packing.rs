@@ -83,18 +83,19 @@ pub fn pack(source: &Path, target: &Path, packing: &Packing) -> Result<StoredFac
     let (input, n_bytes) = open(source)?;
     let progress = Progress::bytes("packing", n_bytes);
     let input = progress.reading(input);
-    let output = Hashing::new(create_private_file(target)?);
+    let output = Hashing { file: create_private_file(target)?, hasher: Sha256::new(), n_bytes: 0 };
     let is_encrypted = packing.keys.encrypts();
-    let written = || -> io::Result<Hashing<File>> {
+    let written = || -> io::Result<Hashing> {
         if is_encrypted {
             let encrypted = packing.keys.encrypt(output)?;
             return compress(input, encrypted, packing.compression)?.finish();
         }
         compress(input, output, packing.compression)
     };
-    let (size_bytes, sha256) = written().map_err(AgentError::io("write", target))?.finish();
+    let output = written().map_err(AgentError::io("write", target))?;
+    let (size_bytes, sha256) = (output.n_bytes, hex(&output.hasher.finalize()));
     let encryption = is_encrypted.then(|| ENCRYPTION.to_owned());
-    let recipients = if is_encrypted { packing.keys.recipients() } else { Vec::new() };
+    let recipients = packing.keys.recipients();
     Ok(StoredFacts { size_bytes, sha256, compression: packing.compression, encryption, recipients })
 }
 
@@ -104,13 +105,14 @@ fn open(path: &Path) -> Result<(File, u64)> {
     Ok((file, n_bytes))
 }
 
-fn compress<W: Write>(mut input: impl Read, mut output: W, how: Compression) -> io::Result<W> {
+fn compress<W: Write>(input: impl Read, mut output: W, how: Compression) -> io::Result<W> {
+    let mut input = io::BufReader::with_capacity(BUFFER_BYTES, input);
     match how {
-        Compression::None => copy(&mut input, &mut output).map(|()| output),
+        Compression::None => io::copy(&mut input, &mut output).map(|_| output),
         Compression::Zstd => {
             let mut encoder = zstd::Encoder::new(output, ZSTD_LEVEL)?;
             encoder.include_checksum(true)?;
-            copy(&mut input, &mut encoder)?;
+            io::copy(&mut input, &mut encoder)?;
             encoder.finish()
         }
     }
@@ -145,43 +147,23 @@ pub fn unpack(source: &Path, target: &Path, facts: &StoredFacts, keys: &Keys) ->
     }
 }
 
-fn copy(from: &mut impl Read, to: &mut impl Write) -> io::Result<()> {
-    let mut buffer = vec![0; BUFFER_BYTES];
-    loop {
-        match from.read(&mut buffer)? {
-            0 => return Ok(()),
-            n_read => to.write_all(&buffer[..n_read])?,
-        }
-    }
-}
-
 /// A writer that counts and hashes what goes through it.
-struct Hashing<W> {
-    inner: W,
+struct Hashing {
+    file: File,
     hasher: Sha256,
     n_bytes: u64,
 }
 
-impl<W> Hashing<W> {
-    fn new(inner: W) -> Self {
-        Self { inner, hasher: Sha256::new(), n_bytes: 0 }
-    }
-
-    fn finish(self) -> (u64, String) {
-        (self.n_bytes, hex(&self.hasher.finalize()))
-    }
-}
-
-impl<W: Write> Write for Hashing<W> {
+impl Write for Hashing {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        let n_written = self.inner.write(bytes)?;
+        let n_written = self.file.write(bytes)?;
         self.hasher.update(&bytes[..n_written]);
         self.n_bytes += n_written as u64;
         Ok(n_written)
     }
 
     fn flush(&mut self) -> io::Result<()> {
-        self.inner.flush()
+        self.file.flush()
     }
 }
 

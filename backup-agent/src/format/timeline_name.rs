@@ -27,6 +27,11 @@ pub fn is_of(timeline: &str, scope: &str) -> bool {
         || scope.eq_ignore_ascii_case(&selector(timeline))
 }
 
+/// Like [`is_of`]. Without a `--cluster-id`, every timeline is included.
+pub fn in_scope(timeline: &str, scope: Option<&str>) -> bool {
+    scope.is_none_or(|scope| is_of(timeline, scope))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 pub use quorate_cluster::agent_json::StoreSummary;
 
 use crate::catalogue::Catalogue;
-use crate::format::timeline_name::is_of;
+use crate::format::timeline_name::in_scope;
 use crate::resolve::{restorable_revision, select_timeline};
 use crate::store::{SnapshotStore, replicas};
 
@@ -27,20 +27,12 @@ pub async fn store_summaries(
         };
         let error = read.as_ref().err().cloned();
         let catalogue = read.unwrap_or_default();
-        let timelines = || {
-            catalogue
-                .timelines()
-                .filter(|timeline| scope.is_none_or(|scope| is_of(timeline, scope)))
-        };
+        let timelines = || catalogue.timelines().filter(|name| in_scope(name, scope)).map(Some);
         let restorable = current.map(|timeline| restorable_revision(&catalogue, timeline));
         summaries.push(StoreSummary {
             store: replica.store.describe(),
-            n_backups: timelines()
-                .flat_map(|timeline| catalogue.of_timeline(Some(timeline)))
-                .count(),
-            newest_at: timelines()
-                .filter_map(|timeline| catalogue.last_success(Some(timeline)))
-                .max(),
+            n_backups: timelines().flat_map(|name| catalogue.of_timeline(name)).count(),
+            newest_at: timelines().filter_map(|name| catalogue.last_success(name)).max(),
             restorable_revision: restorable.filter(|revision| *revision > 0),
             error,
         });

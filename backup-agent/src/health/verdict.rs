@@ -12,6 +12,7 @@ use crate::error::{AgentError, Result};
 use crate::format::checkpoint::Confirmed;
 use crate::format::manifest::Manifest;
 use crate::format::timeline_name::{cluster_of, selector};
+use crate::policy::parse_duration;
 use crate::resolve::{find_backup, restorable_revision, select_timeline};
 use crate::store::SnapshotStore;
 
@@ -19,13 +20,19 @@ use crate::store::SnapshotStore;
 /// checkpoints, and for a takeover by another agent.
 const RECORDING_SLACK: SignedDuration = SignedDuration::from_mins(2);
 
-#[derive(Clone, Copy, Debug)]
+#[derive(clap::Args, Clone, Copy, Debug)]
 pub struct Limits {
+    /// Maximum age of the newest backup, for example "90m" or "26h"
+    #[arg(long, env = "QUORATE_BACKUP_MAX_AGE", default_value = "26h", value_parser = parse_duration)]
     pub max_age: SignedDuration,
-    /// `None` does not require a drill.
+    /// Maximum age of the last successful restore drill [default: not checked]
+    #[arg(long, env = "QUORATE_BACKUP_MAX_DRILL_AGE", value_parser = parse_duration)]
     pub max_drill_age: Option<SignedDuration>,
-    /// `None` derives the limit from the recorder's interval.
+    /// Maximum age of the recorded changes [default: the agent's --delta-every plus 2m, if an agent has been recording]
+    #[arg(long, env = "QUORATE_BACKUP_MAX_RECORDING_AGE", value_parser = parse_duration)]
     pub max_recording_age: Option<SignedDuration>,
+    /// Do not check the recording, for example after replacing `run --delta-every` with `backup now`
+    #[arg(long, conflicts_with = "max_recording_age")]
     pub ignore_recording: bool,
 }
 
@@ -126,11 +133,8 @@ async fn missing_changes(
     timeline: &str,
     recorded: Option<i64>,
 ) -> Result<Option<AgentError>> {
-    let Some(recorded) =
-        recorded.filter(|revision| *revision > restorable_revision(catalogue, timeline))
-    else {
-        return Ok(None);
-    };
+    let is_missing = |revision: &i64| *revision > restorable_revision(catalogue, timeline);
+    let Some(recorded) = recorded.filter(is_missing) else { return Ok(None) };
     // The checkpoint was read after the listing, so it may cover deltas that the listing lacks. List the store again.
     let restorable = restorable_revision(&Catalogue::read(store).await?, timeline);
     Ok((restorable < recorded).then(|| AgentError::Integrity {
@@ -200,12 +204,11 @@ fn too_few(
     max_age: SignedDuration,
     recorded: Option<i64>,
 ) -> Option<AgentError> {
-    require(stores, n_needed, "have a recent backup", |store| store.is_recent(max_age)).or_else(
-        || {
-            let property = format!("can restore the recorded revision {}", recorded?);
-            require(stores, n_needed, &property, |store| store.restorable_revision >= recorded)
-        },
-    )
+    let stale = require(stores, n_needed, "have a recent backup", |store| store.is_recent(max_age));
+    stale.or_else(|| {
+        let property = format!("can restore the recorded revision {}", recorded?);
+        require(stores, n_needed, &property, |store| store.restorable_revision >= recorded)
+    })
 }
 
 fn require(

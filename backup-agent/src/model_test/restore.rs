@@ -55,11 +55,9 @@ impl World {
             };
             for part in read_parts(&self.store, name).await.map_err(unusable)? {
                 let delta = Delta::decode(name, &part, &Keys::default()).map_err(unusable)?;
-                replay
-                    .feed(&delta)
-                    .map_err(rejected)?
-                    .into_iter()
-                    .for_each(|change| data.apply(change));
+                for event in replay.feed(&delta).map_err(rejected)? {
+                    data.apply(event);
+                }
             }
             if replay.is_done(name, catalogue.latest_plausible_time()).map_err(rejected)? {
                 break;

@@ -1,7 +1,6 @@
 //! Notifications: the events, and their delivery to a webhook and to the operator's commands.
 
 mod event;
-pub mod heartbeat;
 mod hook;
 mod notifier;
 pub mod webhook;

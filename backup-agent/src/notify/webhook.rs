@@ -86,3 +86,20 @@ impl Webhook {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Invalid URLs are rejected, and no message contains the secret.
+    #[test]
+    fn the_url_is_never_shown() {
+        for url in ["ftp://host/s3cret", "s3cret", "https://", "https://me:s3cret@host/"] {
+            let error = Webhook::new("heartbeat", url).expect_err(url);
+            assert!(!format!("{error} {error:?}").contains("s3cret"), "{error}");
+        }
+        let heartbeat =
+            Webhook::new("heartbeat", " https://hc.example.com/s3cret\r\n").expect("a URL");
+        assert_eq!(format!("{heartbeat:?}"), "hc.example.com");
+    }
+}

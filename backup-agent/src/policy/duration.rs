@@ -7,13 +7,11 @@ const EXPECTED: &str = "expected a number and a unit, such as 90s, 15m, 26h or 7
 /// Parses `90s`, `36h` or `7d 12h`. A day has 24 hours.
 pub fn parse_duration(text: &str) -> Result<SignedDuration, String> {
     let span: jiff::Span = text.parse().map_err(|_: jiff::Error| EXPECTED.to_owned())?;
-    let duration = span
-        .to_duration(jiff::SpanRelativeTo::days_are_24_hours())
-        .map_err(|error| error.to_string())?;
-    if duration.is_negative() {
-        Err("the duration must not be negative".to_owned())
-    } else {
-        Ok(duration)
+    match span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()) {
+        Ok(duration) if duration.is_negative() => {
+            Err("the duration must not be negative".to_owned())
+        }
+        converted => converted.map_err(|error| error.to_string()),
     }
 }
 

@@ -15,26 +15,36 @@ use jiff::tz::TimeZone;
 use jiff::{SignedDuration, Timestamp};
 use serde::Serialize;
 
+use super::duration::parse_duration;
 use crate::error::{AgentError, Result};
 
 /// How many backups to keep, by rule. A backup is kept if at least one rule selects it.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(clap::Args, Clone, Debug, Default, PartialEq, Eq)]
+#[command(next_help_heading = "Retention")]
 pub struct RetentionPolicy {
-    /// The newest n.
+    /// Keep the newest N backups
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_LAST", default_value_t = 0, value_name = "N")]
     pub keep_last: u32,
-    /// The newest of each of the last n hours that have one.
+    /// Keep one backup per hour, for the last N hours that have backups
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_HOURLY", default_value_t = 0, value_name = "N")]
     pub keep_hourly: u32,
-    /// The newest of each of the last n days that have one (days of the policy's time zone, UTC).
+    /// Keep one backup per day (UTC), for the last N days that have backups
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_DAILY", default_value_t = 0, value_name = "N")]
     pub keep_daily: u32,
-    /// The newest of each of the last n ISO weeks that have one.
+    /// Keep one backup per ISO week, for the last N weeks that have backups
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_WEEKLY", default_value_t = 0, value_name = "N")]
     pub keep_weekly: u32,
-    /// The newest of each of the last n months that have one.
+    /// Keep one backup per month, for the last N months that have backups
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_MONTHLY", default_value_t = 0, value_name = "N")]
     pub keep_monthly: u32,
-    /// Everything younger than this.
+    /// Keep all backups newer than this, for example "36h" or "7d 12h"
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_WITHIN", value_name = "DURATION", value_parser = parse_duration)]
     pub keep_within: Option<SignedDuration>,
-    /// Days a disputed backup is kept as evidence.
+    /// Days to keep a backup that failed the cross-check with other members, for investigation
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_DISPUTED_DAYS", default_value_t = 30, value_name = "N")]
     pub keep_disputed_days: u32,
-    /// How long deltas are kept. `None` keeps them forever.
+    /// How long to keep deltas (--delta-every). This is the window for point-in-time restore
+    #[arg(long, env = "QUORATE_BACKUP_KEEP_DELTAS", value_name = "DURATION", default_value = "7d", value_parser = parse_duration)]
     pub keep_deltas: Option<SignedDuration>,
 }
 
@@ -184,22 +194,17 @@ fn decide_cluster(
             }
             is_newest = false;
         } else if is_older(backup.taken_at, now, policy.keep_disputed_days) {
-            decisions.push(decision(backup, false, vec![Reason::DisputedExpired]));
-            continue;
+            reasons.push(Reason::DisputedExpired);
         } else {
             reasons.push(Reason::Evidence);
         }
-        let keep = !reasons.is_empty();
-        if !keep {
+        if reasons.is_empty() {
             reasons.push(Reason::Unwanted);
         }
-        decisions.push(decision(backup, keep, reasons));
+        let keep = !matches!(reasons[..], [Reason::Unwanted | Reason::DisputedExpired]);
+        let KeptBackup { id, cluster_id, taken_at, .. } = (*backup).clone();
+        decisions.push(Decision { id, cluster_id, taken_at, keep, reasons });
     }
-}
-
-fn decision(backup: &KeptBackup, keep: bool, reasons: Vec<Reason>) -> Decision {
-    let KeptBackup { id, cluster_id, taken_at, .. } = backup.clone();
-    Decision { id, cluster_id, taken_at, keep, reasons }
 }
 
 fn is_older(taken_at: Timestamp, now: Timestamp, days: u32) -> bool {

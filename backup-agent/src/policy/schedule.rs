@@ -142,12 +142,9 @@ impl Jitter {
     /// Derives a delay in `0..max` from the agent's identity (host, cluster, store).
     pub fn stable(max: Duration, who: &str) -> Self {
         let Ok(millis) = u64::try_from(max.as_millis()) else { return Self(max) };
-        if millis == 0 {
-            return Self(Duration::ZERO);
-        }
         let mut hasher = DefaultHasher::new();
         who.hash(&mut hasher);
-        Self(Duration::from_millis(hasher.finish() % millis))
+        Self(Duration::from_millis(hasher.finish().checked_rem(millis).unwrap_or(0)))
     }
 
     pub fn delay(self) -> Duration {
@@ -179,16 +176,10 @@ pub fn next_due(
     now: Timestamp,
 ) -> Result<Due> {
     let Some(last) = last_success else { return Ok(Due::First) };
-    if last <= now {
-        // The last run started after its scheduled time because of the jitter. The next run is the first scheduled time
-        // after that start, plus the jitter.
-        let missed_at = schedule.next_delayed(last, jitter)?;
-        if missed_at <= now {
-            return Ok(Due::CatchUp { missed_at });
-        }
-        return Ok(Due::At(missed_at));
-    }
-    Ok(Due::At(schedule.next_delayed(now, jitter)?))
+    // The last run started after its scheduled time because of the jitter. The next run is the first scheduled time
+    // after that start, plus the jitter.
+    let next = schedule.next_delayed(last.min(now), jitter)?;
+    Ok(if next <= now { Due::CatchUp { missed_at: next } } else { Due::At(next) })
 }
 
 #[cfg(test)]

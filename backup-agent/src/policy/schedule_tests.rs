@@ -44,28 +44,22 @@ fn rejects_invalid_and_impossible_schedules() {
 /// 02:30 does not exist on the last Sunday of March in Berlin: it runs at 03:00 (01:00 UTC), once.
 #[test]
 fn a_skipped_time_runs_after_the_gap() {
-    assert_eq!(
-        runs("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", 2),
-        ["2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]
-    );
+    let seen = runs("30 2 * * *", "Europe/Berlin", "2026-03-28T12:00:00Z", 2);
+    assert_eq!(seen, ["2026-03-29T01:00:00Z", "2026-03-30T00:30:00Z"]);
 }
 
 /// Midnight does not exist in Sao Paulo on 2018-11-04: the daily run comes at 01:00, that day.
 #[test]
 fn a_skipped_midnight_still_runs_that_day() {
-    assert_eq!(
-        runs("0 0 * * *", "America/Sao_Paulo", "2018-11-03T12:00:00Z", 1),
-        ["2018-11-04T03:00:00Z"]
-    );
+    let seen = runs("0 0 * * *", "America/Sao_Paulo", "2018-11-03T12:00:00Z", 1);
+    assert_eq!(seen, ["2018-11-04T03:00:00Z"]);
 }
 
 /// 02:30 comes twice on the last Sunday of October in Berlin: the schedule runs only the first time.
 #[test]
 fn a_repeated_time_runs_once() {
-    assert_eq!(
-        runs("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2),
-        ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]
-    );
+    let seen = runs("30 2 * * *", "Europe/Berlin", "2026-10-24T12:00:00Z", 2);
+    assert_eq!(seen, ["2026-10-25T00:30:00Z", "2026-10-26T01:30:00Z"]);
 }
 
 /// Every half hour stays every half hour of real time through the repeated hour.
@@ -73,8 +67,7 @@ fn a_repeated_time_runs_once() {
 fn a_wildcard_runs_evenly_through_the_repeated_hour() {
     let seen = runs("*/30 * * * *", "Europe/Berlin", "2026-10-24T23:45:00Z", 6);
     let expected = ["00:00", "00:30", "01:00", "01:30", "02:00", "02:30"];
-    let expected: Vec<_> = expected.iter().map(|time| format!("2026-10-25T{time}:00Z")).collect();
-    assert_eq!(seen, expected);
+    assert_eq!(seen, expected.map(|time| format!("2026-10-25T{time}:00Z")));
 }
 
 /// However many runs were missed, there is one catch-up, and none when the last success is recent enough.
@@ -84,10 +77,8 @@ fn missed_runs_are_caught_up_once() {
     let none = Jitter::stable(Duration::ZERO, "");
     let now = at("2026-11-21T08:58:57Z");
     let due = |last: Option<&str>| next_due(&schedule, none, last.map(at), now).expect("due");
-    assert_eq!(
-        due(Some("2026-11-20T01:00:03Z")),
-        Due::CatchUp { missed_at: at("2026-11-20T02:00:00Z") }
-    );
+    let missed_at = at("2026-11-20T02:00:00Z");
+    assert_eq!(due(Some("2026-11-20T01:00:03Z")), Due::CatchUp { missed_at });
     assert_eq!(due(Some("2026-11-21T08:00:01Z")), Due::At(at("2026-11-21T09:00:00Z")));
     assert_eq!(due(None), Due::First);
     // The clock was set back, so the last success is in the future and is ignored.

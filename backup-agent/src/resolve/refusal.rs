@@ -50,15 +50,12 @@ pub enum Refusal {
 impl From<Refusal> for AgentError {
     fn from(refusal: Refusal) -> Self {
         let list = advice::command(["list"]);
-        let (what, elsewhere) = match refusal {
+        let what = match refusal {
             Refusal::SeveralClusters(ids) => {
-                return Self::refused(
-                    format!("the store holds backups of {} clusters", ids.len()),
-                    format!(
-                        "Add --cluster-id with one of {}. To compare them, run `{list}`.",
-                        ids.join(", ")
-                    ),
-                );
+                let (count, ids) = (ids.len(), ids.join(", "));
+                let hint =
+                    format!("Add --cluster-id with one of {ids}. To compare them, run `{list}`.");
+                return Self::refused(format!("the store holds backups of {count} clusters"), hint);
             }
             Refusal::KeyLoss(loss) => {
                 return Self::refused(format!("cannot choose a timeline: {loss}"), choices(&loss));
@@ -78,42 +75,37 @@ impl From<Refusal> for AgentError {
                 );
             }
             Refusal::EmptyStore => return Self::EmptyStore,
-            Refusal::NoSuchCluster(id) => {
-                (format!("the store has no backups of cluster {id}"), None)
-            }
-            Refusal::NoSuchBackup { id, damage: None } => (format!("backup {id} not found"), None),
+            Refusal::NoSuchCluster(id) => format!("the store has no backups of cluster {id}"),
+            Refusal::NoSuchBackup { id, damage: None } => format!("backup {id} not found"),
             Refusal::NoSuchBackup { id, damage: Some(damage) } => {
-                (format!("backup {id} is not usable: {damage}"), None)
+                format!("backup {id} is not usable: {damage}")
             }
             Refusal::NoUsableBackup { timeline, elsewhere } => {
-                (format!("timeline {} has no usable backup", selector(&timeline)), elsewhere)
+                not_in(&timeline, "has no usable backup", elsewhere)
             }
             Refusal::NoSuchRevision { timeline, revision, nearest, elsewhere } => {
-                let (timeline, nearest) = (selector(&timeline), describe(&nearest));
-                (
-                    format!("timeline {timeline} cannot restore revision {revision}{nearest}"),
-                    elsewhere,
-                )
+                let problem = format!("cannot restore revision {revision}{}", describe(&nearest));
+                not_in(&timeline, &problem, elsewhere)
             }
             Refusal::NotReachedFrom { id, revision } => {
-                (format!("no recorded changes lead from backup {id} to revision {revision}"), None)
+                format!("no recorded changes lead from backup {id} to revision {revision}")
             }
             Refusal::NoStateAtTime { timeline, time, oldest, elsewhere } => {
                 let oldest =
                     oldest.map(|at| format!(": its oldest is from {at}")).unwrap_or_default();
-                let timeline = selector(&timeline);
-                (
-                    format!("timeline {timeline} has no usable backup as old as {time}{oldest}"),
-                    elsewhere,
-                )
+                let problem = format!("has no usable backup as old as {time}{oldest}");
+                not_in(&timeline, &problem, elsewhere)
             }
-            Refusal::FutureTime(time) => (format!("{time} is in the future"), None),
+            Refusal::FutureTime(time) => format!("{time} is in the future"),
         };
-        let other = elsewhere.map(|timeline| {
-            format!("; another timeline has it: add --cluster-id {}", selector(&timeline))
-        });
-        Self::NotFound { what: what + &other.unwrap_or_default() }
+        Self::NotFound { what }
     }
+}
+
+fn not_in(timeline: &str, problem: &str, elsewhere: Option<String>) -> String {
+    let other = elsewhere
+        .map(|other| format!("; another timeline has it: add --cluster-id {}", selector(&other)));
+    format!("timeline {} {problem}{}", selector(timeline), other.unwrap_or_default())
 }
 
 fn choices(loss: &KeyLoss) -> String {

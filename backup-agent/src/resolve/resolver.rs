@@ -13,7 +13,7 @@ use crate::format::backup_id::BackupId;
 use crate::format::delta::DeltaName;
 use crate::format::import_facts::is_imported;
 use crate::format::manifest::Manifest;
-use crate::format::timeline_name::{cluster_of, is_of, number, selector};
+use crate::format::timeline_name::{cluster_of, in_scope, is_of, number, selector};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Target {
@@ -62,11 +62,8 @@ impl Plan {
     }
 
     fn of_backup(base: &Manifest) -> Self {
-        Self {
-            base: base.clone(),
-            deltas: Vec::new(),
-            stop: Stop::Revision(base.snapshot.revision),
-        }
+        let stop = Stop::Revision(base.snapshot.revision);
+        Self { base: base.clone(), deltas: Vec::new(), stop }
     }
 }
 
@@ -121,11 +118,8 @@ pub(super) fn extend_back(catalogue: &Catalogue, mut plan: Plan, since: Timestam
         backups.filter(|backup| backup.snapshot.revision < plan.base.snapshot.revision).collect();
     older.sort_by_key(|backup| backup.snapshot.revision);
     while let Some(base) = older.pop().filter(|_| plan.base.captured_at() > since) {
-        let longer = Plan {
-            base: base.clone(),
-            deltas: chain(catalogue, base, revision, time),
-            stop: plan.stop,
-        };
+        let deltas = chain(catalogue, base, revision, time);
+        let longer = Plan { base: base.clone(), deltas, stop: plan.stop };
         if longer.last_revision() < plan.last_revision().min(revision) {
             break;
         }
@@ -187,8 +181,7 @@ fn by_id<'a>(
     id: &BackupId,
 ) -> Result<&'a Manifest, Refusal> {
     let mut backups = catalogue.backups.iter();
-    let found = backups
-        .find(|backup| backup.id == *id && scope.is_none_or(|s| is_of(&backup.cluster_id, s)));
+    let found = backups.find(|backup| backup.id == *id && in_scope(&backup.cluster_id, scope));
     found.ok_or_else(|| {
         let mut damaged = catalogue.damaged.iter();
         let reason = damaged.find(|(object, _)| object.contains(id.as_str()));
@@ -210,9 +203,8 @@ fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manif
 }
 
 fn at_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
-    let bases = catalogue
-        .valid_backups(Some(timeline))
-        .filter(|backup| backup.snapshot.revision <= revision);
+    let backups = catalogue.valid_backups(Some(timeline));
+    let bases = backups.filter(|backup| backup.snapshot.revision <= revision);
     to_revision(catalogue, catalogue.newest_among(bases)?, revision)
 }
 

@@ -138,16 +138,12 @@ fn compare(
             hint: "Do not start a member from it; report this.".into(),
         })
     };
-    if bump.is_some() {
-        if restored.revision != revision {
-            return differs("revision", restored.revision, revision);
-        }
-        return Ok(());
+    let expected = if bump.is_some() { revision } else { snapshot.revision };
+    if restored.revision != expected {
+        return differs("revision", restored.revision, expected);
     }
-    if restored.revision != snapshot.revision {
-        return differs("revision", restored.revision, snapshot.revision);
-    }
-    if restored.hash_kv != snapshot.hash_kv {
+    // A revision bump changes the hash.
+    if bump.is_none() && restored.hash_kv != snapshot.hash_kv {
         return differs("HashKV", restored.hash_kv.into(), snapshot.hash_kv.into());
     }
     Ok(())

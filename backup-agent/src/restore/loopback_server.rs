@@ -44,8 +44,7 @@ pub struct LoopbackOptions {
 pub struct LoopbackServer {
     child: Child,
     client_url: String,
-    log_file: PathBuf,
-    credentials: Option<Credentials>,
+    options: LoopbackOptions,
 }
 
 impl LoopbackServer {
@@ -58,7 +57,7 @@ impl LoopbackServer {
                 Ok(()) => return Ok(server),
                 Err(error) => {
                     let is_port_taken =
-                        log_tail(&server.log_file).contains("address already in use");
+                        log_tail(&options.log_file).contains("address already in use");
                     server.kill().await;
                     if !is_port_taken || n_tries == PORT_TRIES {
                         return Err(error);
@@ -97,17 +96,12 @@ impl LoopbackServer {
         }
         let child = command.spawn().map_err(AgentError::io("start", &options.binary))?;
         tracing::debug!(binary = %options.binary.display(), %client_url, "server started");
-        Ok(Self {
-            child,
-            client_url,
-            log_file: options.log_file.clone(),
-            credentials: options.credentials.clone(),
-        })
+        Ok(Self { child, client_url, options: options.clone() })
     }
 
     pub async fn client(&self) -> Result<Client> {
         let mut config = Config::new([self.client_url.as_str()]);
-        config.credentials = self.credentials.clone();
+        config.credentials = self.options.credentials.clone();
         let connected = Client::connect(config).await;
         connected.map_err(|error| AgentError::request(error.to_string(), &error))
     }
@@ -176,15 +170,9 @@ impl LoopbackServer {
 
     /// An error about this server, with the end of its log.
     fn failed(&self, what: &str) -> AgentError {
-        AgentError::Server {
-            what: format!(
-                "the server {what}; its log ends with:\n{}",
-                match log_tail(&self.log_file) {
-                    tail if tail.is_empty() => "nothing".to_owned(),
-                    tail => tail,
-                }
-            ),
-        }
+        let log = log_tail(&self.options.log_file);
+        let log = if log.is_empty() { "nothing" } else { &log };
+        AgentError::Server { what: format!("the server {what}; its log ends with:\n{log}") }
     }
 }
 
@@ -212,11 +200,8 @@ pub fn log_tail(path: &Path) -> String {
     let lines: Vec<_> = text.lines().collect();
     let first = lines.len().saturating_sub(LOG_LINES);
     // A Go panic prints its cause first, followed by a long stack trace.
-    let is_reason = |line: &&&str| {
-        ["\"level\":\"fatal\"", "\"level\":\"panic\"", "panic: ", "fatal error: "]
-            .iter()
-            .any(|mark| line.contains(mark))
-    };
+    let marks = ["\"level\":\"fatal\"", "\"level\":\"panic\"", "panic: ", "fatal error: "];
+    let is_reason = |line: &&&str| marks.iter().any(|mark| line.contains(mark));
     let reason = lines[..first].iter().rfind(is_reason).copied();
     reason.into_iter().chain(lines[first..].iter().copied()).collect::<Vec<_>>().join("\n")
 }

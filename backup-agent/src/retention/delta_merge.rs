@@ -16,19 +16,17 @@ pub async fn merge_deltas(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     cluster_id: &str,
-) -> Result<usize> {
-    let mut n_joined = 0;
+) -> Result<()> {
     for group in groups(catalogue.deltas_of(cluster_id).cloned().collect()) {
         match replace(store, &group).await {
-            Ok(n) => n_joined += n,
             // One damaged delta must not keep all later ones from being merged.
             Err(error) if error.is_unreadable_object() => {
                 tracing::warn!(%error, "cannot merge deltas")
             }
-            Err(error) => return Err(error),
+            replaced => replaced?,
         }
     }
-    Ok(n_joined)
+    Ok(())
 }
 
 /// Runs of small deltas without a gap that fit into one object.
@@ -41,12 +39,12 @@ fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
     let mut groups: Vec<Vec<DeltaName>> = Vec::new();
     let (mut last, mut size) = (0, 0);
     for name in names {
-        let goes_on = groups.last().and_then(|group| group.first()).is_some_and(|first| {
+        let continues_group = groups.last().and_then(|group| group.first()).is_some_and(|first| {
             first.is_encrypted() == name.is_encrypted()
                 && name.after <= last
                 && size + name.size <= JOINED_MAX
         });
-        if !goes_on {
+        if !continues_group {
             groups.push(Vec::new());
             (last, size) = (name.last, 0);
         }
@@ -58,7 +56,7 @@ fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
     groups
 }
 
-async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<usize> {
+async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<()> {
     let mut parts = Vec::new();
     for name in group {
         parts.extend(read_parts(store, name).await?);
@@ -68,7 +66,7 @@ async fn replace(store: &dyn SnapshotStore, group: &[DeltaName]) -> Result<usize
     for part in group.iter().filter(|part| part.object != name.object) {
         store.delete(&part.object).await?;
     }
-    Ok(group.len())
+    Ok(())
 }
 
 #[cfg(test)]

@@ -17,7 +17,7 @@ use crate::resolve::{Target, resolve, windows};
 use crate::store::SnapshotStore;
 
 /// What a prune will do.
-#[derive(Clone, Debug, Default, serde::Serialize)]
+#[derive(Clone, Debug, serde::Serialize)]
 pub struct PrunePlan {
     /// A verdict on every backup, newest first within each cluster.
     pub decisions: Vec<Decision>,
@@ -26,7 +26,7 @@ pub struct PrunePlan {
     /// Expired deltas.
     pub deltas: Vec<String>,
     #[serde(skip)]
-    unfinished_before: Option<Timestamp>,
+    unfinished_before: Timestamp,
 }
 
 /// An expired backup that Object Lock still protects.
@@ -65,18 +65,16 @@ pub fn plan_prune(
         let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
         needed.extend(catalogue.pins(&backup.id).map(|pin| (backup.id.to_string(), reason(pin))));
     }
-    for (timeline, age) in
-        timelines.into_iter().filter_map(|timeline| Some((timeline, policy.keep_deltas?)))
-    {
+    for timeline in timelines {
+        let Some(age) = policy.keep_deltas else { break };
         let reference = reference_time(catalogue, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
         let mut kept = kept_ranges(catalogue, timeline, cutoff);
         // A gap between backups stops deltas from expiring until enough backups follow it, so those have to survive.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
         {
-            let later = catalogue
-                .valid_backups(Some(timeline))
-                .filter(|backup| backup.started_at > reference);
+            let backups = catalogue.valid_backups(Some(timeline));
+            let later = backups.filter(|backup| backup.started_at > reference);
             kept.bases.extend(later.map(|backup| backup.id.to_string()));
         }
         needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
@@ -98,7 +96,7 @@ pub fn plan_prune(
         decisions,
         abandoned: abandoned.filter(is_ours).collect(),
         deltas,
-        unfinished_before: Some(now - UNFINISHED_AGE),
+        unfinished_before: now - UNFINISHED_AGE,
     })
 }
 
@@ -232,11 +230,9 @@ async fn execute(
 ) -> Result<Pruned> {
     let mut pruned = Pruned::default();
     for decision in plan.decisions.iter().filter(|decision| !decision.keep) {
-        let matches = |id: &str| id == decision.id;
-        let Some(backup) = catalogue.backups.iter().find(|b| matches(b.id.as_str())) else {
-            continue;
-        };
-        let manifest = backup.id.manifest_object(&backup.cluster_id);
+        let backup = catalogue.backups.iter().find(|backup| backup.id.as_str() == decision.id);
+        let Some(backup) = backup else { continue };
+        let manifest = backup.object();
         // Check the pins again, because the plan may be old: this agent may have been paused, or waiting at the
         // confirmation prompt.
         if is_pinned(store, backup).await? {
@@ -267,12 +263,10 @@ async fn execute(
     for name in &plan.deltas {
         store.delete(name).await?;
     }
-    if let Some(before) = plan.unfinished_before {
-        // Not every store can list unfinished uploads. Those need a bucket lifecycle rule.
-        match store.sweep_unfinished(before).await {
-            Ok(n_swept) => pruned.n_abandoned += n_swept,
-            Err(error) => tracing::debug!(%error, "cannot clean up unfinished uploads"),
-        }
+    // Not every store can list unfinished uploads. Those need a bucket lifecycle rule.
+    match store.sweep_unfinished(plan.unfinished_before).await {
+        Ok(n_swept) => pruned.n_abandoned += n_swept,
+        Err(error) => tracing::debug!(%error, "cannot clean up unfinished uploads"),
     }
     Ok(pruned)
 }

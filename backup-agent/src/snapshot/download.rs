@@ -1,6 +1,6 @@
 //! Downloads a stored snapshot, unpacks it, and checks its size and hash.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::error::{AgentError, Result};
 use crate::format::encryption::Keys;
@@ -43,9 +43,7 @@ async fn fetch_from(
         store.get_file(name, target).await?;
         return check_file(name, target, snapshot.size_bytes, &snapshot.sha256).await;
     };
-    let mut packed = target.as_os_str().to_owned();
-    packed.push(".packed");
-    let packed = PathBuf::from(packed);
+    let packed = target.with_added_extension("packed");
     store.get_file(name, &packed).await?;
     check_file(name, &packed, stored.size_bytes, &stored.sha256).await?;
     let (source, unpacked) = (packed.clone(), target.to_owned());

@@ -81,12 +81,8 @@ impl SnapshotHistory {
             let database = SnapshotFile::open(path)?.database()?;
             let meta = database.bucket(bucket::META)?;
             let index = meta.map(|meta| meta.get(meta::CONSISTENT_INDEX)).transpose()?.flatten();
-            Ok(Self {
-                database,
-                revision,
-                compact_revision,
-                raft_index: index.and_then(|bytes| meta::decode_number(&bytes)),
-            })
+            let raft_index = index.and_then(|bytes| meta::decode_number(&bytes));
+            Ok(Self { database, revision, compact_revision, raft_index })
         };
         open().map_err(file_error)
     }

@@ -18,7 +18,7 @@ use crate::system::file_hash::hex;
 use crate::system::progress::Progress;
 
 /// What a verified snapshot file holds.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct SnapshotContent {
     /// Newest revision.
     pub revision: i64,
@@ -158,12 +158,9 @@ mod tests {
         let content = SnapshotContent {
             revision: 7,
             compact_revision: -1,
-            total_keys: 2,
             status_hash: 1,
             hash_kv: 2,
-            cluster_version: String::new(),
-            storage_version: String::new(),
-            database_sha256: String::new(),
+            ..Default::default()
         };
         let facts = sample("20261121T085857Z-7-0123abcd").snapshot;
         compare(&content, &facts).expect("the same");

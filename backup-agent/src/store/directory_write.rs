@@ -25,9 +25,7 @@ pub(super) fn write_object(
     }
     // Give the partial file a unique name. Two agents may write the same object, and neither may rename the other's
     // partial file.
-    let mut unique = target.as_os_str().to_owned();
-    unique.push(format!(".{:016x}", rand::random::<u64>()));
-    let part = part_path(Path::new(&unique));
+    let part = part_path(&target.with_added_extension(format!("{:016x}", rand::random::<u64>())));
     let mut file = create_private_file(&part)?;
     if let Some((user, group)) = owner {
         warn_unless_changed(fchown(&file, Some(user), Some(group)), target);

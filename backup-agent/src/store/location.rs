@@ -22,32 +22,25 @@ impl FromStr for StoreLocation {
     type Err = AgentError;
 
     fn from_str(text: &str) -> Result<Self> {
-        let wrong = |what: String| {
-            AgentError::configuration(
-                what,
-                "Use --store /absolute/path or --store s3://bucket/prefix.",
-            )
-        };
+        let hint = "Use --store /absolute/path or --store s3://bucket/prefix.";
+        let wrong =
+            |problem| Err(AgentError::configuration(format!("store \"{text}\" {problem}"), hint));
         if let Some(path) = text.strip_prefix("file://").or(text.starts_with('/').then_some(text)) {
             let path = PathBuf::from(path);
             if !path.is_absolute() {
-                return Err(wrong(format!(
-                    "store \"{text}\" is not an absolute path: write file:///path, with three slashes"
-                )));
+                return wrong("is not an absolute path: write file:///path, with three slashes");
             }
             return Ok(Self::Directory(path));
         }
         if let Some(rest) = text.strip_prefix("s3://") {
             let (bucket, prefix) = rest.split_once('/').unwrap_or((rest, ""));
             if bucket.is_empty() {
-                return Err(wrong(format!("store \"{text}\" has no bucket name")));
+                return wrong("has no bucket name");
             }
             let prefix = prefix.trim_matches('/').to_owned();
             return Ok(Self::S3 { bucket: bucket.to_owned(), prefix });
         }
-        Err(wrong(format!(
-            "store \"{text}\" is neither an absolute path nor a file:// or s3:// URL"
-        )))
+        wrong("is neither an absolute path nor a file:// or s3:// URL")
     }
 }
 
@@ -82,13 +75,11 @@ mod tests {
     #[test]
     fn parses_store_urls() {
         let parse = |text: &str| text.parse::<StoreLocation>();
-        let s3 = |bucket: &str, prefix: &str| StoreLocation::S3 {
-            bucket: bucket.to_owned(),
-            prefix: prefix.to_owned(),
-        };
+        let s3 =
+            |prefix: &str| StoreLocation::S3 { bucket: "backups".into(), prefix: prefix.into() };
         assert_eq!(parse("file:///a/b").expect("a path"), StoreLocation::Directory("/a/b".into()));
-        assert_eq!(parse("s3://backups").expect("a bucket"), s3("backups", ""));
-        assert_eq!(parse("s3://backups/etcd/prod/").expect("a prefix"), s3("backups", "etcd/prod"));
+        assert_eq!(parse("s3://backups").expect("a bucket"), s3(""));
+        assert_eq!(parse("s3://backups/etcd/prod/").expect("a prefix"), s3("etcd/prod"));
         for wrong in ["", "backups", "file://relative", "s3://", "s3:///x", "http://host/b"] {
             assert_eq!(parse(wrong).expect_err(wrong).exit_code(), 2, "{wrong}");
         }

@@ -44,17 +44,27 @@ pub struct StoreSpec {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct StoreList(pub Vec<StoreSpec>);
 
+impl StoreList {
+    /// The stores that are directories.
+    pub fn directories(&self) -> impl Iterator<Item = &PathBuf> {
+        self.0.iter().filter_map(|spec| match &spec.location {
+            StoreLocation::Directory(path) => Some(path),
+            StoreLocation::S3 { .. } => None,
+        })
+    }
+}
+
 impl FromStr for StoreList {
     type Err = AgentError;
 
     /// Paths may contain commas, so a comma is a separator only if another store follows.
     fn from_str(text: &str) -> Result<Self> {
         let (mut specs, mut rest) = (Vec::new(), text.trim());
-        loop {
-            let next = rest.match_indices(',').find(|(at, _)| {
-                PREFIXES.iter().any(|prefix| rest[at + 1..].trim_start().starts_with(prefix))
-            });
-            let Some((at, _)) = next else { break };
+        let starts_store =
+            |text: &str| PREFIXES.iter().any(|prefix| text.trim_start().starts_with(prefix));
+        while let Some((at, _)) =
+            rest.match_indices(',').find(|(at, _)| starts_store(&rest[at + 1..]))
+        {
             specs.push(rest[..at].trim_end().parse()?);
             rest = rest[at + 1..].trim_start();
         }
@@ -75,21 +85,18 @@ impl FromStr for StoreSpec {
             let (name, value) = part.split_once('=')?;
             Some((name.to_owned(), value.to_owned()))
         };
-        let options: Option<Vec<_>> = query.split('&').map(pair).collect();
-        match options {
-            Some(options) => {
-                let unknown = options.iter().find(|(name, _)| !OPTIONS.contains(&name.as_str()));
-                if let Some((name, _)) = unknown {
-                    return Err(invalid(format!("\"{name}\" is not a store option")));
-                }
-                let spec = Self { location: url.parse()?, options };
-                spec.s3_options(&S3Options::default())?;
-                spec.keep()?;
-                Ok(spec)
-            }
-            // The question mark is part of the path.
-            None => plain(),
+        // Without options, the question mark is part of the path.
+        let Some(options) = query.split('&').map(pair).collect::<Option<Vec<_>>>() else {
+            return plain();
+        };
+        if let Some((name, _)) = options.iter().find(|(name, _)| !OPTIONS.contains(&name.as_str()))
+        {
+            return Err(invalid(format!("\"{name}\" is not a store option")));
         }
+        let spec = Self { location: url.parse()?, options };
+        spec.s3_options(&S3Options::default())?;
+        spec.keep()?;
+        Ok(spec)
     }
 }
 
@@ -164,10 +171,8 @@ mod tests {
     #[test]
     fn parses_store_lists_with_per_store_options() {
         let list = |text: &str| text.parse::<StoreList>().map(|list| list.0);
-        assert_eq!(
-            list("file:///a,b?c").expect("one")[0].location,
-            "file:///a,b?c".parse().expect("a path")
-        );
+        let path = StoreLocation::Directory("/a,b?c".into());
+        assert_eq!(list("file:///a,b?c").expect("one")[0].location, path);
         let two =
             list("file:///a?keep-last=3, s3://b/p?endpoint=http://h:1&region=x").expect("two");
         assert_eq!(two.len(), 2);

@@ -1,7 +1,7 @@
 //! SHA-256 of a file, read once on a blocking thread.
 
 use std::fs::File;
-use std::io::Read;
+use std::io::{self, BufReader};
 use std::path::Path;
 
 use sha2::{Digest, Sha256};
@@ -19,20 +19,13 @@ pub async fn hash_file(path: &Path) -> Result<(u64, String)> {
 }
 
 fn hash_file_blocking(path: &Path) -> Result<(u64, String)> {
-    let mut file = File::open(path).map_err(AgentError::io("open", path))?;
+    let file = File::open(path).map_err(AgentError::io("open", path))?;
     let total = file.metadata().map_err(AgentError::io("stat", path))?.len();
     let progress = Progress::bytes("hashing", total);
-    let mut buffer = vec![0; BUFFER_BYTES];
-    let (mut hasher, mut size) = (Sha256::new(), 0);
-    loop {
-        let n_read = file.read(&mut buffer).map_err(AgentError::io("read", path))?;
-        if n_read == 0 {
-            return Ok((size, hex(&hasher.finalize())));
-        }
-        hasher.update(&buffer[..n_read]);
-        size += n_read as u64;
-        progress.add(n_read as u64);
-    }
+    let mut input = BufReader::with_capacity(BUFFER_BYTES, progress.reading(file));
+    let mut hasher = Sha256::new();
+    let size = io::copy(&mut input, &mut hasher).map_err(AgentError::io("read", path))?;
+    Ok((size, hex(&hasher.finalize())))
 }
 
 /// Lower-case hexadecimal.

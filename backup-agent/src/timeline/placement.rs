@@ -8,7 +8,7 @@ use crate::catalogue::succession::predecessor;
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::format::origin::{Cause, Lineage, Origin};
-use crate::format::timeline_name::next;
+use crate::format::timeline_name::{cluster_of, next};
 use crate::snapshot::History;
 
 /// With fewer keys than this, losing half of them within a timeline is normal and not reported as a key loss.
@@ -105,7 +105,7 @@ pub fn place(
     let Some((previous, evidence)) = previous else {
         return capture.starting(cluster_id, Cause::FirstBackup, None, None, None);
     };
-    let is_same_cluster = crate::format::timeline_name::cluster_of(previous) == cluster_id;
+    let is_same_cluster = cluster_of(previous) == cluster_id;
     // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
     if !manifest.is_valid_backup() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
@@ -148,10 +148,8 @@ pub fn place(
     }
     // The watch supplies the fingerprints that compaction removed, so that a restore can still reject a foreign delta.
     if let Some(watched) = evidence.watched.as_ref().filter(|_| timeline.as_str() == previous) {
-        let erased = watched
-            .as_slice()
-            .iter()
-            .filter(|fingerprint| fingerprint.revision <= history.compact_revision());
+        let watched = watched.as_slice().iter();
+        let erased = watched.filter(|seen| seen.revision <= history.compact_revision());
         lineage.tail = erased.chain(lineage.tail.as_slice()).copied().collect();
     }
     Ok(placement)

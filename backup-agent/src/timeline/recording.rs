@@ -16,6 +16,7 @@ use crate::format::checkpoint::{Checkpoint, Confirmed};
 use crate::format::delta::{Batch, Delta, by_revision, ceil_millis};
 use crate::format::fingerprint::{Fingerprint, StateDigest, Tail};
 use crate::format::manifest::Manifest;
+use crate::format::timeline_name::{cluster_of, selector};
 use crate::resolve::{Target, resolve};
 
 /// A running recorder confirms its position more often than this. After a longer pause, arrival times are unreliable.
@@ -95,9 +96,10 @@ impl Recording {
         timeline: &str,
         evidence: Evidence,
     ) -> Result<Self, NeedsBackup> {
-        let scope = crate::format::timeline_name::selector(timeline);
+        let scope = selector(timeline);
         let plan = resolve(catalogue, Some(&scope), &Target::LatestRecorded);
         let plan = plan.map_err(|_| NeedsBackup::NoBase)?;
+        let lineage = plan.base.lineage.as_ref();
         Ok(Self {
             timeline: timeline.to_owned(),
             known: evidence.tail(),
@@ -113,11 +115,7 @@ impl Recording {
             confirmed: None,
             inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
             received: None,
-            auth_revision_at_backup: plan
-                .base
-                .lineage
-                .as_ref()
-                .and_then(|lineage| lineage.auth_revision),
+            auth_revision_at_backup: lineage.and_then(|lineage| lineage.auth_revision),
             keys_at_backup: plan.base.permanent_keys().unwrap_or(plan.base.snapshot.total_keys),
             keys_now: plan.base.snapshot.total_keys,
         })
@@ -235,12 +233,8 @@ impl Recording {
             }
             self.cursor = self.cursor.max(revision);
         }
-        let has_replayed = self
-            .known
-            .as_slice()
-            .last()
-            .is_some_and(|fingerprint| fingerprint.revision <= self.cursor);
-        self.is_proved |= has_replayed;
+        let last_known = self.known.as_slice().last();
+        self.is_proved |= last_known.is_some_and(|last| last.revision <= self.cursor);
         events.drain(..n_old);
         let Some(first) = fingerprints.first() else { return Ok(()) };
         let was_stalled = self.current_at.is_some_and(|earlier| at.duration_since(earlier) > STALL);
@@ -256,8 +250,7 @@ impl Recording {
     /// Whether the result of a linearizable read is consistent with the history that the watch delivers. Behind a load
     /// balancer, the read and the watch may reach different clusters.
     pub fn is_plausible(&self, cluster_id: &str, revision: i64) -> bool {
-        crate::format::timeline_name::cluster_of(&self.timeline) == cluster_id
-            && revision >= self.cursor
+        cluster_of(&self.timeline) == cluster_id && revision >= self.cursor
     }
 
     /// Whether the watch has delivered everything up to a revision, including the replayed events that verify continuity.

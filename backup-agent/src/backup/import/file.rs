@@ -35,14 +35,9 @@ impl ExternalSnapshot {
         };
         let content = inspect(&file).await.map_err(name_original)?;
         let original = std::path::absolute(path).unwrap_or_else(|_| path.to_owned());
-        let provenance = Provenance::of_file(
-            IMPORTED.to_owned(),
-            original.display().to_string(),
-            &file,
-            &content,
-        )
-        .map_err(file_error)
-        .map_err(name_original)?;
+        let original = original.display().to_string();
+        let provenance = Provenance::of_file(IMPORTED.to_owned(), original, &file, &content);
+        let provenance = provenance.map_err(file_error).map_err(name_original)?;
         let mut manifest = seal(provenance, &content, (size_bytes, sha256), taken_at);
         manifest.import = Some(ImportFacts { dated_by, is_bare_database });
         Ok(Self { file, content, manifest })

@@ -127,10 +127,8 @@ async fn download(
         return Err(damaged(format!("{name} is missing")));
     }
     store.get_file(&name, target).await?;
-    check_file(&name, target, stored.size_bytes, &stored.sha256).await.map_err(
-        |error| match error {
-            AgentError::Integrity { what, .. } => damaged(what),
-            other => other,
-        },
-    )
+    match check_file(&name, target, stored.size_bytes, &stored.sha256).await {
+        Err(AgentError::Integrity { what, .. }) => Err(damaged(what)),
+        checked => checked,
+    }
 }

@@ -101,10 +101,8 @@ impl Side {
     fn json(&self, other: Option<&Self>, label: &str) -> Value {
         let mut object = entry_json(&self.entry);
         if let Some(value) = &self.value {
-            value.add_json(
-                other.and_then(|other| other.value.as_ref()).zip(Some(label)),
-                &mut object,
-            );
+            let versus = other.and_then(|other| other.value.as_ref()).zip(Some(label));
+            value.add_json(versus, &mut object);
         }
         object
     }
@@ -114,10 +112,10 @@ impl DiffCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let (selection, flags) = (self.keys.selection()?, &self.source);
         let from = flags.open(&flags.point, &selection, Reach::default()).await?;
-        let old = from.view.entries(&selection, &display::progress("reading keys")).await?;
+        let old = from.entries(&selection).await?;
         let to =
             flags.open(&self.to.point(&flags.point, &from), &selection, Reach::default()).await?;
-        let new = to.view.entries(&selection, &display::progress("reading keys")).await?;
+        let new = to.entries(&selection).await?;
         if let Some((first, second)) = from.cluster_id.zip(to.cluster_id).filter(|(a, b)| a != b) {
             tracing::warn!("the states belong to different clusters: {first:x} and {second:x}");
         }
@@ -142,11 +140,10 @@ impl DiffCommand {
             let (old, new) = (old.as_ref(), new.as_ref());
             match &mut list {
                 Some(list) => {
-                    let (old, new) = (
-                        old.map(|side| side.json(new, BEFORE)),
-                        new.map(|side| side.json(old, AFTER)),
-                    );
-                    list.push(&with_key(&key, json!({"change": word, "old": old, "new": new})));
+                    let before = old.map(|side| side.json(new, BEFORE));
+                    let after = new.map(|side| side.json(old, AFTER));
+                    let change = json!({"change": word, "old": before, "new": after});
+                    list.push(&with_key(&key, change));
                 }
                 None => print_change(word, &key, old, new),
             }

@@ -9,7 +9,6 @@ use quorate_kubernetes::Object;
 use quorate_kubernetes::export::{Export, Manifest};
 use serde_json::json;
 
-use super::display;
 use super::namespace::{NamespaceFlags, partly_deleted};
 use super::source::{Reach, Source, SourceFlags};
 use crate::cli::flags::Output;
@@ -66,12 +65,8 @@ impl ExportCommand {
             }
             Output::Table => manifests.iter().copied().for_each(print_manifest),
         }
-        eprintln!(
-            "Exported {} of namespace {} at {}.",
-            count_objects(manifests.len()),
-            namespace.name(),
-            source.facts
-        );
+        let count = count_objects(manifests.len());
+        eprintln!("Exported {count} of namespace {} at {}.", namespace.name(), source.facts);
         print_summary(&export, &manifests);
         Ok(())
     }
@@ -83,7 +78,7 @@ impl ExportCommand {
         namespace: &Namespace,
     ) -> Result<(Vec<Object>, Vec<String>)> {
         let selection = Selection::namespace(namespace.clone());
-        let entries = source.view.entries(&selection, &display::progress("reading keys")).await?;
+        let entries = source.entries(&selection).await?;
         let (name, own_key) = (namespace.name(), namespace.key());
         if !entries.iter().any(|entry| entry.key == own_key) {
             return Err(AgentError::NotFound {
@@ -122,16 +117,15 @@ impl ExportCommand {
 
     fn check(&self, problems: &[String]) -> Result<()> {
         if self.allow_incomplete || problems.is_empty() {
-            problems
-                .iter()
-                .for_each(|problem| tracing::warn!("the export is incomplete: {problem}"));
+            for problem in problems {
+                tracing::warn!("the export is incomplete: {problem}");
+            }
             return Ok(());
         }
         let mut lines = Vec::from_iter(problems.iter().take(PROBLEMS_SHOWN).cloned());
-        lines.extend(
-            (problems.len() > lines.len())
-                .then(|| format!("and {} more", problems.len() - lines.len())),
-        );
+        if problems.len() > PROBLEMS_SHOWN {
+            lines.push(format!("and {} more", problems.len() - PROBLEMS_SHOWN));
+        }
         Err(AgentError::refused(
             format!(
                 "the export would be incomplete, so nothing was exported:\n  {}",

@@ -60,12 +60,11 @@ struct Listing {
 impl HistoryCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let (selection, point) = (self.keys.selection()?, &self.source.point);
+        let default = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
         let since = match point.from_backup {
             // Keep the backup that the operator named as the base, instead of extending back to an older one.
             Some(_) => Timestamp::MAX,
-            None => self
-                .since
-                .unwrap_or_else(|| point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH),
+            None => self.since.unwrap_or_else(default),
         };
         let reach = Reach { since: Some(since), until: None };
         let source = self.source.open(point, &selection, reach).await?;
@@ -119,11 +118,9 @@ impl HistoryCommand {
     ) -> Result<()> {
         // Where two windows overlap, the earlier one also knows the times.
         let overlap_end = source.earlier.as_ref().and_then(|point| point.revision).unwrap_or(0);
+        let after = self.since.map_or(0, |since| source.last_revision_before(since));
         let options = Options {
-            after: self
-                .since
-                .map_or(0, |since| source.last_revision_before(since))
-                .max(overlap_end),
+            after: after.max(overlap_end),
             limit: self.limit,
             only_deletions: self.deletions,
             groups_revisions: !self.by_revision,
@@ -135,9 +132,7 @@ impl HistoryCommand {
         let mut deleted = Vec::new();
         if let Some(namespace) = &self.keys.namespace.namespace() {
             deleted = deletions(&source.view, namespace, source.encryption.clone()).await?;
-            let (key, progress) =
-                (Selection::key(namespace.key()), display::progress("reading keys"));
-            let exists = !source.view.entries(&key, &progress).await?.is_empty();
+            let exists = !source.entries(&Selection::key(namespace.key())).await?.is_empty();
             let newer = listing.namespace_note.take();
             listing.namespace_note =
                 newer.or_else(|| self.namespace_note(deleted.last(), exists, source));
@@ -207,17 +202,11 @@ impl HistoryCommand {
             let at =
                 source.times.get(&revision).and_then(|ms| Timestamp::from_millisecond(*ms).ok());
             let at = at.map(|at| format!(", {}", print::time(at))).unwrap_or_default();
-            let wait = if is_terminating {
-                " It was still terminating: wait until it is gone."
-            } else {
-                ""
-            };
-            (
-                revision,
-                format!(
-                    "The namespace's deletion was requested at revision {revision}{at}.{wait} To bring it back"
-                ),
-            )
+            let wait =
+                is_terminating.then_some(" It was still terminating: wait until it is gone.");
+            let wait = wait.unwrap_or_default();
+            let request = format!("The namespace's deletion was requested at revision {revision}");
+            (revision, format!("{request}{at}.{wait} To bring it back"))
         };
         let [restore, export] = ["restore-keys", "export --reveal"].map(|words| {
             self.command_before(revision, words.split(' ').map(str::to_owned).collect(), source)
@@ -265,9 +254,7 @@ fn time(event: &Event) -> Option<Timestamp> {
 }
 
 fn event_line(event: &Event, namespace: Option<&Namespace>) -> String {
-    let scope = namespace
-        .map(|namespace| format!(" of namespace {}", namespace.name()))
-        .unwrap_or_default();
+    let scope = namespace.map_or(String::new(), |scope| format!(" of namespace {}", scope.name()));
     let time = time(event).map_or_else(|| "unknown".to_owned(), print::time);
     let revisions = match (event.first_revision, event.last_revision) {
         (first, last) if first == last => first.to_string(),
@@ -299,11 +286,8 @@ fn event_json(event: &Event, undo: String) -> Value {
 /// Which parts of the past the list does not cover, and how to see them.
 fn notes(history: &Listing, source: &Source) -> Vec<String> {
     let mut notes = Vec::from_iter(history.namespace_note.clone());
-    if history.omitted > 0 {
-        notes.push(format!(
-            "{} older events are not shown. Raise --limit to see them.",
-            history.omitted
-        ));
+    if let omitted @ 1.. = history.omitted {
+        notes.push(format!("{omitted} older events are not shown. Raise --limit to see them."));
     }
     let (after, is_store) = (history.starts_after, source.facts.backup.is_some());
     if after > 1 {
@@ -313,12 +297,9 @@ fn notes(history: &Listing, source: &Source) -> Vec<String> {
         });
     }
     if !history.gaps.is_empty() {
-        let gaps: Vec<_> =
-            history.gaps.iter().rev().map(|(from, to)| format!("{from}-{to}")).collect();
-        notes.push(format!(
-            "Revisions {} are not shown, because they were not recorded.",
-            gaps.join(", ")
-        ));
+        let gaps = history.gaps.iter().rev().map(|(from, to)| format!("{from}-{to}"));
+        let gaps = Vec::from_iter(gaps).join(", ");
+        notes.push(format!("Revisions {gaps} are not shown, because they were not recorded."));
     }
     if history.events.iter().any(|(event, _)| event.time_ms.is_none()) {
         notes.push("etcd stores no times. They are known only for changes that the agent recorded in deltas.".into());

@@ -31,7 +31,7 @@ impl KeysCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let selection = self.keys.selection()?;
         let source = self.source.open(&self.source.point, &selection, Reach::default()).await?;
-        let entries = source.view.entries(&selection, &display::progress("reading keys")).await?;
+        let entries = source.entries(&selection).await?;
         if output == Output::Json {
             let mut list = JsonList::begin(&json!({"source": source.facts}), "keys");
             entries.iter().for_each(|entry| list.push(&with_key(&entry.key, entry_json(entry))));
@@ -120,12 +120,12 @@ impl GetCommand {
             (None, Some(namespace)) => namespace.key(),
             (key, _) => key_bytes(key.clone().unwrap_or_default(), self.hex)?,
         };
-        let selection = namespace.clone().map_or_else(
-            || exact_key(key.clone()),
-            |namespace| Ok(Selection::namespace(namespace)),
-        )?;
+        let selection = match &namespace {
+            Some(namespace) => Selection::namespace(namespace.clone()),
+            None => exact_key(key.clone())?,
+        };
         let source = self.source.open(&self.source.point, &selection, Reach::default()).await?;
-        let mut found = source.view.entries(&selection, &display::progress("reading keys")).await?;
+        let mut found = source.entries(&selection).await?;
         found.retain(|entry| {
             namespace.as_ref().is_none_or(|namespace| is_named(namespace, &entry.key, &key))
         });

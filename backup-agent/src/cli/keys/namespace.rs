@@ -40,11 +40,9 @@ impl NamespaceFlags {
     /// These flags, for a printed command.
     pub fn arguments(&self) -> Vec<String> {
         let flags = [("--namespace", &self.namespace), ("--etcd-prefix", &self.etcd_prefix)];
-        flags
-            .into_iter()
-            .filter_map(|(flag, value)| Some([flag.into(), value.clone()?]))
-            .flatten()
-            .collect()
+        let given =
+            flags.into_iter().filter_map(|(flag, value)| Some([flag.into(), value.clone()?]));
+        given.flatten().collect()
     }
 }
 
@@ -111,25 +109,18 @@ mod tests {
     fn objects_are_named_as_in_kubectl() {
         let namespace = Namespace::new("/registry", "shop");
         let names = |directory: &str, argument: &str| {
-            is_named(
-                &namespace,
-                format!("/registry/{directory}/shop/web").as_bytes(),
-                argument.as_bytes(),
-            )
+            let key = format!("/registry/{directory}/shop/web");
+            is_named(&namespace, key.as_bytes(), argument.as_bytes())
         };
-        assert!(
-            names("deployments", "deployment/web") && names("deployments", "deployments.apps/web")
-        );
-        assert!(
-            names("services/specs", "Service/web") && !names("services/endpoints", "service/web")
-        );
+        assert!(names("deployments", "deployment/web"));
+        assert!(names("deployments", "deployments.apps/web"));
+        assert!(names("services/specs", "Service/web"));
+        assert!(!names("services/endpoints", "service/web"));
         assert!(names("networkpolicies", "networkpolicy/web") && names("ingress", "ingress/web"));
-        assert!(
-            names("a.io/widgets", "widget.a.io/web") && !names("a.io/widgets", "widget.b.io/web")
-        );
-        assert!(
-            names("pods", "/registry/pods/shop/web") && !names("pods", "/registry/pods/other/web")
-        );
+        assert!(names("a.io/widgets", "widget.a.io/web"));
+        assert!(!names("a.io/widgets", "widget.b.io/web"));
+        assert!(names("pods", "/registry/pods/shop/web"));
+        assert!(!names("pods", "/registry/pods/other/web"));
         assert!(!names("pods", "pod/eb") && !names("pods", "web"));
     }
 }

@@ -165,11 +165,8 @@ impl RestoreKeysCommand {
         let review = journal.review(client, safeguards).await?;
         let mut document = json!({"remaining": journal.remaining()});
         if output == Output::Table {
-            println!(
-                "{} of the plan in {} remain.",
-                count_keys(journal.remaining()),
-                path.display()
-            );
+            let remaining = count_keys(journal.remaining());
+            println!("{remaining} of the plan in {} remain.", path.display());
         }
         enforce(review, &mut document, output)?;
         match self.is_confirmed(output, &document)? {
@@ -300,12 +297,12 @@ impl RestoreKeysCommand {
             return Err(AgentError::Incomplete { what: setback.what, hint: setback.hint });
         }
         match outcome.skipped.len() {
-        0 => Ok(()),
-        count => Err(AgentError::Incomplete {
-            what: format!("{} of the plan could not be written", count_keys(count)),
-            hint: "All other keys were written. `get KEY --live` shows the current value of a skipped key.".into(),
-        }),
-    }
+            0 => Ok(()),
+            count => Err(AgentError::Incomplete {
+                what: format!("{} of the plan could not be written", count_keys(count)),
+                hint: "All other keys were written. `get KEY --live` shows the current value of a skipped key.".into(),
+            }),
+        }
     }
 
     /// The command for an undo file, with the flags that its review needs.

@@ -66,12 +66,8 @@ pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output)
 
 pub fn print_outcome(outcome: &Outcome, journal: &Journal, undo: &str, is_undo: bool) {
     print_skipped("Skipped", &outcome.skipped, usize::MAX);
-    let recreated: Vec<_> = outcome.recreated.iter().collect();
-    print_keys(
-        "Restored, although another client created and deleted them moments before",
-        &recreated,
-        usize::MAX,
-    );
+    let heading = "Restored, although another client created and deleted them moments before";
+    print_keys(heading, &Vec::from_iter(&outcome.recreated), usize::MAX);
     if let Some(reason) = outcome.unchecked {
         println!(
             "\nA key that another client created and deleted since the plan may exist again: {reason}."
@@ -91,11 +87,8 @@ fn print_skipped(verb: &str, skipped: &[(Bytes, SkipReason)], limit: usize) {
     let mut by_reason: BTreeMap<SkipReason, Vec<&Bytes>> = BTreeMap::new();
     skipped.iter().for_each(|(key, reason)| by_reason.entry(*reason).or_default().push(key));
     for (reason, keys) in by_reason {
-        print_keys(
-            &format!("{verb} {} {}", count_keys(keys.len()), reason.explain()),
-            &keys,
-            limit,
-        );
+        let heading = format!("{verb} {} {}", count_keys(keys.len()), reason.explain());
+        print_keys(&heading, &keys, limit);
     }
 }
 

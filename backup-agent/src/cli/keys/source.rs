@@ -6,10 +6,11 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use jiff::Timestamp;
-use quorate_keyspace::{FileView, LiveView, Selection, View};
+use quorate_keyspace::{Entry, FileView, LiveView, Selection, View};
 use quorate_kubernetes::EncryptionConfig;
 use serde::Serialize;
 
+use super::display;
 use crate::backup::import::unpack;
 use crate::catalogue::{BackupSelector, Catalogue};
 use crate::cli::flags::{ClusterFlags, OptionalStoreFlags};
@@ -165,10 +166,8 @@ impl SourceFlags {
             Some(path) => self.open_path(path, point.from_data_dir.is_some()).await?,
             None if point.live => {
                 let view = LiveView::pin(&self.cluster.connect().await?, selection).await?;
-                Source {
-                    cluster_id: Some(view.cluster_id()),
-                    ..Source::new(View::Live(view), None)
-                }
+                let cluster_id = Some(view.cluster_id());
+                Source { cluster_id, ..Source::new(View::Live(view), None) }
             }
             None => Box::pin(self.open_store(point, selection, reach)).await?,
         };
@@ -217,6 +216,8 @@ impl SourceFlags {
             && catalogue.series(current) == catalogue.series(timeline)
             && catalogue.key_loss(current).is_none()
             && point.cluster_id != Some(selector(timeline));
+        let scope =
+            if spans_timelines { cluster_of(timeline).to_owned() } else { selector(timeline) };
         let facts = Facts {
             revision: viewed.view.revision(),
             timeline: Some(selector(&viewed.base.cluster_id)),
@@ -232,11 +233,7 @@ impl SourceFlags {
             recorded_until: Some(catalogue.recorded_until(&viewed.base)),
             times: viewed.times,
             late_revisions: viewed.late_revisions,
-            scope: Some(if spans_timelines {
-                cluster_of(timeline).to_owned()
-            } else {
-                selector(timeline)
-            }),
+            scope: Some(scope),
             earlier: reach.since.and_then(|since| earlier_window(&catalogue, &viewed.base, since)),
             previous_timeline,
             ..Source::new(View::File(viewed.view), Some(spool))
@@ -245,12 +242,9 @@ impl SourceFlags {
 
     async fn open_path(&self, path: &Path, is_data_dir: bool) -> Result<Source> {
         if std::fs::metadata(path).map_err(AgentError::io("read", path))?.is_dir() != is_data_dir {
+            let negation = if is_data_dir { "not " } else { "" };
             return Err(AgentError::configuration(
-                format!(
-                    "{} is {}a directory",
-                    path.display(),
-                    if is_data_dir { "not " } else { "" }
-                ),
+                format!("{} is {negation}a directory", path.display()),
                 "Use --from-file for a snapshot, and --from-data-dir for a member's data directory.",
             ));
         }
@@ -283,12 +277,14 @@ impl Source {
         }
     }
 
+    pub async fn entries(&self, selection: &Selection) -> Result<Vec<Entry>> {
+        Ok(self.view.entries(selection, &display::progress("reading keys")).await?)
+    }
+
     /// Converts `time` to a revision. Every change to the selected keys up to that revision happened before `time`.
     pub fn last_revision_before(&self, time: Timestamp) -> i64 {
-        let base = self
-            .base
-            .filter(|(_, captured_at)| *captured_at <= time)
-            .map_or(0, |(revision, _)| revision);
+        let base = self.base.filter(|(_, captured_at)| *captured_at <= time);
+        let base = base.map_or(0, |(revision, _)| revision);
         let older = self.times.iter().take_while(|(_, at)| **at < time.as_millisecond());
         older.last().map_or(base, |(revision, _)| *revision)
     }

@@ -118,16 +118,10 @@ async fn omits_v2_keys(config: &Config, endpoint: &str) -> bool {
 /// when the container is replaced.
 fn reject_temporary_files(config: &Config, directories: &[PathBuf]) -> Result<()> {
     let mut files = config.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]).flatten();
-    let Some(file) =
-        files.find(|file| directories.iter().any(|directory| file.starts_with(directory)))
-    else {
-        return Ok(());
-    };
+    let is_temporary = |file: &&PathBuf| directories.iter().any(|parent| file.starts_with(parent));
+    let Some(file) = files.find(is_temporary).map(|file| file.display()) else { return Ok(()) };
     Err(AgentError::configuration(
-        format!(
-            "the service cannot use {}: it exists only while the container runs",
-            file.display()
-        ),
+        format!("the service cannot use {file}: it exists only while the container runs"),
         "Copy the CA, the client certificate and its key to the host, and name the copies with --cacert, --cert and --key.",
     ))
 }

@@ -11,7 +11,7 @@ use super::systemd;
 use crate::cli::flags::StoreFlags;
 use crate::cli::prompt::{ask, ask_secret};
 use crate::error::{AgentError, Result};
-use crate::store::{RequiredSetting, SnapshotStore, StoreList, StoreLocation, replicas};
+use crate::store::{RequiredSetting, SnapshotStore, StoreList, replicas};
 use crate::system::mount_point::is_vacant_volume;
 
 pub(super) const KEY_ID: &str = "s3-access-key-id-file";
@@ -32,11 +32,8 @@ pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     loop {
         let previous = dialogue.settings.get("encrypt-to").filter(|keys| keys.starts_with("age1"));
         let previous = previous.unwrap_or_default().to_owned();
-        dialogue.ask(
-            "encrypt-to",
-            "Encrypt backups to this age public key (age1…)",
-            Some("none"),
-        )?;
+        let question = "Encrypt backups to this age public key (age1…)";
+        dialogue.ask("encrypt-to", question, Some("none"))?;
         let flags = dialogue.settings.parse::<StoreFlags>();
         let Err(error) = flags.and_then(|flags| flags.keys()) else { return Ok(directories) };
         dialogue.retry(error, &["encrypt-to"])?;
@@ -71,11 +68,7 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     // An invalid answer must not become the default.
     dialogue.settings.set("store", "");
     let stores: StoreList = urls.parse()?;
-    let directories = stores.0.iter().filter_map(|store| match &store.location {
-        StoreLocation::Directory(path) => Some(path.clone()),
-        StoreLocation::S3 { .. } => None,
-    });
-    let directories: Vec<_> = directories.collect();
+    let directories: Vec<_> = stores.directories().cloned().collect();
     // Earlier warnings were about a store that has been rejected.
     dialogue.report.warnings.clear();
     directories
@@ -139,9 +132,8 @@ async fn check_buckets(dialogue: &mut Dialogue, n_buckets: usize, may_write: boo
         dialogue.report.line(format!("Using --{flag} {value}, because {reason}."));
     }
     if may_write && let Err(error) = store.delete(PROBE).await {
-        dialogue
-            .report
-            .warn(format!("old backups cannot be pruned with these credentials: {error}"));
+        let warning = format!("old backups cannot be pruned with these credentials: {error}");
+        dialogue.report.warn(warning);
     }
     Ok(())
 }

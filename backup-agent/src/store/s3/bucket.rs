@@ -5,14 +5,14 @@ use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use aws_sdk_s3::Client;
-use aws_sdk_s3::primitives::ByteStream;
+use aws_sdk_s3::primitives::{ByteStream, DateTime};
 use bytes::Bytes;
 use jiff::{SignedDuration, Timestamp};
 
 use super::client::connect;
 use crate::error::{AgentError, Result};
 use crate::store::options::S3Options;
-use crate::store::snapshot_store::check_name;
+use crate::store::snapshot_store::{StoredObject, check_name};
 
 #[derive(Clone, Debug)]
 pub struct S3Store {
@@ -83,9 +83,7 @@ impl S3Store {
         let what = match tokio::time::timeout(silence_max, body.try_next()).await {
             Ok(Ok(chunk)) => return Ok(chunk),
             Ok(Err(error)) => format!("read {name}: {error}"),
-            Err(_) => {
-                format!("read {name}: the response stalled for {silence_max:?}")
-            }
+            Err(_) => format!("read {name}: the response stalled for {silence_max:?}"),
         };
         Err(AgentError::store_outage(self.url(), what))
     }
@@ -118,8 +116,17 @@ impl S3Store {
     }
 }
 
+pub(super) fn stored_object(
+    name: &str,
+    size: Option<i64>,
+    modified: Option<&DateTime>,
+) -> StoredObject {
+    let size = size.and_then(|size| size.try_into().ok()).unwrap_or(0);
+    StoredObject { name: name.to_owned(), size, modified: timestamp(modified), sha256: None }
+}
+
 /// Defaults to now, so that cleanup never deletes an object of unknown age.
-pub(super) fn timestamp(time: Option<&aws_sdk_s3::primitives::DateTime>) -> Timestamp {
+pub(super) fn timestamp(time: Option<&DateTime>) -> Timestamp {
     let parsed = time.and_then(|time| Timestamp::from_second(time.secs()).ok());
     parsed.unwrap_or_else(|| Timestamp::now() + SignedDuration::from_secs(1))
 }

@@ -47,7 +47,9 @@ pub async fn connect(options: &S3Options) -> Result<Client> {
     if let Some(region) = &options.region {
         loader = loader.region(Region::new(region.clone()));
     }
-    if let Some(keys) = key_files(options) {
+    let from_systemd =
+        || systemd_credential(SYSTEMD_KEYS.0).zip(systemd_credential(SYSTEMD_KEYS.1));
+    if let Some(keys) = options.key_files.clone().or_else(from_systemd) {
         loader = loader.credentials_provider(read_keys(&keys)?);
     }
     let shared = loader.load().await;
@@ -73,13 +75,6 @@ pub fn timeouts(silence_max: Duration, body_bytes: u64) -> TimeoutConfig {
         .operation_attempt_timeout(silence_max / 2 + body)
         .operation_timeout(silence_max + body)
         .build()
-}
-
-fn key_files(options: &S3Options) -> Option<(PathBuf, PathBuf)> {
-    if let Some(files) = &options.key_files {
-        return Some(files.clone());
-    }
-    systemd_credential(SYSTEMD_KEYS.0).zip(systemd_credential(SYSTEMD_KEYS.1))
 }
 
 fn read_keys((id_file, secret_file): &(PathBuf, PathBuf)) -> Result<Credentials> {

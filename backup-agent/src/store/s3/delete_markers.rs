@@ -11,7 +11,7 @@ use aws_sdk_s3::operation::list_object_versions::ListObjectVersionsOutput;
 use futures::future::try_join_all;
 use jiff::Timestamp;
 
-use super::bucket::{S3Store, VersionCache, timestamp};
+use super::bucket::{S3Store, VersionCache, stored_object, timestamp};
 use super::client::store_error;
 use crate::error::Result;
 use crate::format::backup_id::BackupId;
@@ -114,12 +114,7 @@ impl S3Store {
                 let (Some(key), Some(id)) = (version.key(), version.version_id()) else { continue };
                 let Some(name) = key.strip_prefix(&prefix) else { continue };
                 if is_part_of_backup(name) && markers.contains(key) {
-                    let object = StoredObject {
-                        name: name.to_owned(),
-                        size: version.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
-                        modified: timestamp(version.last_modified()),
-                        sha256: None,
-                    };
+                    let object = stored_object(name, version.size, version.last_modified());
                     newest.entry(key.to_owned()).or_insert((id.to_owned(), object));
                 }
             }

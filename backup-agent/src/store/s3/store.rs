@@ -13,7 +13,7 @@ use sha2::{Digest, Sha256};
 use tokio::io::AsyncWriteExt;
 use tokio::time::Instant;
 
-use super::bucket::{S3Store, timestamp};
+use super::bucket::{S3Store, stored_object, timestamp};
 use super::client::{required_setting, store_error};
 use super::upload::{Precondition, SHA256_METADATA, Upload};
 use crate::error::{AgentError, Result};
@@ -52,10 +52,9 @@ impl S3Store {
         let mut last_byte_at = Instant::now();
         let progress = Progress::bytes("downloading", 0);
         loop {
-            let download = self.download_from(&key, offset, &mut etag, output, &progress);
-            let (n_read, result) = download.await;
-            offset += n_read;
-            if n_read > 0 {
+            let start = offset;
+            let result = self.download_from(&key, &mut offset, &mut etag, output, &progress).await;
+            if offset > start {
                 (last_byte_at, pause) = (Instant::now(), RESUME_PAUSE);
             }
             match result {
@@ -72,41 +71,31 @@ impl S3Store {
         }
     }
 
-    /// Appends the object's bytes from `offset` to `output`. Returns the number of bytes read, even if the connection broke.
+    /// Appends the object's bytes from `offset` to `output`. Advances `offset`, even if the connection breaks.
     async fn download_from(
         &self,
         key: &str,
-        offset: u64,
+        offset: &mut u64,
         etag: &mut Option<String>,
         output: &mut Sink<'_>,
         progress: &Progress,
-    ) -> (u64, Result<()>) {
+    ) -> Result<()> {
         let mut request = self.client.get_object().bucket(&self.bucket).key(key);
         request = request.set_version_id(self.hidden.version_of(key));
-        if offset > 0 {
+        if *offset > 0 {
             request = request.range(format!("bytes={offset}-")).set_if_match(etag.clone());
         }
-        let mut answer = match request.send().await {
-            Ok(answer) => answer,
-            Err(error) => return (0, Err(store_error(&self.describe(), "read", &error))),
-        };
+        let mut answer =
+            request.send().await.map_err(|error| store_error(&self.url(), "read", &error))?;
         *etag = answer.e_tag.take();
         let left = answer.content_length.and_then(|length| u64::try_from(length).ok());
-        progress.set_total(offset + left.unwrap_or_default());
-        let mut n_read = 0;
-        loop {
-            match self.next_chunk(key, &mut answer.body).await {
-                Ok(Some(chunk)) => {
-                    if let Err(error) = output.write(&chunk).await {
-                        return (n_read, Err(AgentError::io("write", Path::new(key))(error)));
-                    }
-                    n_read += chunk.len() as u64;
-                    progress.add(chunk.len() as u64);
-                }
-                Ok(None) => return (n_read, Ok(())),
-                Err(error) => return (n_read, Err(error)),
-            }
+        progress.set_total(*offset + left.unwrap_or_default());
+        while let Some(chunk) = self.next_chunk(key, &mut answer.body).await? {
+            output.write(&chunk).await.map_err(AgentError::io("write", Path::new(key)))?;
+            *offset += chunk.len() as u64;
+            progress.add(chunk.len() as u64);
         }
+        Ok(())
     }
 }
 
@@ -118,7 +107,7 @@ impl SnapshotStore for S3Store {
 
     async fn put_file(&self, name: &str, source: &Path, facts: &ObjectFacts) -> Result<()> {
         let key = self.key(name)?;
-        let upload = Upload::new(self, key.clone(), facts);
+        let upload = Upload { store: self, key: &key, facts };
         self.with_accepted_checksum(|| upload.send(source)).await?;
         self.check_lock(&key).await;
         Ok(())
@@ -167,10 +156,8 @@ impl SnapshotStore for S3Store {
         let request = self.client.head_object().bucket(&self.bucket).key(&key);
         match request.set_version_id(self.hidden.version_of(&key)).send().await {
             Ok(head) => Ok(Some(StoredObject {
-                name: name.to_owned(),
-                size: head.content_length.and_then(|size| size.try_into().ok()).unwrap_or(0),
-                modified: timestamp(head.last_modified.as_ref()),
-                sha256: head.metadata.and_then(|mut metadata| metadata.remove(SHA256_METADATA)),
+                sha256: head.metadata().and_then(|metadata| metadata.get(SHA256_METADATA)).cloned(),
+                ..stored_object(name, head.content_length, head.last_modified())
             })),
             Err(error) => self.confirm_missing("stat", &key, error).await.map(|()| None),
         }
@@ -180,15 +167,9 @@ impl SnapshotStore for S3Store {
         let prefix = self.key_prefix();
         let mut objects = Vec::new();
         for object in self.list_prefix(&prefix).await? {
-            let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) else {
-                continue;
-            };
-            objects.push(StoredObject {
-                name: name.to_owned(),
-                size: object.size.and_then(|size| size.try_into().ok()).unwrap_or(0),
-                modified: timestamp(object.last_modified.as_ref()),
-                sha256: None,
-            });
+            if let Some(name) = object.key().and_then(|key| key.strip_prefix(&prefix)) {
+                objects.push(stored_object(name, object.size, object.last_modified()));
+            }
         }
         objects.extend(self.list_hidden().await?);
         objects.sort_by(|a, b| a.name.cmp(&b.name));
@@ -219,19 +200,12 @@ impl SnapshotStore for S3Store {
 
     async fn sweep_unfinished(&self, before: Timestamp) -> Result<usize> {
         let prefix = self.key_prefix();
+        let action = "list unfinished uploads";
         let (mut key_marker, mut seen, mut n_swept) = (None, BTreeSet::new(), 0);
         loop {
-            let page = self
-                .client
-                .list_multipart_uploads()
-                .bucket(&self.bucket)
-                .prefix(&prefix)
-                .set_key_marker(key_marker.take())
-                .send()
-                .await
-                .map_err(|error| {
-                    store_error(&self.describe(), "list unfinished uploads", &error)
-                })?;
+            let request = self.client.list_multipart_uploads().bucket(&self.bucket).prefix(&prefix);
+            let page = request.set_key_marker(key_marker.take()).send().await;
+            let page = page.map_err(|error| store_error(&self.url(), action, &error))?;
             for upload in page.uploads() {
                 let (Some(key), Some(id)) = (upload.key(), upload.upload_id()) else { continue };
                 // Other applications may upload to this bucket, even below our prefix.
@@ -257,11 +231,7 @@ impl SnapshotStore for S3Store {
             }
             // Do not send an upload ID marker, because stores disagree on its meaning. The next page then starts at the
             // next key. That skips none of our uploads, because each of our keys has only one.
-            key_marker = Some(self.next_marker(
-                "list unfinished uploads",
-                &mut seen,
-                page.next_key_marker,
-            )?);
+            key_marker = Some(self.next_marker(action, &mut seen, page.next_key_marker)?);
         }
     }
 }

@@ -2,7 +2,6 @@
 //! streamed body makes the SDK use `aws-chunked`, which many compatible stores reject.
 
 use std::fs::File;
-use std::future::Future;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 use std::sync::Arc;
@@ -45,16 +44,10 @@ pub(super) enum Precondition<'a> {
     HasEtag(&'a str),
 }
 
-pub struct Upload<'a> {
-    store: &'a S3Store,
-    key: String,
-    facts: &'a ObjectFacts,
-}
-
-/// A multipart upload that has been initiated.
-struct Multipart {
-    upload_id: String,
-    part_size: u64,
+pub(super) struct Upload<'a> {
+    pub store: &'a S3Store,
+    pub key: &'a str,
+    pub facts: &'a ObjectFacts,
 }
 
 impl S3Store {
@@ -167,48 +160,42 @@ impl S3Store {
     }
 }
 
-impl<'a> Upload<'a> {
-    pub fn new(store: &'a S3Store, key: String, facts: &'a ObjectFacts) -> Self {
-        Self { store, key, facts }
-    }
-
+impl Upload<'_> {
     /// Uploads `source`. A failed upload leaves no visible object.
     pub(super) async fn send(&self, source: &Path) -> Result<(), WriteError> {
         let file = File::open(source).map_err(AgentError::io("open", source))?;
         let size = file.metadata().map_err(AgentError::io("stat", source))?.len();
         if size != self.facts.size {
-            return Err(AgentError::damaged(format!(
-                "{} has {size} bytes, but {} were verified",
-                source.display(),
-                self.facts.size
-            ))
-            .into());
+            let (path, verified) = (source.display(), self.facts.size);
+            let what = format!("{path} has {size} bytes, but {verified} were verified");
+            return Err(AgentError::damaged(what).into());
         }
         let (file, progress) = (Arc::new(file), Progress::bytes("uploading", size));
         if size <= PART_SIZE {
             let body = read_part(&file, source, 0, size).await?;
             let sha256 = Some(self.facts.sha256.as_str());
-            return self.store.put_object(&self.key, body, sha256, true, Precondition::None).await;
+            return self.store.put_object(self.key, body, sha256, true, Precondition::None).await;
         }
-        let multipart = self.begin().await?;
-        let result = match self.send_parts(&multipart, &file, source, &progress).await {
-            Ok(parts) => self.complete(&multipart, parts).await,
+        let upload_id = self.begin().await?;
+        let result = match self.send_parts(&upload_id, &file, source, &progress).await {
+            Ok(parts) => self.complete(&upload_id, parts).await,
             Err(error) => Err(error),
         };
         if result.is_err() {
-            self.abort(&multipart).await;
+            self.abort(&upload_id).await;
         }
         result
     }
 
-    async fn begin(&self) -> Result<Multipart, WriteError> {
+    /// Starts a multipart upload, and returns its ID.
+    async fn begin(&self) -> Result<String, WriteError> {
         let store = self.store;
         let (lock_mode, lock_until) = store.lock_headers(true);
         let answer = store
             .client
             .create_multipart_upload()
             .bucket(&store.bucket)
-            .key(&self.key)
+            .key(self.key)
             .metadata(SHA256_METADATA, &self.facts.sha256)
             .set_checksum_algorithm(store.checksum())
             .set_server_side_encryption(store.encryption())
@@ -218,51 +205,44 @@ impl<'a> Upload<'a> {
             .send()
             .await
             .map_err(|error| WriteError::new(&store.url(), "begin upload", &error))?;
-        let upload_id = answer.upload_id.ok_or_else(|| {
-            AgentError::store_failure(store.url(), "begin upload: the store returned no upload ID")
-        })?;
-        let part_size = PART_SIZE.max(self.facts.size.div_ceil(PARTS_MAX));
-        Ok(Multipart { upload_id, part_size })
+        let no_id = "begin upload: the store returned no upload ID";
+        Ok(answer.upload_id.ok_or_else(|| AgentError::store_failure(store.url(), no_id))?)
     }
 
     async fn send_parts(
         &self,
-        multipart: &Multipart,
+        upload_id: &str,
         file: &Arc<File>,
         source: &Path,
         progress: &Progress,
     ) -> Result<Vec<CompletedPart>, WriteError> {
-        let n_parts = self.facts.size.div_ceil(multipart.part_size);
-        stream::iter(0..n_parts)
-            .map(|index| async move {
-                let sent = self.send_part(multipart, file, source, index).await;
-                progress
-                    .add(multipart.part_size.min(self.facts.size - index * multipart.part_size));
-                sent
-            })
-            .buffered(PARTS_AT_ONCE)
-            .try_collect()
-            .await
+        let size = self.facts.size;
+        let part_size = PART_SIZE.max(size.div_ceil(PARTS_MAX));
+        let sends = stream::iter(0..size.div_ceil(part_size)).map(|index| async move {
+            let offset = index * part_size;
+            let length = part_size.min(size - offset);
+            let body = read_part(file, source, offset, length).await?;
+            let sent = self.send_part(upload_id, index, body).await;
+            progress.add(length);
+            sent
+        });
+        sends.buffered(PARTS_AT_ONCE).try_collect().await
     }
 
     async fn send_part(
         &self,
-        multipart: &Multipart,
-        file: &Arc<File>,
-        source: &Path,
+        upload_id: &str,
         index: u64,
+        body: Bytes,
     ) -> Result<CompletedPart, WriteError> {
-        let offset = index * multipart.part_size;
-        let length = multipart.part_size.min(self.facts.size - offset);
-        let body = read_part(file, source, offset, length).await?;
         let number = i32::try_from(index + 1).expect("PARTS_MAX fits");
-        let store = self.store;
+        let (store, length) = (self.store, body.len() as u64);
         let answer = store
             .client
             .upload_part()
             .bucket(&store.bucket)
-            .key(&self.key)
-            .upload_id(&multipart.upload_id)
+            .key(self.key)
+            .upload_id(upload_id)
             .part_number(number)
             .set_checksum_algorithm(store.checksum())
             .set_content_md5(store.md5(&body))
@@ -278,21 +258,11 @@ impl<'a> Upload<'a> {
         Ok(completed_part(number, answer))
     }
 
-    async fn complete(
-        &self,
-        multipart: &Multipart,
-        parts: Vec<CompletedPart>,
-    ) -> Result<(), WriteError> {
-        let store = self.store;
-        let sent = store
-            .client
-            .complete_multipart_upload()
-            .bucket(&store.bucket)
-            .key(&self.key)
-            .upload_id(&multipart.upload_id)
-            .multipart_upload(CompletedMultipartUpload::builder().set_parts(Some(parts)).build())
-            .send()
-            .await;
+    async fn complete(&self, upload_id: &str, parts: Vec<CompletedPart>) -> Result<(), WriteError> {
+        let (store, parts) =
+            (self.store, CompletedMultipartUpload::builder().set_parts(Some(parts)));
+        let request = store.client.complete_multipart_upload().bucket(&store.bucket).key(self.key);
+        let sent = request.upload_id(upload_id).multipart_upload(parts.build()).send().await;
         let Err(cause) = sent else { return Ok(()) };
         let failed = WriteError::new(&store.url(), "complete upload", &cause);
         // If only the response was lost, the SDK's retry no longer finds the upload.
@@ -302,7 +272,7 @@ impl<'a> Upload<'a> {
 
     /// Whether the object exists with this upload's size and hash.
     async fn is_stored(&self) -> bool {
-        let request = self.store.client.head_object().bucket(&self.store.bucket).key(&self.key);
+        let request = self.store.client.head_object().bucket(&self.store.bucket).key(self.key);
         request.send().await.is_ok_and(|head| {
             head.content_length.and_then(|size| u64::try_from(size).ok()) == Some(self.facts.size)
                 && head.metadata().and_then(|metadata| metadata.get(SHA256_METADATA))
@@ -311,10 +281,10 @@ impl<'a> Upload<'a> {
     }
 
     /// Aborts the failed upload. If that fails too, the next prune removes it.
-    async fn abort(&self, multipart: &Multipart) {
+    async fn abort(&self, upload_id: &str) {
         let store = self.store;
-        let request = store.client.abort_multipart_upload().bucket(&store.bucket).key(&self.key);
-        if let Err(error) = request.upload_id(&multipart.upload_id).send().await {
+        let request = store.client.abort_multipart_upload().bucket(&store.bucket).key(self.key);
+        if let Err(error) = request.upload_id(upload_id).send().await {
             let error = store_error(&store.url(), "abort upload", &error);
             tracing::warn!(key = %self.key, %error, "unfinished upload left for the next prune");
         }
