@@ -37,7 +37,6 @@ impl Intent {
             Operation::Put { .. } => "put",
             Operation::Delete { .. } => "del",
             Operation::RevokeLease { .. } => "revoke",
-            Operation::Account { .. } => "auth",
         }
     }
 }

@@ -3,7 +3,7 @@
 use quorate_client::{Client, ClientError, Code, EtcdError, prefix_end};
 use quorate_proto::etcdserverpb as pb;
 
-use super::operation::{AccountChange, KeyScope, Permission};
+use super::operation::KeyScope;
 use super::{Action, Runner, Target, compaction, consistency, files};
 use crate::membership::{self, Attempt};
 use crate::model::AlarmKind;
@@ -144,7 +144,6 @@ pub(super) async fn execute(
         }
         Action::Delete { key, reach, read_at } => delete(client, key, *reach, *read_at).await,
         Action::RevokeLease { lease, n_keys } => revoke(client, *lease, *n_keys).await,
-        Action::Account { change } => account(client, change).await,
         Action::RestoreKeys { .. } => Err(StepError::Refused("this step needs a backup".into())),
         Action::PromoteAdded { .. }
         | Action::WaitForStart { .. }
@@ -320,49 +319,4 @@ async fn transact(
     Err(StepError::Refused(
         "another client changed the data since it was read. Nothing was written".into(),
     ))
-}
-
-async fn account(client: &Client, change: &AccountChange) -> Result<StepOutput, StepError> {
-    use AccountChange as C;
-    let auth = client.auth();
-    let done = match change {
-        C::AddUser { user, password } => auth.user_add(user, password.as_deref()).await.map(|_| ()),
-        C::ChangePassword { user, password } => {
-            auth.user_change_password(user, password).await.map(|_| ())
-        }
-        C::RemoveUser { user } => auth.user_delete(user).await.map(|_| ()),
-        C::GrantRole { user, role } => auth.user_grant_role(user, role).await.map(|_| ()),
-        C::RevokeRole { user, role } => auth.user_revoke_role(user, role).await.map(|_| ()),
-        C::AddRole { role } => auth.role_add(role).await.map(|_| ()),
-        C::RemoveRole { role } => auth.role_delete(role).await.map(|_| ()),
-        C::Grant { role, permission } => {
-            auth.role_grant_permission(role, wire(permission)).await.map(|_| ())
-        }
-        C::Revoke { role, permission } => {
-            let request = pb::AuthRoleRevokePermissionRequest {
-                role: role.clone(),
-                key: first(&permission.key),
-                range_end: end(&permission.key, permission.reach),
-            };
-            auth.role_revoke_permission(request).await.map(|_| ())
-        }
-        C::EnableLogin => auth.enable().await.map(|_| ()),
-        C::DisableLogin => auth.disable().await.map(|_| ()),
-    };
-    done?;
-    Ok(StepOutput::Other("done".into()))
-}
-
-fn wire(permission: &Permission) -> quorate_proto::authpb::Permission {
-    use quorate_proto::authpb::permission::Type;
-    let kind = match (permission.may_read, permission.may_write) {
-        (true, true) => Type::Readwrite,
-        (false, true) => Type::Write,
-        _ => Type::Read,
-    };
-    quorate_proto::authpb::Permission {
-        perm_type: kind as i32,
-        key: first(&permission.key),
-        range_end: end(&permission.key, permission.reach),
-    }
 }

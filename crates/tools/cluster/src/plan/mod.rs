@@ -8,7 +8,6 @@
 //! one. The runner repeats the checks on a fresh snapshot before each step, and rejects all changes when it is
 //! read-only. This module has no terminal code and leaves every decision to the operator.
 
-mod auth;
 mod checks;
 pub(crate) mod command;
 mod compaction;
@@ -50,7 +49,7 @@ pub(crate) use nospace::{
     SHRINK_A_LEARNER, blocking_learners, down_members, is_down, reclaim_without_down_voters,
     reclaimable_space, returning_members,
 };
-pub use operation::{AccountChange, KeyScope, Operation, Permission, commands, plan};
+pub use operation::{KeyScope, Operation, commands, plan};
 pub use progress::{AuditRecord, Outcome, Progress, StepRecord};
 pub use promote::promote as member_promote;
 pub(crate) use promote::{doubt_about_learner, ready_share};

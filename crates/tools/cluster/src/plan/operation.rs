@@ -7,8 +7,8 @@ use serde::{Serialize, Serializer};
 
 use super::command::Etcdctl;
 use super::{
-    Plan, Target, auth, defragment, keys, members, nospace, promote, repair, replace,
-    snapshot_file, space,
+    Plan, Target, defragment, keys, members, nospace, promote, repair, replace, snapshot_file,
+    space,
 };
 use crate::model::{ClusterSnapshot, MemberId};
 
@@ -104,10 +104,6 @@ pub enum Operation {
         /// The number of attached keys.
         n_keys: u64,
     },
-    /// Changes users or roles, or enables or disables authentication.
-    Account {
-        change: AccountChange,
-    },
 }
 
 /// Whether a key is matched exactly or as a prefix.
@@ -116,67 +112,6 @@ pub enum Operation {
 pub enum KeyScope {
     One,
     Prefix,
-}
-
-/// A change of users and roles.
-#[derive(Clone, PartialEq, Eq, Serialize)]
-#[serde(tag = "change", rename_all = "snake_case")]
-pub enum AccountChange {
-    AddUser {
-        user: String,
-        #[serde(skip)]
-        password: Option<String>,
-    },
-    ChangePassword {
-        user: String,
-        #[serde(skip)]
-        password: String,
-    },
-    RemoveUser {
-        user: String,
-    },
-    GrantRole {
-        user: String,
-        role: String,
-    },
-    RevokeRole {
-        user: String,
-        role: String,
-    },
-    AddRole {
-        role: String,
-    },
-    RemoveRole {
-        role: String,
-    },
-    Grant {
-        role: String,
-        permission: Permission,
-    },
-    Revoke {
-        role: String,
-        permission: Permission,
-    },
-    EnableLogin,
-    DisableLogin,
-}
-
-// Hand-written so that passwords are not printed.
-impl std::fmt::Debug for AccountChange {
-    fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        out.write_str(&auth::title(self))
-    }
-}
-
-/// A role's access to a key or prefix.
-#[derive(Debug, Clone, PartialEq, Eq, Serialize)]
-pub struct Permission {
-    /// The key or prefix.
-    #[serde(serialize_with = "text")]
-    pub key: Vec<u8>,
-    pub reach: KeyScope,
-    pub may_read: bool,
-    pub may_write: bool,
 }
 
 pub(super) fn text<S: Serializer>(bytes: &[u8], serializer: S) -> Result<S::Ok, S::Error> {
@@ -262,7 +197,6 @@ pub fn plan(cluster: &ClusterSnapshot, act: &Operation) -> Plan {
             keys::delete(cluster, key, *reach, *read_at, *n_keys)
         }
         Operation::RevokeLease { lease, n_keys } => keys::revoke_lease(cluster, *lease, *n_keys),
-        Operation::Account { change } => auth::change(cluster, change),
     };
     if let Some(plugin) = crate::plugin::Plugin::current() {
         plugin.adapt_plan(&mut plan);

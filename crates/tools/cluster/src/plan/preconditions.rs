@@ -60,8 +60,7 @@ pub(super) fn conditions(action: &Action, cluster: &ClusterSnapshot) -> Vec<Chec
         | Action::Put { .. }
         | Action::Delete { .. }
         | Action::RestoreKeys { .. }
-        | Action::RevokeLease { .. }
-        | Action::Account { .. } => Vec::new(),
+        | Action::RevokeLease { .. } => Vec::new(),
     }
 }
 

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
-use super::operation::{AccountChange, KeyScope};
+use super::operation::KeyScope;
 use super::{ConfirmedPlan, PlanError, Target};
 use crate::model::{AlarmKind, ClusterId, MemberId};
 
@@ -237,8 +237,6 @@ pub enum Action {
         /// The step fails if more keys than this are attached.
         n_keys: u64,
     },
-    /// A request to the Auth service.
-    Account { change: AccountChange },
 }
 
 impl Action {

@@ -2,7 +2,6 @@
 //! between steps. Also checks that the printed commands have the same effect in a shell.
 
 mod advice;
-mod auth;
 mod balancer;
 mod corrupt;
 mod data;
