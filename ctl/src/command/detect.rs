@@ -30,7 +30,9 @@ pub fn run(printer: &Printer) -> Outcome {
         }
     }
     match detection.installations.is_empty().then(|| detection.single()) {
-        Some(Err(error)) => Err(Failure::new(exit::ERROR, error.to_string())),
+        Some(Err(error)) => {
+            Err(Failure::new(exit::ERROR, format!("{error}\nhint: {}", error.hint())))
+        }
         _ => Ok(()),
     }
 }

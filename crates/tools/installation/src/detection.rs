@@ -99,31 +99,31 @@ impl fmt::Display for Problem {
 /// Why there is no single installation to use.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum DetectError {
-    #[error(
-        "no etcd or Quorate member was found on this host{}\n\
-         hint: run this on a host that has a member, or name the cluster with --endpoints",
-        bullets(.0)
-    )]
+    #[error("no etcd or Quorate member was found on this host{}", bullets(.0))]
     NotFound(Vec<Problem>),
-    #[error(
-        "this host has {} members:{}\n\
-         hint: choose one with --endpoints. `quoratectl detect` prints the flags for each",
-        .0.len(),
-        bullets(.0)
-    )]
+    #[error("this host has {} members:{}", .0.len(), bullets(.0))]
     Several(Vec<Installation>),
-    #[error(
-        "missing permission to use the member on this host:{}\n\
-         hint: run the command with sudo, or pass --endpoints, --cacert, --cert and --key",
-        bullets(.0)
-    )]
+    #[error("missing permission to use the member on this host:{}", bullets(.0))]
     PermissionDenied(Vec<Problem>),
-    #[error(
-        "cannot tell which member this host has:{}\n\
-         hint: fix these problems, or name the cluster with --endpoints",
-        bullets(.0)
-    )]
+    #[error("cannot tell which member this host has:{}", bullets(.0))]
     Uncertain(Vec<Problem>),
+}
+
+impl DetectError {
+    pub fn hint(&self) -> &'static str {
+        match self {
+            Self::NotFound(_) => {
+                "run this on a host that has a member, or name the cluster with --endpoints"
+            }
+            Self::Several(_) => {
+                "choose one with --endpoints. `quoratectl detect` prints the flags for each"
+            }
+            Self::PermissionDenied(_) => {
+                "run the command with sudo, or pass --endpoints, --cacert, --cert and --key"
+            }
+            Self::Uncertain(_) => "fix these problems, or name the cluster with --endpoints",
+        }
+    }
 }
 
 fn bullets(items: &[impl fmt::Display]) -> String {

@@ -46,12 +46,7 @@ impl TargetError {
     /// What failed, and what to do about it.
     pub fn message_and_hint(&self) -> (String, String) {
         match self {
-            Self::Detect(error) => {
-                // `DetectError` has its hint only as the last line of its text.
-                let text = error.to_string();
-                let (message, hint) = text.rsplit_once("\nhint: ").unwrap_or((&text, ""));
-                (message.into(), hint.into())
-            }
+            Self::Detect(error) => (error.to_string(), error.hint().into()),
             Self::Unreachable(member) => (
                 format!("the member {member} has no client URL that is reachable from this host"),
                 "name the cluster with --endpoints".into(),

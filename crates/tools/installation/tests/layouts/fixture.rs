@@ -146,7 +146,8 @@ impl Fixture {
     /// The text of the error of `single`, with host paths.
     #[track_caller]
     pub fn error(&self) -> String {
-        self.shorten(&self.detect().single().unwrap_err().to_string())
+        let error = self.detect().single().unwrap_err();
+        self.shorten(&format!("{error}\nhint: {}", error.hint()))
     }
 
     /// One problem per line, with host paths.
