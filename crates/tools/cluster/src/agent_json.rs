@@ -143,7 +143,7 @@ pub struct Fetched {
     pub warnings: Vec<String>,
 }
 
-/// The start of the output of `check`. The agent flattens it into the whole.
+/// The fields of the `check` output that readers need. The agent flattens them into its full output.
 #[derive(Serialize, Deserialize)]
 pub struct Checked {
     /// Why the check fails.
@@ -158,7 +158,8 @@ pub struct Checked {
     pub age_seconds: i64,
 }
 
-/// The fields of the status file that `doctor` reads. The file is the daemon's whole state, which is declared there.
+/// The fields of the status file that `doctor` reads. The file holds the daemon's whole state, whose type the agent
+/// declares.
 #[derive(Deserialize)]
 pub struct StatusSummary {
     // Required, so that an unrelated JSON file does not read as "no backup".

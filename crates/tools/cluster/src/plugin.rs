@@ -79,7 +79,8 @@ impl Plugin {
         }
     }
 
-    /// Replacing a member of the chart by hand would compete with its pod.
+    /// Rewrites the remedies that replace a member of the Helm chart. Its pod rejoins
+    /// automatically, and a manual replacement would compete with that.
     fn leave_to_the_pod(&self, finding: &mut Finding, cluster: &ClusterSnapshot) {
         for remedy in &mut finding.remedies {
             if let Some(Operation::RepairMember { member, .. }) = remedy.act

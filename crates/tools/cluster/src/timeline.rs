@@ -87,12 +87,14 @@ struct Last {
     compacted: Option<Timestamp>,
 }
 
+/// What the timeline remembers about one member.
 #[derive(Debug, Clone)]
 struct Known {
     label: String,
     is_learner: bool,
     /// The last conclusive state.
     state: MemberState,
+    /// When the member last stopped being healthy, or when it was first seen.
     since: Timestamp,
     started: Option<Timestamp>,
 }
@@ -163,6 +165,7 @@ impl Timeline {
         }
     }
 
+    /// Adds an event that this session has observed.
     fn see(&mut self, at: Timestamp, weight: EventSeverity, text: String, places: Vec<Location>) {
         self.push(Event { at, source: Source::Seen, weight, text, places });
     }
@@ -226,6 +229,7 @@ impl Timeline {
         }
     }
 
+    /// Adds an event when the leader is lost, changes, is re-elected or returns.
     fn record_leader(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         let Value::Known(leader) = cluster.leader else { return };
         let Some(leader) = leader else {
@@ -274,6 +278,7 @@ impl Timeline {
         last.alarms.clone_from(alarms);
     }
 
+    /// Adds an event for each member that was added, removed, promoted or restarted, or whose state has changed.
     fn record_members(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
         for (id, known) in last.members.extract_if(.., |id, _| cluster.member(*id).is_none()) {
             let text = format!("{} ({id}) was removed", known.label);

@@ -12,6 +12,7 @@ use super::{AnonymousAccess, Gap};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_loopback, is_same, own_request};
 use crate::text::printable;
 
+/// Tries an anonymous read at every URL of each responding member. One URL that serves it makes the member open.
 pub(super) async fn probe(
     config: &Config,
     cluster: &ClusterSnapshot,

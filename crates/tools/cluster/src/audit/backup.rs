@@ -171,6 +171,8 @@ pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
     Some(command)
 }
 
+/// Parses the status file, and returns the ID of the backed-up cluster too. A stale file means that the agent has
+/// stopped.
 fn in_status(
     source: String,
     text: &str,
@@ -190,6 +192,7 @@ fn in_status(
     Ok((status, cluster))
 }
 
+/// Parses the agent's `/metrics` page.
 fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     const PREFIX: &str = "quorate_backup_";
     let mut samples = text.lines().filter_map(|line| line.strip_prefix(PREFIX));

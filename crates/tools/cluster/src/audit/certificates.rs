@@ -23,6 +23,8 @@ use crate::text::printable;
 /// A certificate that expires this soon is likely to be replaced during this session.
 const URGENT: SignedDuration = SignedDuration::from_hours(24);
 
+/// Reads each started member's chains with TLS handshakes, and the client certificate from its file. Then follows every
+/// chain to its CAs. `state_dir` caches the peer certificates between runs.
 pub(super) async fn inspect(
     config: &Config,
     cluster: &ClusterSnapshot,
@@ -91,7 +93,7 @@ impl Parsed {
     }
 }
 
-/// Whether the result is likely to change soon.
+/// Whether a certificate is about to expire or is not valid yet, so that the result is likely to change soon.
 pub(super) fn is_urgent(certificates: &Certificates, now: Timestamp) -> bool {
     let mut verified = certificates.found.iter().filter(|cert| !cert.is_auto_generated);
     verified.any(|cert| cert.not_after.duration_since(now) < URGENT || cert.not_before > now)
@@ -139,6 +141,7 @@ fn behind_balancer(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
     ))
 }
 
+/// The chain that the member presents at `url`, leaf first.
 async fn presented(
     config: &Config,
     member: &MemberSnapshot,
@@ -166,8 +169,8 @@ async fn presented(
     Ok(chain)
 }
 
-/// Reuses a member's peer certificate while both look fine. Many peer ports reject a client's
-/// certificate, and etcd logs a warning each time.
+/// Reuses the saved peer certificate for up to an hour, if the member has a leader and the certificate is valid and far
+/// from expiry. Many peer ports reject a client's certificate, and etcd logs a warning each time.
 async fn hourly(
     dir: &Path,
     member: &MemberSnapshot,

@@ -78,6 +78,7 @@ pub async fn compare_hashes(
     })
 }
 
+/// Whether any two of the hashes differ.
 pub(super) fn differs(comparison: &Comparison) -> bool {
     comparison.hashes.windows(2).any(|pair| pair[0].hash != pair[1].hash)
 }
@@ -87,7 +88,7 @@ pub(super) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberS
     cluster.members.iter().filter(|m| !m.is_learner && m.revision.known().is_some())
 }
 
-/// Returns `None` if the hashes are not comparable.
+/// Fetches one hash from each of `voters`. Returns `None` if a compaction has made the hashes incomparable.
 pub(super) async fn attempt(
     client: &Client,
     cluster: &ClusterSnapshot,

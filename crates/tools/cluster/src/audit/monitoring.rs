@@ -52,6 +52,7 @@ pub async fn examine_for_monitoring(
     cluster
 }
 
+/// Awaits `comparison` unless `dir` holds a recent result without a mismatch, and saves the new result there.
 async fn hourly(
     dir: &Path,
     cluster: &ClusterSnapshot,

@@ -128,6 +128,8 @@ impl Ports {
     }
 }
 
+/// The URLs that need a port probe: the peer URLs of members that no peer is connected to or, without a member list,
+/// the endpoints that accept connections but do not respond.
 fn question(cluster: &ClusterSnapshot) -> Vec<String> {
     if cluster.members.is_empty() {
         let endpoints = cluster.unmatched_endpoints.iter();
@@ -169,6 +171,7 @@ async fn connect(url: &str) -> Option<Port> {
     })
 }
 
+/// Whether each readable metrics page reports a leader, by URL.
 async fn leaders(config: &Config, urls: Vec<&String>) -> BTreeMap<String, bool> {
     let pages = join_all(urls.iter().map(|url| http_get(config, url, "/metrics", PROBE_TIMEOUT)));
     let has_leader = urls.iter().zip(pages.await).filter_map(|(url, page)| {

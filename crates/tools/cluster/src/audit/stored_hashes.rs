@@ -121,6 +121,7 @@ fn unusable(member: &MemberSnapshot, why: &str) -> String {
     format!("{} has no usable one: {why}", member.label())
 }
 
+/// The revision and time of the compaction whose hash the member has stored, or why it has no usable hash.
 fn stored_by(member: &MemberSnapshot) -> Result<(i64, Timestamp), &str> {
     let version = member.version.last().map_or("", String::as_str);
     let numbers = version.split(['.', '-', '+']).map_while(|number| number.parse::<u32>().ok());

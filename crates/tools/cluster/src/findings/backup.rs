@@ -9,6 +9,7 @@ use crate::model::ClusterSnapshot;
 use crate::plugin::Plugin;
 use crate::text::short_duration;
 
+/// A backup time that is further in the future than this means that a clock is wrong.
 const CLOCK_TOLERANCE: SignedDuration = SignedDuration::from_mins(5);
 
 pub(super) fn backup(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {

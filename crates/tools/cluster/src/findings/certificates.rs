@@ -176,6 +176,7 @@ fn time_left(until: Timestamp, now: Timestamp) -> Duration {
     Duration::try_from(until.duration_since(now)).unwrap_or_default()
 }
 
+/// The end of the title for a group of certificates with the same defect. The earliest expiry counts.
 fn complaint(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
     let first = alike.iter().map(|cert| cert.not_after).min().unwrap_or(now);
     match (defect, time_left(first, now).as_secs() / 3600) {

@@ -82,6 +82,8 @@ pub(super) fn before_adding(cluster: &ClusterSnapshot, advice: &str) -> String {
     agreement.caution().map_or_else(|| advice.to_owned(), |why| format!("{advice} {lead}: {why}."))
 }
 
+/// Reports any disagreement. Passes only if hashes and revisions were both compared, and no responding member was left
+/// out.
 pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if cluster.members.len() == 1 {
         return Verdict::NotApplicable("there is no other member to compare with".into());
@@ -271,6 +273,7 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
     odd.map(|member| diverged(cluster, member).evidence(&evidence)).collect()
 }
 
+/// The finding for a member that differs from a majority, with the steps to replace it.
 fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
     let name = member.label();
     let title = format!("{name} holds different data than the majority");
@@ -324,6 +327,7 @@ fn learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
     remove_first(cluster, learners, UNHASHED, finding)
 }
 
+/// The finding when no majority agrees. It offers no repair, because the operator has to decide which data is right.
 fn no_majority(cluster: &ClusterSnapshot) -> Finding {
     let responding: Vec<_> =
         cluster.members.iter().filter(|m| !m.is_learner && m.term.known().is_some()).collect();

@@ -78,6 +78,8 @@ pub(super) fn failed_proposals(cluster: &ClusterSnapshot, _: &Thresholds) -> Ver
     frequent(cluster, "failed-proposals", "failed proposals", count, is_growing, advice)
 }
 
+/// Reports the members whose `count` has reached `EVENTS_MIN`, and either is high for their uptime or is still
+/// growing.
 fn frequent(
     cluster: &ClusterSnapshot,
     rule: &'static str,

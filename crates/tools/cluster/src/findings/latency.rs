@@ -8,10 +8,11 @@ use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot, Totals, Value};
 use crate::plugin::Plugin;
 
-/// A shorter sample gives no warning.
+/// A latency must be observed for this long before it causes a warning.
 const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);
 
-/// A shorter sample gives no note. The p99 since the member started is used instead.
+/// A latency must be observed for this long before it causes a note. Until then, the p99 since the member
+/// started is used.
 const NOTE_WINDOW_MIN: Duration = Duration::from_secs(30);
 
 /// Whether a member looks slow, but has not been watched for long enough to warn.
@@ -103,6 +104,7 @@ fn percentile(
     for member in &snapshot.members {
         let Some(totals) = member.since_start.known() else { continue };
         let (p99, recurring) = recent(member);
+        // A p99 counts only up to the latency that has recurred. A single outlier is at most a note.
         let severity_of = |p99: Duration| {
             let hint = (p99 > limits.warning).then_some(Severity::Info);
             limits.severity(p99.min(recurring)).or(hint)

@@ -11,6 +11,7 @@ use crate::plan::{Etcdctl, Operation, commands};
 
 const NO_LIST: &str = "member list unknown";
 
+/// Collects the findings of a per-member rule. Without a member list, the rule counts as not checked.
 pub(super) fn each(
     snapshot: &ClusterSnapshot,
     evaluate_member: impl Fn(&MemberSnapshot) -> Option<Finding>,

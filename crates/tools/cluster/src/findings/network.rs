@@ -8,6 +8,8 @@ use crate::audit::Gap;
 use crate::model::{ClusterSnapshot, Measure, MemberSnapshot};
 use crate::plan::voters;
 
+/// Estimates each follower's round trip to the leader from linearizable reads, and reports those that exceed the
+/// heartbeat interval.
 pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
     if voters(cluster).count() == 1 {
         return Verdict::NotApplicable("the cluster has a single voter".into());

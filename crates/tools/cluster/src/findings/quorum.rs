@@ -11,7 +11,8 @@ use crate::model::{
 use crate::plan::voters;
 use crate::plugin::Plugin;
 
-/// Completes a sentence about members that are gone for good.
+/// The recovery advice that follows "if they are gone for good,". `on_member` says whose host to use, as in "a
+/// surviving".
 fn recover(on_member: &str) -> String {
     let on_host = || format!("run `quorate-backup-agent recover` on {on_member} member's host");
     Plugin::current().and_then(Plugin::recovery).unwrap_or_else(on_host)
@@ -229,6 +230,7 @@ fn votes(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
     text
 }
 
+/// A note if the number of voters is even.
 fn even(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
     if !quorum.voters.is_multiple_of(2) {
         return Vec::new();

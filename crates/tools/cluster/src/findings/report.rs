@@ -269,6 +269,8 @@ impl Report {
         }))
     }
 
+    /// Files one rule's verdict under findings, passed, not checked or not applicable. Members that lack the rule's
+    /// input count as not checked.
     fn add(&mut self, rule: &Rule, verdict: Verdict, cluster: &ClusterSnapshot) {
         let mut gaps =
             rule.input.map_or_else(Vec::new, |input| coverage::by_member(cluster, input));
@@ -310,7 +312,8 @@ impl Report {
     }
 }
 
-/// Members that do not respond are one cause. Its entry is the first, which names them.
+/// Groups the entries by reason. All entries about unresponsive members form one group, which is represented by its
+/// first entry, because that one names the members.
 fn by_cause<'a>(
     entries: impl Iterator<Item = &'a NotChecked>,
 ) -> Vec<(Vec<&'static str>, &'a NotChecked)> {

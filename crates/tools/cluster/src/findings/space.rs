@@ -73,6 +73,7 @@ fn has_room(member: &MemberSnapshot, thresholds: &Thresholds) -> bool {
     sizes.is_some_and(|(size, quota)| (*size as f64) < limit * *quota as f64)
 }
 
+/// The advice for a NOSPACE alarm whose cause is gone. `state` describes the space that is free again.
 fn only_disarm(snapshot: &ClusterSnapshot, finding: Finding, state: &str) -> Finding {
     let advice = match returning_members(snapshot) {
         Some(caution) => format!("Disarm the alarm. Note that {}.", caution.found),

@@ -48,6 +48,7 @@ pub(crate) async fn promote(
     })
 }
 
+/// Whether the learner applies two new entries, `SECOND_ENTRY_DELAY` apart.
 async fn replicates(
     client: &Client,
     leader: &MemberClient,

@@ -74,6 +74,7 @@ impl Membership {
         compare_voters(&self.client, &collector).await
     }
 
+    /// Polls until every member's state is decided, or `VERDICT_TIMEOUT` has passed.
     async fn decide(collector: &Collector) -> ClusterSnapshot {
         let is_decided = |member: &MemberSnapshot| match member.state.silence() {
             Some(silence) if member.state.is_removable() => silence >= SILENCE_MIN,
@@ -215,6 +216,7 @@ impl Session {
     }
 }
 
+/// Waits if the cluster has no leader or no member responds, and fails if an endpoint denies access.
 fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
     if cluster.leader.known() == Some(&None) {
         return Err(Interruption::Wait("the cluster has no leader".into()));

@@ -31,6 +31,8 @@ pub(super) struct Frame<'a> {
     pub members_are_local: bool,
 }
 
+/// Chooses one cluster among the endpoints, derives its term, leader and member list, and builds a row for each
+/// member. `history` records any leader change.
 pub(super) fn assemble(
     endpoints: &[EndpointCache],
     moment: PollTime,
@@ -130,13 +132,12 @@ fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
 /// The maximum of a field over all members, preferring fresh responses.
 fn best<T: Ord + Copy>(
     statuses: &[Value<&StatusReply>],
-    figure: impl Fn(&StatusReply) -> T,
+    field: impl Fn(&StatusReply) -> T,
 ) -> Value<T> {
-    let fresh =
-        statuses.iter().filter_map(|value| value.known()).map(|status| figure(status)).max();
+    let fresh = statuses.iter().filter_map(|value| value.known()).map(|status| field(status)).max();
     match fresh {
         Some(best) => Value::Known(best),
-        None => newest(statuses).map(figure),
+        None => newest(statuses).map(field),
     }
 }
 
@@ -299,6 +300,7 @@ fn members_are_local(listed: &[ListedMember], endpoints: &[EndpointCache]) -> bo
     })
 }
 
+/// The endpoints that lead to no listed member: they fail, belong to another cluster, or report an unlisted member ID.
 fn unmatched_endpoints(
     endpoints: &[EndpointCache],
     owners: &BTreeMap<MemberId, usize>,
@@ -333,6 +335,7 @@ fn unmatched_endpoints(
         .collect()
 }
 
+/// Describes an endpoint whose Status probe fails. `None` if it does not fail.
 fn silent(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoint> {
     let (error, _) = endpoint.status.failure(moment.now)?;
     let reason = error.reason.clone();

@@ -133,6 +133,7 @@ impl Collector {
     }
 }
 
+/// The state of the collector's background task.
 struct Running {
     options: CollectorOptions,
     publish: watch::Sender<Arc<ClusterSnapshot>>,
@@ -150,7 +151,9 @@ struct Running {
     observations: mpsc::Receiver<Observation>,
     history: LeaderHistory,
     audit: watch::Sender<Audit>,
+    /// How many probe results of the current round are still outstanding.
     n_awaited: usize,
+    /// When to publish a snapshot, even if results are still outstanding.
     publish_at: Option<tokio::time::Instant>,
 }
 
@@ -248,15 +251,16 @@ impl Running {
         if is_recent && is_healthy { &ProbeKind::URGENT } else { &ProbeKind::ALL }
     }
 
-    fn begin_round(&mut self, questions: &'static [ProbeKind]) {
-        if questions.len() == ProbeKind::ALL.len() {
+    fn begin_round(&mut self, probes: &'static [ProbeKind]) {
+        if probes.len() == ProbeKind::ALL.len() {
             self.last_full_poll = Some(Instant::now());
         }
-        self.rounds.send_modify(|round| *round = Round { number: round.number + 1, questions });
-        self.n_awaited = self.endpoints.len() * questions.len();
+        self.rounds.send_modify(|round| *round = Round { number: round.number + 1, probes });
+        self.n_awaited = self.endpoints.len() * probes.len();
         self.publish_at = Some(tokio::time::Instant::now() + ROUND_GRACE);
     }
 
+    /// Caches and records a probe result. Publishes a snapshot once the round is complete.
     fn note(&mut self, observation: Observation) {
         let is_current = observation.round == self.rounds.borrow().number;
         if let Some(cache) = self.endpoints.iter_mut().find(|e| e.name == observation.endpoint) {
@@ -290,7 +294,8 @@ impl Running {
         }
     }
 
-    /// Polls a responding member at one address, and an unresponsive one at every known address.
+    /// Adds and drops endpoints, so that a responding member is polled at one address, and an unresponsive one at
+    /// every known address. Returns whether an endpoint was added.
     fn follow_member_list(&mut self, snapshot: &ClusterSnapshot) -> bool {
         let is_given = |endpoint: &EndpointCache| {
             endpoint.origin == Origin::Given && endpoint.pinned_to.is_none()
@@ -390,7 +395,7 @@ fn ticks(interval: Duration) -> tokio::time::Interval {
 #[derive(Debug, Clone, Copy, Default)]
 struct Round {
     number: u64,
-    questions: &'static [ProbeKind],
+    probes: &'static [ProbeKind],
 }
 
 struct ProbeTask {
@@ -407,7 +412,7 @@ struct ProbeTask {
 async fn probe_every_round(mut task: ProbeTask) {
     while task.rounds.changed().await.is_ok() {
         let round = *task.rounds.borrow_and_update();
-        if !round.questions.contains(&task.question) {
+        if !round.probes.contains(&task.question) {
             continue;
         }
         let result = match &*task.probe {

@@ -26,6 +26,7 @@ const HISTORY_FEW: i64 = 1_000;
 /// The state of one probe of one endpoint.
 #[derive(Debug)]
 pub(super) struct ProbeState<T> {
+    /// The last successful response, and when it arrived.
     pub good: Option<(Duration, T)>,
     /// The first of the consecutive successes, up to the last attempt.
     pub answering_since: Option<Duration>,

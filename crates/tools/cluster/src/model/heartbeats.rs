@@ -61,6 +61,7 @@ impl Heartbeats {
     /// How many of the active peers may be silent. `status` is the member's own.
     pub(super) fn n_unproven(&self, status: Option<&StatusReply>) -> usize {
         let Some(last) = self.samples.back() else { return 0 };
+        // The fewest peers that could have sent the bytes received since `first`.
         let n_senders = |first: &Sample| {
             let window = last.at.checked_sub(first.at).filter(|window| *window >= PERIOD)?;
             let periods = (window + first.slack).div_duration_f64(PERIOD).ceil();

@@ -77,7 +77,8 @@ fn n_shut_out(cluster: &ClusterSnapshot, member: &MemberSnapshot, duration: Dura
     }
 }
 
-/// `members` has the state of each of the cluster's members, in the same order.
+/// Classifies both directions between every two members. `members` has the state of each of the cluster's members, in
+/// the same order.
 pub(super) fn all(
     cluster: &ClusterSnapshot,
     members: &[MemberReach],
@@ -97,6 +98,7 @@ pub(super) fn all(
     links
 }
 
+/// Classifies one direction between two members that are not down. The module comment says which reports count.
 fn classify(
     cluster: &ClusterSnapshot,
     from: &MemberSnapshot,
@@ -129,6 +131,7 @@ fn classify(
     }
 }
 
+/// Whether `follower` serves linearizable reads through `leader`, which proves that their connection works.
 fn replicates(leader: &MemberSnapshot, follower: &MemberSnapshot) -> bool {
     follower.role.known() == Some(&Role::Follower)
         && follower.leader.known() == Some(&Some(leader.id))

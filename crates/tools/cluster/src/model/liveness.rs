@@ -18,7 +18,8 @@ pub(super) struct Liveness {
     pub peer_reports: Vec<PeerReport>,
 }
 
-/// `polled` is the endpoint that represents the member, if there is one.
+/// A member that responds is judged by its own status, and any other by how its addresses fail and what its peers
+/// report. `polled` is the endpoint that represents the member, if there is one.
 pub(super) fn member_liveness(
     entry: &ListedMember,
     polled: Option<&EndpointCache>,
@@ -26,6 +27,7 @@ pub(super) fn member_liveness(
 ) -> Liveness {
     let moment = frame.moment;
     let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
+    // A search is an attempt to reach the member through a load balancer, on a pinned connection.
     let is_searching = endpoints
         .clone()
         .any(|endpoint| endpoint.is_speculative() && !endpoint.status.was_polled());
@@ -129,9 +131,11 @@ fn silence<'a>(
     endpoints: impl Iterator<Item = &'a EndpointCache> + Clone,
     frame: &Frame<'_>,
 ) -> Duration {
-    let failures = |once: bool| {
-        let chosen =
-            endpoints.clone().filter(move |endpoint| endpoint.status.never_succeeded() != once);
+    // Addresses that have never worked count only if no other address has failed.
+    let failures = |has_worked: bool| {
+        let chosen = endpoints
+            .clone()
+            .filter(move |endpoint| endpoint.status.never_succeeded() != has_worked);
         chosen.filter_map(|endpoint| {
             endpoint.status.failure(frame.moment.now).map(|(_, since)| since)
         })

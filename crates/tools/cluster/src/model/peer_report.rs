@@ -134,6 +134,7 @@ pub(super) fn ask(
             false => never_connected(peer, began, moment),
         };
     };
+    // How long the peer has received nothing from `subject`. Zero if the last scrape showed new traffic.
     let still = traffic.read_at.saturating_sub(traffic.grew_at);
     let lost = PeerVerdict::Reported(PeerContact::HasLost {
         since: moment.now.saturating_sub(traffic.grew_at),

@@ -50,7 +50,7 @@ pub(super) struct Probe {
     diagnosis: Mutex<Option<(Instant, String, Obstacle)>>,
     /// Whether the user may not read [`HEALTH_KEY`].
     is_key_denied: AtomicBool,
-    /// etcd 3.4 ignores the request for one.
+    /// Whether the member list can be read linearizably. etcd 3.4 ignores that option.
     has_linearizable_member_list: AtomicBool,
 }
 
@@ -81,12 +81,12 @@ impl Probe {
     }
 
     /// Runs one probe. Dropping the future cancels the request.
-    pub(super) async fn run(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
+    pub(super) async fn run(&self, kind: ProbeKind) -> Result<ProbeResponse, ProbeError> {
         let result = match &self.pinned {
-            Some(pinned) => self.request_pinned(pinned, question).await,
-            None => self.request_directly(question).await,
+            Some(pinned) => self.request_pinned(pinned, kind).await,
+            None => self.request_directly(kind).await,
         };
-        if question == ProbeKind::Status {
+        if kind == ProbeKind::Status {
             let known = self.member.borrow().flatten();
             self.member.send_replace(Some(match &result {
                 Ok(ProbeResponse::Status(status, _)) => Some(status.member_id),
@@ -96,11 +96,11 @@ impl Probe {
         result
     }
 
-    async fn request_directly(&self, question: ProbeKind) -> Result<ProbeResponse, ProbeError> {
+    async fn request_directly(&self, kind: ProbeKind) -> Result<ProbeResponse, ProbeError> {
         let request = async |client: &Client| {
-            self.request((client.maintenance(), client.cluster(), client.kv()), question).await
+            self.request((client.maintenance(), client.cluster(), client.kv()), kind).await
         };
-        if question != ProbeKind::Status {
+        if kind != ProbeKind::Status {
             // The first Status probe may replace the connection.
             self.reported_member().await;
         }
@@ -128,14 +128,14 @@ impl Probe {
     async fn request_pinned(
         &self,
         pinned: &PinnedConnection,
-        question: ProbeKind,
+        kind: ProbeKind,
     ) -> Result<ProbeResponse, ProbeError> {
         let login = self.client.borrow().clone()?;
         // A balancer closes connections as it pleases, so a broken one says nothing about the member. Try another.
         for _ in 0..2 {
             let client = pinned.connect(&login, &self.endpoint, self.timeout).await?;
             let services = (client.maintenance(), client.cluster(), client.kv());
-            let result = self.request(services, question).await;
+            let result = self.request(services, kind).await;
             let is_unusable = match &result {
                 Ok(ProbeResponse::Status(status, _)) => status.member_id != pinned.member,
                 Ok(_) => false,
@@ -152,10 +152,10 @@ impl Probe {
     async fn request(
         &self,
         (maintenance, cluster, kv): (MaintenanceClient, ClusterClient, KvClient),
-        question: ProbeKind,
+        kind: ProbeKind,
     ) -> Result<ProbeResponse, ProbeError> {
         let answer = async {
-            match question {
+            match kind {
                 ProbeKind::Status => {
                     let start = Instant::now();
                     let status = maintenance.status().await?;
@@ -172,9 +172,9 @@ impl Probe {
         };
         match tokio::time::timeout(self.timeout, answer).await {
             Ok(Ok(answer)) => Ok(answer),
-            Ok(Err(RequestError::Call(error))) => Err(self.explain(question, &error).await),
+            Ok(Err(RequestError::Call(error))) => Err(self.explain(kind, &error).await),
             Ok(Err(RequestError::Page(reason))) => Err(ProbeError { failure: OTHER, reason }),
-            Err(_) => Err(self.classify_timeout(question).await),
+            Err(_) => Err(self.classify_timeout(kind).await),
         }
     }
 
@@ -224,21 +224,21 @@ impl Probe {
     }
 
     /// Classifies a timeout by checking whether the host accepts connections.
-    async fn classify_timeout(&self, question: ProbeKind) -> ProbeError {
+    async fn classify_timeout(&self, kind: ProbeKind) -> ProbeError {
         let reason = format!("no response within {:.1} s", self.timeout.as_secs_f64());
         // A server that is still waiting to join its cluster accepts connections, but completes no TLS handshake.
-        let is_taken = question != ProbeKind::Status
+        let accepts_connections = kind != ProbeKind::Status
             || matches!(
                 knock(&self.config, &self.endpoint, DIAGNOSIS_TIMEOUT).await,
                 Ok(()) | Err(Obstacle::NoAnswer)
             );
-        let failure = if is_taken { Failure::NoAnswer } else { Failure::NoConnection };
+        let failure = if accepts_connections { Failure::NoAnswer } else { Failure::NoConnection };
         ProbeError { failure, reason }
     }
 
     /// Classifies a failed request. If the error is ambiguous, a few extra connections diagnose it. That is done only
     /// for Status, which decides the member's state, and the result is cached.
-    async fn explain(&self, question: ProbeKind, error: &ClientError) -> ProbeError {
+    async fn explain(&self, kind: ProbeKind, error: &ClientError) -> ProbeError {
         let reason = reason(error);
         if let Some(refusal) = refusal(error) {
             return ProbeError { failure: Failure::Refused(refusal), reason };
@@ -251,7 +251,7 @@ impl Probe {
             _ => Obstacle::Other,
         };
         let obstacle = match obstacle {
-            Obstacle::Other | Obstacle::OurCertificateRefused if question == ProbeKind::Status => {
+            Obstacle::Other | Obstacle::OurCertificateRefused if kind == ProbeKind::Status => {
                 self.diagnose_connection(&reason).await.unwrap_or(obstacle)
             }
             known => known,

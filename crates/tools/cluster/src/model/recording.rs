@@ -85,6 +85,7 @@ struct RecorderState {
     header: RecordHeader,
     /// Completed minutes, compressed.
     minutes: VecDeque<Arc<Vec<u8>>>,
+    /// The gzip member of the current minute.
     part: GzEncoder<Vec<u8>>,
     part_began: Option<Duration>,
     endpoints: BTreeMap<String, Origin>,
@@ -95,6 +96,7 @@ struct RecorderState {
     write_error: Option<String>,
 }
 
+/// The recent results of one probe of one endpoint.
 #[derive(Debug, Default)]
 struct Known {
     good: Option<Observation>,
@@ -346,6 +348,7 @@ fn difference(before: &Json, after: &Json) -> Json {
     Json::Object(patch)
 }
 
+/// Applies a JSON merge patch.
 pub(super) fn merge(target: &mut Json, patch: Json) {
     let Json::Object(patch) = patch else {
         *target = patch;

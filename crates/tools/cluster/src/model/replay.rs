@@ -56,7 +56,9 @@ pub struct Replay {
     next_minute: usize,
     lines: VecDeque<Json>,
     endpoints: Vec<EndpointCache>,
+    /// The last response to each probe of each endpoint, which the next patch applies to.
     written: BTreeMap<(String, ProbeKind), Json>,
+    /// The time of the newest response played, for each probe of each endpoint.
     newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
     audit: Audit,

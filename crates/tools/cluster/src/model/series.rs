@@ -161,7 +161,9 @@ impl Series {
         };
         let column_of =
             |at: i64| ((at - from) as usize * columns / (to - from) as usize).min(columns - 1);
+        // The previous point: its time, its value, and its distance in time from the point before it.
         let mut before: Option<(i64, f64, i64)> = None;
+        // Repeats a point's value in the following columns, up to the column `end` or until the value expires.
         let hold = |found: &mut [Option<f64>], (last, held, pace): (i64, f64, i64), end: usize| {
             let first = column_of(last) + 1;
             if first >= end {

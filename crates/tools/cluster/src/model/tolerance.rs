@@ -49,6 +49,8 @@ impl MemberSnapshot {
     }
 }
 
+/// Counts the failures twice: with only the voters and links known to work, and with all that are not known to be
+/// broken.
 pub(super) fn of(model: &Reachability) -> Tolerance {
     let needed = model.votes().needed();
     let works = |from, to| model.link(from, to).state == Reach::Working;

@@ -86,6 +86,8 @@ impl<'a> Etcdctl<'a> {
         self.build("quoratectl", endpoints, metrics.as_deref(), words)
     }
 
+    /// Assembles the command line: variable assignments, the program, the connection flags, and then `words`. Under
+    /// `kubectl quorate`, the plugin's command replaces `program`.
     fn build(
         &self,
         program: &str,

@@ -149,6 +149,7 @@ impl<'a> Comparison<'a> {
         ))
     }
 
+    /// Succeeds with a summary if a majority agrees, `suspect` differs from it, and replacing `suspect` is safe.
     fn only_differs(&self, suspect: MemberId, leader: Option<MemberId>) -> Result<String, String> {
         let (majority, others) = self.split()?;
         let find = |id| others.iter().find(|target| target.id() == id);

@@ -275,11 +275,12 @@ async fn delete(
     Ok(StepOutput::Written { text, revision: answer.header.unwrap_or_default().revision })
 }
 
-/// An empty prefix means all keys, which etcd encodes as a zero byte.
+/// The start of a key range. An empty prefix means all keys, which etcd encodes as a zero byte.
 pub(super) fn first(key: &[u8]) -> bytes::Bytes {
     if key.is_empty() { bytes::Bytes::from_static(b"\0") } else { key.to_vec().into() }
 }
 
+/// The `range_end` of a key or prefix.
 pub(super) fn end(key: &[u8], reach: KeyScope) -> bytes::Bytes {
     match reach {
         KeyScope::One => bytes::Bytes::new(),

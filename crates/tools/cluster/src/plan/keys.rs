@@ -13,6 +13,7 @@ use crate::text::printable;
 /// Kubernetes keeps its state under this prefix, where a wrong value can take down the whole platform.
 pub const REGISTRY: &[u8] = b"/registry/";
 
+/// Writes a key if its `mod_revision` is still `read_at`. 0 means that the key must not exist.
 pub(super) fn put(
     cluster: &ClusterSnapshot,
     key: &[u8],
@@ -47,7 +48,7 @@ pub(super) fn put(
     };
     let plan =
         single_step_plan(cluster, step, checks, &["Watchers see the change immediately."], undo);
-    Plan { confirmation: tier(key, 1), ..plan }
+    Plan { confirmation: confirmation_for(key, 1), ..plan }
 }
 
 /// Deletes a key or a prefix. A prefix is saved to a file first.
@@ -113,7 +114,7 @@ pub(super) fn delete(
             }
         }
         .into(),
-        confirmation: tier(key, n_keys),
+        confirmation: confirmation_for(key, n_keys),
         cluster: cluster.cluster_id.last().copied(),
         looked_at: cluster.at,
     }
@@ -133,7 +134,8 @@ pub(super) fn revoke_lease(cluster: &ClusterSnapshot, lease: i64, n_keys: u64) -
     Plan { confirmation, ..plan }
 }
 
-fn tier(key: &[u8], n_keys: u64) -> Confirmation {
+/// A change to several keys, or one that can touch Kubernetes' keys, needs a typed confirmation.
+fn confirmation_for(key: &[u8], n_keys: u64) -> Confirmation {
     match n_keys > 1 || key.starts_with(REGISTRY) || REGISTRY.starts_with(key) {
         true => Confirmation::Typed,
         false => Confirmation::Simple,

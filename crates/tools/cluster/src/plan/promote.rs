@@ -94,6 +94,7 @@ pub(crate) fn doubt_about_learner(cluster: &ClusterSnapshot, id: MemberId) -> Op
     }
 }
 
+/// Checks that the learner responds and has caught up.
 fn progress(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>) -> [Check; 2] {
     let responds = member.is_some_and(|member| member.state.is_reached());
     let silent = "the learner is not responding: check that it is running";

@@ -72,6 +72,8 @@ pub(super) fn replace(
     plan
 }
 
+/// The removal and the join, without the checks of the voters' data and of the old member's liveness that `replace`
+/// adds. The old name and peer URLs are reused unless others are given.
 pub(super) fn replace_even_if_running(
     cluster: &ClusterSnapshot,
     id: MemberId,

@@ -30,6 +30,8 @@ pub struct Target {
 }
 
 impl Target {
+    /// Orders the member's addresses. The polled endpoint comes last if it may be an unrecognised load balancer, and
+    /// first otherwise.
     pub(crate) fn of(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Target {
         let (own, is_balanced) =
             (cluster.own_addresses(member), cluster.is_behind_balancer(member));

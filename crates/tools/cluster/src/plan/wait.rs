@@ -73,6 +73,7 @@ enum State {
     WaitingForOperator(String),
 }
 
+/// Tests a waiting step's condition against one snapshot. The last arm handles `Action::VerifyBelowQuota`.
 fn check_state(
     cluster: &ClusterSnapshot,
     action: &Action,

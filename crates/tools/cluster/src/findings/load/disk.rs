@@ -36,6 +36,7 @@ pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot, thresh
     report.findings = kept;
 }
 
+/// Whether the `load` finding accounts for the latency finding `slow`.
 fn explains(load: &Finding, slow: &Finding, cluster: &ClusterSnapshot) -> bool {
     let is_affected = match load.rule {
         // Reads compete for CPU time and memory, but cannot hold up an fsync for half a second.

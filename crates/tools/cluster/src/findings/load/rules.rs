@@ -1,4 +1,4 @@
-//! The five load rules.
+//! The rules about client load: large reads, write storms, lease leaks, slow watchers and failing requests.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -85,6 +85,7 @@ struct LargeReads {
 }
 
 impl LargeReads {
+    /// `None` unless the mean response is large, overall or for one client.
     fn of(load: &MemberLoad, limits: &LoadLimits) -> Option<Self> {
         let seconds = load.window.as_secs_f64();
         let reads = READ_METHODS.iter().filter_map(|name| load.methods.get(*name));
@@ -177,6 +178,8 @@ pub fn write_storm(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
     verdict(find_write_storm(cluster, &thresholds.load))
 }
 
+/// Writes are a storm if they would soon fill the quota, or if they are frequent and proposals queue up. The error is
+/// the reason why the rates are unknown.
 fn find_write_storm(
     cluster: &ClusterSnapshot,
     limits: &LoadLimits,
@@ -276,6 +279,8 @@ fn with_prune(finding: Finding, cluster: &ClusterSnapshot) -> Finding {
         ))
 }
 
+/// Finds a leak in the leader's counters: many long leases that are mostly not renewed, and that keep growing in number
+/// or outnumber the keys. The error is the reason why the counters are unknown.
 fn find_lease_leak(
     cluster: &ClusterSnapshot,
     limits: &LoadLimits,
@@ -351,6 +356,8 @@ fn is_observed_for(cluster: &ClusterSnapshot, finding: &Finding, window: Duratio
         .any(|(member, load)| finding.members.contains(&member.id) && load.window >= window)
 }
 
+/// One finding per gRPC method whose errors, summed over all members, reach both limits. It names the most frequent
+/// code.
 fn failing_methods(cluster: &ClusterSnapshot, limits: &LoadLimits) -> Vec<Finding> {
     let mut methods = BTreeMap::<&str, (f64, BTreeMap<&str, f64>)>::new();
     for (name, method) in loads(cluster).flat_map(|(_, load)| &load.methods) {
