@@ -12,6 +12,7 @@ pub enum Decision {
     Start,
     /// Move any data aside, remove the pod's old identity if it has one, and join as a learner.
     Join,
+    /// Bootstrap a new cluster, with this pod as its first member.
     Found,
     Wait(Reason),
 }
@@ -35,7 +36,8 @@ pub fn decide(situation: &Situation) -> Decision {
     if let Some(pod) = &record.recovering {
         return Wait(Reason::Recovery(pod.clone()));
     }
-    // Without a quorum nobody can tell whether it was removed, and the others may need its vote.
+    // Without a quorum, nobody can tell whether the member was removed, and the others may need its
+    // vote.
     let is_current = |cluster_id, member_id| match quorum {
         Ok(quorum) => quorum.cluster_id == cluster_id && quorum.has_member(member_id),
         Err(_) => record.cluster_id.is_none_or(|recorded| recorded == cluster_id),

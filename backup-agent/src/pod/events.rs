@@ -15,6 +15,7 @@ const QUIET_PERIOD: Duration = Duration::from_secs(15);
 /// Kubernetes forgets an event after an hour.
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
 
+/// Why a pod cannot make progress yet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Delay {
     cause: String,
@@ -34,7 +35,7 @@ impl From<AgentError> for Delay {
 }
 
 impl Delay {
-    /// One that normally ends without a person.
+    /// A delay that normally ends without the operator's help.
     pub fn routine(cause: impl Into<String>) -> Self {
         Self { cause: cause.into(), advice: None, is_problem: false }
     }
@@ -113,7 +114,7 @@ impl<'a> Events<'a> {
         self.create("Normal", reason, message).await;
     }
 
-    /// Call this after every attempt.
+    /// Call this after every attempt. A new delay is logged, and a lasting delay becomes an event.
     pub async fn set_delay(&mut self, delay: Option<Delay>) {
         let has_changed = self.delay != delay;
         self.delay = delay;

@@ -14,7 +14,8 @@ use super::{Kubernetes, Pod, Record, Volume};
 use crate::error::Result;
 use crate::system::durable::write_atomic;
 
-/// Tells the sidecar that this container has finished. It lasts as long as the pod.
+/// A marker file that tells the sidecar that this container has finished. The file lasts as long as
+/// the pod.
 pub const PREPARED: &str = "/tmp/prepared";
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF_MAX: Duration = Duration::from_secs(4);

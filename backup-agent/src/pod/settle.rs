@@ -1,5 +1,5 @@
-//! The backup pod's init container. Helm starts that pod together with the members, and an agent
-//! that came first would report a failed backup.
+//! The backup pod's init container, which waits until the cluster has formed. Helm starts the
+//! backup pod together with the members, and an agent that came first would report a failed backup.
 
 use std::time::Duration;
 

@@ -77,7 +77,8 @@ impl Quorum {
 pub struct Observer<'a> {
     pod: &'a Pod,
     api: &'a Kubernetes,
-    /// One for each ordinal. They are kept, because a login costs the server a password hash.
+    /// One client per pod ordinal. They are reused, because a login costs the server a password
+    /// hash.
     clients: Vec<Client>,
     /// The client that responded last time.
     preferred: Option<usize>,
@@ -98,7 +99,7 @@ impl<'a> Observer<'a> {
         }
         let quorum = self.find_quorum(record.cluster_id).await;
         if quorum.is_err() {
-            // That took seconds, in which a recovery may have begun.
+            // The failed search took seconds, in which a recovery may have begun.
             record = self.api.record().await?;
         }
         let wanted_members = record.wanted_members(scale, Timestamp::now());

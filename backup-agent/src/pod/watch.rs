@@ -1,5 +1,6 @@
-//! The sidecar. It does what needs a running server, and deletes its pod when the start decision
-//! no longer holds, because only a new pod runs the init container again.
+//! The sidecar of a member's pod. It does the tasks that need a running server, such as promoting
+//! the learner and enabling auth. It deletes its pod when the start decision no longer holds,
+//! because only a new pod runs the init container again.
 
 use std::path::Path;
 use std::time::Duration;
@@ -44,6 +45,7 @@ pub async fn watch(pod: &Pod) -> Result<()> {
 }
 
 impl Sidecar<'_> {
+    /// Checks the member once, and either maintains it, waits, or replaces the pod.
     async fn round(&mut self) -> Result<(), Delay> {
         let (pod, situation) = (self.pod, self.observer.observe().await?);
         let was_outdated = std::mem::take(&mut self.was_outdated);

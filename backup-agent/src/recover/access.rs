@@ -41,7 +41,7 @@ impl Access {
     }
 }
 
-/// Completes "cannot ...".
+/// Wraps a client error as "cannot ACTION: ERROR".
 pub fn cannot(action: &str) -> impl FnOnce(ClientError) -> AgentError {
     move |error| AgentError::request(format!("cannot {action}: {error}"), &error)
 }

@@ -1,4 +1,5 @@
-//! What is left for the operator to do. Further lines of an entry are commands or settings to copy.
+//! Lists what the operator still has to do after a recovery. The first line of an entry is the
+//! instruction, and any further lines are commands or settings to copy.
 
 use quorate_installation::LocalClient;
 
@@ -105,7 +106,7 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
     lines
 }
 
-/// What can wait until a fresh backup has passed a drill.
+/// The cleanup tasks, which must wait until a fresh backup has passed a drill.
 pub fn leftovers(workspace: &Workspace) -> Vec<String> {
     match workspace.request.mode() {
         Mode::Manual => vec!["Keep the old data until a fresh backup has passed a drill.".into()],

@@ -321,6 +321,7 @@ fn damaged(path: &Path, what: &str) -> AgentError {
     AgentError::Integrity { what, hint: "Start over with another --work-dir.".into() }
 }
 
+/// Applies an event to the step's record, and moves the record to the end of `steps`.
 fn note(steps: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timestamp, detail: &str) {
     let known = steps.extract_if(.., |record| record.id == *id).next();
     let (mut started_at, mut n_tries) = known.map_or((at, 0), |old| (old.started_at, old.n_tries));

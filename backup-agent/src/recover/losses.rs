@@ -1,4 +1,5 @@
-//! What a recovery loses, and what clients will notice.
+//! Describes, for the plan and the report, which data a recovery loses and what clients will
+//! notice.
 
 use jiff::Timestamp;
 use quorate_cluster::text::ago;
@@ -33,7 +34,8 @@ pub fn known_losses(workspace: &Workspace) -> Vec<String> {
     lines
 }
 
-/// The loss that nothing on this side can show.
+/// Describes the writes that may have reached only the other voters. The survivor's data cannot
+/// show whether there were any.
 pub fn possible_loss(workspace: &Workspace) -> Option<String> {
     let Inventory::Survivor(survivor) = &workspace.inventory else { return None };
     let has_others = survivor.members.iter().any(|old| !old.is_learner && !survivor.is_own(old));

@@ -1,4 +1,5 @@
-//! How a recovery asks for what the options leave open.
+//! The interface through which a recovery prompts the operator, and gets credentials, encryption
+//! keys and the backup store.
 
 use std::sync::Arc;
 
@@ -11,6 +12,7 @@ use crate::error::Result;
 use crate::format::encryption::Keys;
 use crate::store::SnapshotStore;
 
+/// The backup store, or `None` if the recovery runs without a store.
 pub type Store = Option<Arc<dyn SnapshotStore>>;
 
 /// The person who runs the recovery, and the settings that they have given.

@@ -1,4 +1,4 @@
-//! What the operator asks for.
+//! The command-line options of a recovery.
 
 use std::path::{Path, PathBuf};
 

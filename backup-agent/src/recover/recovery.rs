@@ -18,7 +18,7 @@ pub struct Recovery {
     /// `None` if an earlier run has chosen the source, or if it is a file.
     pub sources: Option<Comparison>,
     examined: Option<Examined>,
-    /// The recovery whose work directory has to make room.
+    /// An earlier recovery, whose work directory is archived before this recovery runs.
     earlier: Option<Journal>,
 }
 
@@ -88,7 +88,8 @@ impl Recovery {
     }
 }
 
-/// In a pod, the copy of the source takes up the member's volume, and nobody else can delete it.
+/// In a pod, deletes the work directory's snapshot. It takes up the member's volume, and nobody
+/// else can delete it.
 fn free_volume(workspace: &Workspace) -> Result<()> {
     if workspace.request.is_in_pod() { remove(&workspace.snapshot()) } else { Ok(()) }
 }

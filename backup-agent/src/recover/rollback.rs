@@ -51,7 +51,8 @@ impl Recovery {
     }
 }
 
-/// Where the writes are that a rolled-back recovery's cluster has accepted.
+/// After a rollback, a note that says where to find the writes that the recovered cluster had
+/// accepted.
 pub fn undone_writes(journal: &Journal) -> Option<String> {
     let in_place = journal.request().in_place.as_ref()?;
     let path = undone_path(&in_place.id, in_place.first());

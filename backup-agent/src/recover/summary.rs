@@ -10,7 +10,7 @@ use crate::error::Result;
 use crate::format::import_facts::is_imported;
 use crate::format::timeline_name::cluster_of;
 
-/// A damaged database can lack thousands of keys.
+/// The maximum number of loss lines, because a damaged database can lack thousands of keys.
 const LOSSES_SHOWN: usize = 4;
 
 #[derive(Clone, Debug)]
@@ -61,7 +61,8 @@ impl Summary {
     }
 }
 
-/// A member that does not respond may be down or cut off, and only the operator can tell which.
+/// Returns the summary's first line, and a precaution if a majority was not reached. A member that
+/// does not respond may be down or cut off, and only the operator can tell which.
 fn verdict(cluster: &str, hosts: &InPlace) -> (String, Option<String>) {
     let unreached = hosts.unreached();
     let names = unreached.iter().map(|old| if old.name.is_empty() { &*old.id } else { &*old.name });

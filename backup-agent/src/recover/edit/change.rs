@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 use crate::recover::member::MemberSetup;
 use crate::restore::data_dir::QUOTA_DEFAULT;
 
-/// Makes a member leave its cluster at every start.
+/// The flag that makes a member leave its cluster at every start.
 pub(super) const FORCE: &str = "force-new-cluster";
 /// These conflict with `--initial-cluster`.
 const DISCOVERY: [&str; 4] =
@@ -45,6 +45,7 @@ impl Change {
         changes
     }
 
+    /// Whether the member's settings already include this change. Lists match in any order.
     pub fn holds_for(&self, member: &MemberSetup) -> bool {
         let items = |list| split_list(list).collect::<BTreeSet<_>>();
         match (&self.value, member.setting(&self.name).filter(|value| *value != "false")) {
@@ -55,7 +56,8 @@ impl Change {
         }
     }
 
-    /// Judges by the text of the member's files and container, without interpreting it.
+    /// Whether the change appears in the text of the member's files or container. The text is only
+    /// searched, not interpreted.
     pub fn is_written(&self, member: &MemberSetup) -> bool {
         let specs = member.container.iter();
         let words = specs.flat_map(|spec| spec.arguments.iter().chain(&spec.environment));

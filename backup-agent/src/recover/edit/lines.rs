@@ -1,4 +1,4 @@
-//! Keeps a file's line endings.
+//! Helpers for adding lines to a file in its existing line-ending style, LF or CRLF.
 
 pub(super) fn newline(text: &str) -> &'static str {
     if text.contains("\r\n") { "\r\n" } else { "\n" }

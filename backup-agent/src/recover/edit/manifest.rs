@@ -9,6 +9,7 @@ use super::lines::newline;
 use super::{flags, yaml};
 use crate::error::{AgentError, Result};
 
+/// The container fields that together form its command line.
 const LISTS: [&str; 2] = ["command", "args"];
 
 pub struct PodManifest(Value);
@@ -88,7 +89,7 @@ fn edit_container(container: &mut Value, change: &Change) -> Result<bool, String
     Ok(*container != before)
 }
 
-/// The same edit, for a list with one word on each line.
+/// Applies `change` to the manifest's text, assuming a YAML list with one argument on each line.
 fn edit_lines(text: &str, change: &Change) -> String {
     let mut lines: Vec<_> = text.split_inclusive('\n').collect();
     let item = |line: &&str| {

@@ -129,10 +129,10 @@ impl Reconfiguration {
             let words = |spec: &ContainerSpec| [&spec.environment[..], &spec.arguments].concat();
             lines.extend(changed_lines(&words(old), &words(new)));
         }
-        let drawn = |line: String| {
+        let printable = |line: String| {
             line.chars().filter(|letter| *letter == '\t' || is_drawn(*letter)).collect()
         };
-        lines.into_iter().map(drawn).collect()
+        lines.into_iter().map(printable).collect()
     }
 }
 

@@ -40,17 +40,19 @@ pub fn edit_unit(
                     Some(value) => format!("Environment={}={value}", change.variable()),
                     None => format!("UnsetEnvironment={}", change.variable()),
                 };
-                append_line(own_file(&mut draft.texts, drop_in), &line);
+                append_line(drop_in_text(&mut draft.texts, drop_in), &line);
             }
         }
     }
     Ok(())
 }
 
-fn own_file<'a>(texts: &'a mut Texts, drop_in: &Path) -> &'a mut String {
+fn drop_in_text<'a>(texts: &'a mut Texts, drop_in: &Path) -> &'a mut String {
     texts.entry(drop_in.to_owned()).or_insert_with(|| DROP_IN_HEADER.to_owned())
 }
 
+/// Edits a flag in place if its file is under `/etc`. Otherwise overrides `ExecStart=` in the
+/// drop-in.
 fn edit_flag(
     file: Option<&Path>,
     drop_in: &Path,
@@ -73,7 +75,7 @@ fn edit_flag(
     let command = lines.iter().rfind(|line| line.trim_start().starts_with("ExecStart="));
     let command = command.filter(|command| !texts[path].contains(command.as_str()));
     let command = command.ok_or_else(|| format!("--{} is not in ExecStart=", change.name))?;
-    let text = own_file(texts, drop_in);
+    let text = drop_in_text(texts, drop_in);
     append_line(text, "ExecStart=");
     append_line(text, command.trim());
     Ok(())

@@ -1,4 +1,5 @@
-//! The Kubernetes control plane of one host, as the static pods that kubeadm creates.
+//! Finds, stops, starts and probes a host's Kubernetes control plane: the static pods that kubeadm
+//! creates.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -61,7 +62,8 @@ impl ControlPlane {
         self.manifests().iter().map(|manifest| static_pod::commands_for(manifest)).collect()
     }
 
-    /// Returns a problem that is not an error.
+    /// `Ok(Some(_))` describes a non-fatal problem: the API server is not ready, or the kubelet
+    /// could not be restarted.
     pub(super) fn perform(&self, action: ControlPlaneAction) -> Result<Option<String>> {
         match action {
             ControlPlaneAction::Stop => static_pod::stop(&self.manifests()).map(|()| None),

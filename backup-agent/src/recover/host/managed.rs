@@ -1,4 +1,5 @@
-//! A member or a control plane, on whichever host it runs.
+//! The interface through which the steps change a member or a control plane, on this host or over
+//! `ssh`.
 
 use super::kubernetes::ControlPlaneAction::{Probe, StartApiServer, StartControllers, Stop};
 use super::{Action, ControlPlane, Host, Operation};
@@ -20,7 +21,7 @@ impl Managed<'_> {
         Operation::Member { id: self.id.to_owned(), member: self.member.clone(), action }
     }
 
-    /// Returns what it did.
+    /// Performs `action` on the member's host, and returns a sentence for the report.
     pub async fn change(&self, action: Action) -> Result<String> {
         self.host.run(self.operation(action)).await
     }

@@ -51,11 +51,13 @@ impl Supervisor for ChartPod<'_> {
         })
     }
 
-    /// Takes over from any other pod, whose volume may be lost. That pod then cannot release.
+    /// Takes the recovery over from any other pod, whose volume may be lost. `release` then fails
+    /// in that pod.
     fn stop(&self, _id: &str) -> Result<()> {
         with_api(async |pod, api| {
             api.update_record(|record| record.recovering = Some(pod.name())).await?;
-            // This server comes last, because the kubelet's back-off grows while it cannot start.
+            // This pod's server stops last, because the kubelet's back-off grows while the server
+            // cannot start.
             wait_for_others(pod, api).await?;
             pod.prevent_start()
         })?;
@@ -124,7 +126,8 @@ fn stop_server() {
     signal(Signal::KILL);
 }
 
-/// The pod's containers share their process namespace.
+/// The server's processes. The sidecar sees them because the pod's containers share their process
+/// namespace.
 fn servers() -> impl Iterator<Item = Pid> {
     let flag = format!("--config-file={CONFIG_FILE}");
     std::fs::read_dir("/proc").into_iter().flatten().flatten().filter_map(move |process| {

@@ -40,6 +40,7 @@ pub fn lock() -> Result<File> {
     Ok(file)
 }
 
+/// Records that the recovery `id` keeps this host's member stopped, until `release`.
 pub fn hold(id: &str, installation: &Installation) -> Result<()> {
     let json = serde_json::to_vec(installation).expect("an installation is plain data");
     write_atomic(&path(HELD_MEMBER), &json)?;

@@ -128,7 +128,7 @@ fn identity() -> String {
     format!("{} {} {name}", boot.trim(), network.display())
 }
 
-/// Conditions under which the member could not be edited or started.
+/// Fails if the member could not be restarted, or its data could not be moved aside.
 fn reject_obstacles(member: &MemberSetup) -> Result<()> {
     let Installation { name, endpoints, advertised_client_urls, peer_urls, .. } =
         &*member.installation;

@@ -54,6 +54,8 @@ impl MemberSetup {
         let is_reachable = |urls| any(urls, |url| !is_loopback(url));
         // A package starts its member on loopback before the operator has configured it.
         let is_default = !is_reachable(&record.peer_urls) && is_reachable(&own.peer_urls);
+        // The data was moved here from another host: the configured peer URLs are local, and the
+        // recorded ones are not.
         let has_changed_hosts = record.peer_urls != own.peer_urls
             && (is_configured || record.name != own.name)
             && any(&own.peer_urls, is_local)

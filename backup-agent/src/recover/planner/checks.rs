@@ -32,8 +32,9 @@ pub async fn reject_healthy_cluster(access: &Access, survivors: &[WithData<'_>])
     Ok(())
 }
 
-/// A package starts its member when it is installed, so a replacement host often has the data of a
-/// cluster that nobody meant to create.
+/// Fails if the only survivor is a single-member cluster that the store does not know. A package
+/// starts its member when it is installed, so a replacement host often has the data of a cluster
+/// that nobody meant to create.
 pub fn reject_accidental_cluster(catalogue: &Catalogue, survivors: &[WithData<'_>]) -> Result<()> {
     let [WithData { member, facts, .. }] = survivors else { return Ok(()) };
     let id = &facts.cluster_id;
@@ -71,6 +72,7 @@ pub fn check_credentials(
     }
 }
 
+/// Checks that the hosts are of one kind, and have valid certificates and enough disk space.
 pub fn check_hosts(
     planner: &Planner<'_>,
     access: &Access,

@@ -1,4 +1,4 @@
-//! What the planners of all modes are given, and what they return.
+//! The input (`Planner`) and the result (`Task`) of planning a recovery, shared by all modes.
 
 use std::cell::{OnceCell, RefCell};
 use std::path::{Path, PathBuf};
@@ -12,9 +12,9 @@ use crate::recover::{Access, Inventory, RecoverRequest, Recovery};
 use crate::system::progress::print_line;
 
 pub enum Task {
-    /// To run or, with `--undo`, to roll back.
+    /// A planned recovery, which the caller runs or, with `--undo`, rolls back.
     Recovery(Box<Recovery>),
-    /// Why there is nothing to do.
+    /// No recovery is needed. The message tells the operator why.
     Nothing(String),
 }
 
@@ -25,13 +25,16 @@ pub struct Planner<'a> {
 }
 
 impl Planner<'_> {
-    /// The configured store, or else the one that the operator typed for an earlier run.
+    /// Opens the configured backup store, or else the store whose URL the operator typed in the
+    /// `resumed` run. Returns `None` if there is neither, or with `--no-store`.
     pub async fn store(&self, resumed: Option<&RecoverRequest>, must_exist: bool) -> Result<Store> {
         if self.options.no_store {
             return Ok(None);
         }
         let configured = self.operator.open_store(None, must_exist).await?;
         let Some(resumed) = resumed.filter(|_| configured.is_none()) else { return Ok(configured) };
+        // The earlier run had a configured store. This run has none, so it cannot update that
+        // store.
         if resumed.has_store && resumed.typed_store.is_none() {
             print_line(
                 "Warning: this recovery began with a store. Without --store, that is not updated.",
@@ -40,13 +43,15 @@ impl Planner<'_> {
         self.operator.open_store(resumed.typed_store.as_deref(), must_exist).await
     }
 
-    /// Where the planner's export waits until it is moved into the work directory. An earlier
-    /// recovery's directory is renamed first.
+    /// The directory for the survivor's export during planning. It is the work directory's parent
+    /// if the work directory does not exist yet, or holds the journal of an earlier recovery:
+    /// `Recovery::run` archives such a directory before it moves the export in.
     pub fn scratch_dir(&self) -> &Path {
         let is_ready = self.work_dir.is_dir() && !self.work_dir.join(JOURNAL).exists();
         self.work_dir.parent().filter(|_| !is_ready).unwrap_or(&self.work_dir)
     }
 
+    /// Builds the state that the steps share. `store` is `None` if there is no backup store.
     pub fn workspace(
         &self,
         request: RecoverRequest,

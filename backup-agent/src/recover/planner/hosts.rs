@@ -21,6 +21,7 @@ pub struct SurveyedHost {
     pub survey: Survey,
 }
 
+/// A surveyed host whose member has readable data.
 #[derive(Clone, Copy)]
 pub struct WithData<'a> {
     pub host: &'a SurveyedHost,
@@ -151,7 +152,8 @@ pub fn describe_member(ssh: Option<&Destination>, member: &MemberSurvey) -> Stri
     format!("{} on {}: {control}, {state}, {data}", member.setup.name(), label(ssh))
 }
 
-/// A pod's volume may date from before an earlier recovery of its release.
+/// Marks a pod's data as unusable if it is not of the cluster that `scope` selects. A pod's volume
+/// may date from before an earlier recovery of its release.
 pub fn disregard_other_cluster(host: &mut SurveyedHost, scope: Option<&str>) {
     if let Some(member) = host.survey.member.as_mut().filter(|member| member.setup.is_pod())
         && let Some(other) = member.facts().filter(|facts| !is_wanted(&facts.cluster_id, scope))

@@ -104,8 +104,9 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     Recovery::new(options, workspace, choice, earlier)
 }
 
-/// Opens and reads the store. `need` is present if there is no other source, and names the damage
-/// that is the cause. The operator is then asked for a store.
+/// Opens and reads the store. `need` is `Some` if the store is the only possible source, and
+/// describes any damaged data for the error message. The operator is then prompted until a store
+/// works.
 async fn usable_store(planner: &Planner<'_>, need: Option<String>) -> Result<OpenStore> {
     let (options, operator) = (planner.options, planner.operator);
     let place = on_host_or_in_pod("host", "volume");

@@ -25,6 +25,7 @@ use crate::system::progress::print_line;
 /// The answer that selects no further data directory.
 const NONE: &str = "none";
 
+/// A data directory, and its separate WAL directory if it has one.
 type Directory = (PathBuf, Option<PathBuf>);
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Recovery> {
@@ -159,7 +160,8 @@ async fn serves(planner: &Planner<'_>, request: &RecoverRequest) -> Result<bool>
     Ok(status.map_or_else(|error| error.etcd().is_some(), |_| true))
 }
 
-/// The source of an earlier recovery stays on disk and is easy to pick again.
+/// Fails if the flags name the data directory that an earlier recovery used. That outdated
+/// directory stays on disk and is easy to pick again.
 fn reject_old_source(options: &Options, earlier: &RecoverRequest) -> Result<()> {
     let SourceRequest::DataDir { path, .. } = &earlier.source else { return Ok(()) };
     let is_source = |named: &PathBuf| absolute(named).is_ok_and(|named| named == *path);

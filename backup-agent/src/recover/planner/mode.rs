@@ -47,8 +47,9 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task>
     }
 }
 
-/// Whether the flags or an unfinished recovery select in place. Flags that selected a manual recovery
-/// in earlier releases still do, so existing scripts never edit an installation.
+/// The mode that the flags or an unfinished recovery select: `true` for in place, `false` for
+/// manual, and `None` if they leave it open. Flags that selected a manual recovery in earlier
+/// releases still do, so existing scripts never edit an installation.
 fn named_mode(options: &Options) -> Option<bool> {
     let texts =
         [&options.start_hook, &options.name, &options.initial_cluster, &options.client_urls];

@@ -1,4 +1,5 @@
-//! Decides what an in-place command does with the recovery in the work directory.
+//! Decides whether an in-place `recover` resumes, rolls back or replaces the earlier recovery in
+//! the work directory.
 
 use super::context::{Planner, Task};
 use super::in_place::plan;
@@ -98,6 +99,7 @@ async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     )))
 }
 
+/// Removes the hosts that `--leave-out` names from a resumed request.
 fn leave_out(options: &Options, request: &mut RecoverRequest, has_source: bool) -> Result<()> {
     let Some(in_place) = &mut request.in_place else { return Ok(()) };
     for left in &options.leave_out {

@@ -27,7 +27,8 @@ pub struct Findings {
 impl Findings {
     /// Returns the pod's name, and warnings for the operator.
     pub fn choose(&self) -> Result<(String, Vec<String>)> {
-        // The first of equals, which is the first pod if no recovery is unfinished.
+        // The pod with the most advanced unfinished recovery. Ties go to the first pod, as when no
+        // recovery is unfinished.
         let Some(first) = self.surveys.iter().rev().max_by_key(|survey| survey.recovery) else {
             return Err(AgentError::refused("no pod is running", "Start one of the pods."));
         };
@@ -38,7 +39,7 @@ impl Findings {
         if first.recovery.is_some() {
             return Ok((first.pod.clone(), Vec::new()));
         }
-        self.reject_unread()?;
+        self.reject_unsurveyed()?;
         let scope = self.cluster_id.as_deref().or(first.recorded.as_deref());
         let sources = self.surveys.iter().filter_map(|survey| survey.source.clone());
         let (own, foreign): (Vec<_>, Vec<_>) =
@@ -51,7 +52,7 @@ impl Findings {
         Ok((chosen.pod.clone(), self.warnings(chosen, &ranked, &foreign)))
     }
 
-    fn reject_unread(&self) -> Result<()> {
+    fn reject_unsurveyed(&self) -> Result<()> {
         let names: Vec<_> = self.unread.keys().map(String::as_str).collect();
         if names.is_empty() {
             return Ok(());
@@ -116,7 +117,8 @@ impl Findings {
     }
 }
 
-/// The record of a reinstalled release names no cluster until that has had a quorum.
+/// Fails if the volumes hold data of several clusters. That can happen in a reinstalled release,
+/// whose record names no cluster until the cluster has had a quorum.
 fn reject_mixed(sources: &[Source]) -> Result<()> {
     let known = sources.iter().filter(|source| !source.cluster_id.is_empty());
     if known.clone().map(|source| &source.cluster_id).collect::<BTreeSet<_>>().len() <= 1 {

@@ -57,7 +57,8 @@ pub async fn survey(pod: &Pod) -> Result<PodSurvey> {
     Ok(survey)
 }
 
-/// Only an export shows damage, and the chosen pod cannot fall back to another pod's volume.
+/// Reads this pod's data and test-exports it. Only an export shows damage, and the chosen pod
+/// cannot fall back to another pod's volume.
 async fn survivor(pod: &Pod) -> Result<Survivor> {
     let (facts, _) = read_live(&pod.data_dir())?;
     let (name, path) = (pod.name(), pod.data_dir().root().to_owned());

@@ -40,6 +40,7 @@ impl Unfinished {
             return Ok(Some(Self::Holding));
         }
         let is_source = |id: ClusterId| id.to_string() == in_place.inventory.cluster_id();
+        // The recovery moved the source's data aside, and the release may still need that data.
         let hides_data = phase != Phase::Serving
             && record.cluster_id.is_none_or(is_source)
             && !cluster_on_volume(pod).is_some_and(is_source)

@@ -249,7 +249,7 @@ impl<'a> Run<'a> {
         retry(waiting, async || Ok(membership.ensure_learner(urls).await?)).await
     }
 
-    /// Returns once those of the edits are made that are left to the operator.
+    /// Computes the member's edits, and waits until the operator has made the manual ones.
     async fn edits(self, others: &[MemberFacts]) -> Result<Reconfiguration> {
         let edits = self.rejoin.reconfiguration(others)?;
         self.rejoin.managed().wait_for_edits(&edits, self.waiting("your edits")).await?;

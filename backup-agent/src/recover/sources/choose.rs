@@ -1,5 +1,5 @@
-//! Lists every candidate with its condition, and takes the one that the flags name, that the operator
-//! picks, or that loses least.
+//! Chooses the source of a recovery among the survivors, backups and snapshot files: the source
+//! that the flags name, that the operator picks, or that loses the least data.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -25,7 +25,7 @@ use crate::recover::options::{Options, absolute};
 use crate::resolve::find_backup;
 use crate::system::spool::Spool;
 
-/// What the hosts have.
+/// The possible sources on the hosts, as opposed to those in the store.
 #[derive(Default)]
 pub struct Candidates {
     pub survivors: Vec<Survivor>,

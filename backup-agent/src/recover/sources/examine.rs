@@ -30,7 +30,8 @@ pub struct Examined {
     spool: Spool,
     pub exported: Exported,
     pub inspected: Inspected,
-    /// The timeline that the data does not contradict, and whether it is known to belong to it.
+    /// The store's timeline that the data does not contradict. The flag is true if the data is
+    /// known to belong to that timeline.
     pub timeline: Option<(String, bool)>,
     /// How the data contradicts that timeline.
     pub objection: Option<AgentError>,
@@ -91,6 +92,8 @@ impl Survivor {
         let found = timeline_of_survivor(history.catalogue, &self.facts.cluster_id, &own)?;
         let Some(found) = found else { return Ok(examined) };
         let (timeline, is_matched) = (found.timeline, found.is_matched);
+        // The store can fill gaps in a local survivor if it holds an older state of the same
+        // timeline.
         let can_fill = is_matched
             && matches!(self.host, Host::Local)
             && (1..self.facts.revision_max().max(content.revision))

@@ -15,6 +15,7 @@ use crate::snapshot::{SnapshotContent, SnapshotHistory, file_error};
 use crate::store::SnapshotStore;
 use crate::timeline::Evidence;
 
+/// The hint for an error in which the survivor and the store disagree.
 pub fn use_the_store() -> String {
     format!(
         "To use the store, pass --from-backup latest{}. To use the survivor anyway, add \
@@ -60,7 +61,8 @@ impl History<'_> {
         Ok(compared)
     }
 
-    /// etcd's database has no checksums, so this is how a changed value is found.
+    /// Compares the export's HashKV with that of the newest backup. etcd's database has no
+    /// checksums, so this is how a changed value is found.
     fn compare_hash(self, timeline: &str, file: &Path, own: &SnapshotContent) -> Result<String> {
         let Some(backup) = self.catalogue.newest_of(timeline) else {
             return Ok("not compared: the store has no backup of this cluster".into());

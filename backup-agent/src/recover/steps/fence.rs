@@ -123,7 +123,8 @@ pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Res
     }
 }
 
-/// A majority behind a network partition does not respond, but its agent may still reach the store.
+/// Fails if the old cluster's backups have advanced since the plan was made. A majority behind a
+/// network partition does not respond, but its agent may still reach the store.
 async fn reject_new_writes(workspace: &Workspace) -> Result<()> {
     let (request, inventory) = (&workspace.request, &workspace.inventory);
     let is_checked = !request.is_later_lost && !is_imported(inventory.cluster_id());

@@ -29,7 +29,8 @@ pub fn join(workspace: &Workspace, index: usize) -> Step<'_> {
     step.undo("stop it and move its data directory away", async { Ok(note) })
 }
 
-/// A manual recovery cannot stop the members that it has started.
+/// Fails if a new member is still running, because a manual recovery cannot stop the members that
+/// it has started.
 pub async fn reject_running(workspace: &Workspace) -> Result<()> {
     for member in workspace.request.members.iter().filter(|member| member.client_url.is_some()) {
         if is_running(workspace, member).await.unwrap_or(false) {

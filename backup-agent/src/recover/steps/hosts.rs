@@ -46,7 +46,8 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
     })
 }
 
-/// The survivors are read again, because they may have had a quorum since the plan was made.
+/// Stops all members and saves where their logs end. The survivors are read again, because they may
+/// have had a quorum since the plan was made.
 async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
     let stops = (0..in_place.members().count())
         .map(async |index| workspace.member(in_place, index).change(Action::Stop).await);
@@ -75,7 +76,8 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
     }))
 }
 
-/// A reboot starts k3s and RKE2 on their old data, which the recovery does not move aside.
+/// Fails if a member has run since it was stopped. A reboot starts k3s and RKE2 on their old data,
+/// which the recovery does not move aside.
 pub async fn reject_restart(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
     let is_lost = workspace.request.is_later_lost;
     if is_lost || read_log_ends(workspace, in_place).await? == saved_log_ends(workspace) {

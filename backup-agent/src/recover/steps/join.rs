@@ -59,7 +59,8 @@ pub async fn member_list(client: &Client) -> Result<(ClusterId, Vec<MemberFacts>
     Ok((ClusterId(list.header.unwrap_or_default().cluster_id), members.collect()))
 }
 
-/// `start` learns whether the member has run in the new cluster, and returns its log command.
+/// The step that adds, starts and promotes the member at `index`. `start` is told whether the
+/// member has already run in the new cluster, and returns the command that shows the member's log.
 pub fn join<'a>(
     workspace: &'a Workspace,
     index: usize,
@@ -140,7 +141,8 @@ pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// etcd allows only one learner, so an abandoned one would block every other join.
+/// Removes the members that are no longer planned. etcd allows only one learner, so an abandoned
+/// one would block every other join.
 async fn remove_dropped(workspace: &Workspace) -> Result<()> {
     for member in dropped_members(workspace).await? {
         let membership = Membership::new(workspace.first_client().await?);

@@ -124,7 +124,8 @@ pub async fn is_running(workspace: &Workspace, member: &MemberTarget) -> Result<
     }
 }
 
-/// A rebooted host may start its old member. Old members could then form a quorum and accept writes.
+/// Fails if the member reports another cluster's ID. A rebooted host may start its old member, and
+/// old members could then form a quorum and accept writes.
 fn reject_old_data(
     workspace: &Workspace,
     member: &MemberTarget,

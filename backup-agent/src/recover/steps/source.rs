@@ -156,7 +156,8 @@ async fn export(workspace: &Workspace, host: Host, operation: Operation) -> Resu
     Ok(summary(workspace.content().await?))
 }
 
-/// Old members that restarted may have formed a quorum and acknowledged writes that the snapshot lacks.
+/// Fails if the survivor has new writes since its export. Old members that restarted may have
+/// formed a quorum and acknowledged writes that the snapshot lacks.
 async fn reject_growth(workspace: &Workspace, path: &Path) -> Result<()> {
     let (before, now) = (workspace.request.log_end, workspace.inventory.log_end());
     let has_grown = before.is_some() && now > before;

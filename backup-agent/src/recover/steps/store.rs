@@ -17,7 +17,8 @@ use crate::system::progress::print_line;
 
 const RETAINED: &str = "the backup is kept until retention deletes it";
 
-/// Both exist for the steps that compare and keep a survivor's export.
+/// The context of the steps that compare and keep a survivor's export. They run only if there is
+/// both a store and a survivor.
 #[derive(Clone, Copy)]
 struct Rescued<'a> {
     workspace: &'a Workspace,

@@ -1,4 +1,4 @@
-//! Keys and changes without their values.
+//! What a view returns: `Entry` is a key's metadata without its value, and `Change` is one write.
 
 use bytes::Bytes;
 use quorate_proto::mvccpb::KeyValue;

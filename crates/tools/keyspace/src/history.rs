@@ -1,4 +1,5 @@
-//! What happened to the selected keys, with deletions that belong together grouped into one event.
+//! Lists the changes to the selected keys, with deletions that belong together grouped into one
+//! event.
 //!
 //! Every event can be undone from the state just before its first revision. A group therefore ends before it would
 //! delete a key that was written after the group began.

@@ -1,7 +1,7 @@
 //! Where a Kubernetes API server stores the objects of a namespace.
 //!
-//! Below its prefix, each resource has a directory. That holds `NAMESPACE/NAME` for a namespaced resource, and `NAME`
-//! for any other.
+//! Below the API server's prefix, each resource has a directory. The directory holds
+//! `NAMESPACE/NAME` for a namespaced resource, and `NAME` for any other.
 
 use bytes::Bytes;
 

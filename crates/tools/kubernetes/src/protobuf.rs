@@ -74,6 +74,7 @@ fn integer(fields: &[(u32, Wire<'_>)], number: u32) -> i64 {
     found.unwrap_or(0)
 }
 
+/// Converts a message's stored fields to the members of a JSON object.
 fn members(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Map<String, Value>> {
     let mut object = Map::new();
     for &(number, wire) in stored {

@@ -12,9 +12,9 @@ pub enum Shape {
     Time,
     MicroTime,
     IntOrString,
-    /// As its only field.
+    /// Written as the value of its only field.
     Wrapper,
-    /// As the document in its only field.
+    /// Written as the JSON or CBOR document that its only field holds.
     Json,
 }
 

@@ -65,6 +65,8 @@ impl Pager {
             (_, Some(end)) if Some(&end) != self.rest.end.as_ref() => self.rest.start = end,
             _ => self.remaining = 0,
         }
+        // Adapt the next window to the density of the keys, and the limit to the size of the
+        // values.
         let (Some(first), Some(last)) = (page.first(), page.last()) else {
             self.empty_windows += 1;
             let bits = WIDEN_BITS + self.empty_windows.saturating_sub(EMPTY_WINDOWS_MAX).pow(2);

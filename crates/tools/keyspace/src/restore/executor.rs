@@ -74,7 +74,8 @@ pub(super) async fn write(
 }
 
 impl Journal {
-    /// The cluster as it is now, if it is the plan's. Waits out an election.
+    /// Pins the cluster's current revision, and fails if the plan was made for another cluster.
+    /// Retries during an election.
     pub(super) async fn pin(&self, client: &Client) -> Result<LiveView> {
         for _ in 0..RETRIES_MAX {
             match self.pin_once(client).await {
@@ -103,7 +104,7 @@ struct Executor<'a> {
     next: usize,
     /// The steps that an earlier transaction may have applied.
     doubtful: HashSet<usize>,
-    /// The step and the `seen_at` of each key to create.
+    /// For each key to create, its step and a revision at which the key was absent.
     absent: HashMap<Bytes, (usize, i64)>,
     /// Deletions up to this revision have been looked at.
     checked: i64,

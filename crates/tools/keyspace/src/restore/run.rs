@@ -120,7 +120,8 @@ fn is_short_lived(item: &Item, restored: &HashSet<&str>) -> bool {
     is_replaceable || item.has_ttl || item.is_terminating && item.kind != "Namespace"
 }
 
-/// The creation revision reveals a key that was deleted and created again, even after a compaction.
+/// Returns the step's key if it has been deleted since the restore wrote it. The creation revision
+/// reveals a key that was deleted and created again, even after a compaction.
 async fn if_vanished(
     journal: &Journal,
     step: usize,

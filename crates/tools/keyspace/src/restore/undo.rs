@@ -13,7 +13,7 @@ use super::quota::check_room;
 use super::{Journal, Plan, SkipReason, Step};
 use crate::{Entry, Error, LiveView, Namespace, Progress, Result, Selection};
 
-/// Both protobuf objects and encrypted ones start with `k8s`.
+/// Whether the step writes a Namespace object. Both protobuf and encrypted values start with `k8s`.
 fn creates_namespace(record: &Record) -> bool {
     let directory = record.key.rsplit(|byte| *byte == b'/').nth(1);
     directory == Some(b"namespaces".as_slice())

@@ -1,4 +1,5 @@
-//! What takes the space: sizes by prefix, the largest keys, the keys with the most versions, and the parts of the file.
+//! Measures what takes the space in a database: sizes by prefix, the largest keys, the keys with
+//! the most versions, and the parts of the file.
 //!
 //! Every key is read, so nothing is estimated. Memory is bounded whatever the number of keys.
 

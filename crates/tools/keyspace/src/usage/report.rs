@@ -1,4 +1,5 @@
-//! What to measure, and the result. The dashboard's recordings store the result.
+//! The options and the result of a space usage measurement. The dashboard's recordings store the
+//! result.
 
 use std::ops::AddAssign;
 

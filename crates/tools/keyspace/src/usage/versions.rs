@@ -50,6 +50,8 @@ impl Versions {
         let mut hasher = self.hasher.build_hasher();
         hasher.write(key);
         let hash = hasher.finish();
+        // Hash, row number and size, from the high bits down, so sorting groups a key's rows by
+        // age.
         let record = u128::from(hash) << 64 | u128::from(self.rows) << 32 | u128::from(size as u32);
         self.rows = self.rows.checked_add(1).ok_or(io::ErrorKind::FileTooLarge)?;
         self.partitions[hash as usize % PARTITIONS].write_all(&record.to_ne_bytes())

@@ -187,6 +187,7 @@ fn fields(bytes: &[u8]) -> Option<Fields> {
     Fields::decode(bytes).ok().filter(|fields| fields.encode_to_vec() == bytes)
 }
 
+/// The stored `RangeAllocation` with the bits of `addresses` set. `None` if it cannot be decoded.
 fn with_reserved(stored: &[u8], addresses: &[Address]) -> Option<Bytes> {
     let mut envelope = fields(stored.strip_prefix(PROTOBUF_MAGIC)?)?;
     let mut allocation = fields(envelope.second.as_ref()?)?;

@@ -47,6 +47,8 @@ fn owner_uids(registry: &Registry) -> HashSet<&str> {
     registry.items.iter().flat_map(|item| &item.owners).map(|owner| &*owner.uid).collect()
 }
 
+/// Warns about objects whose owners are all gone. Requires a restart of the controller manager if
+/// its collector may remember a restored owner as deleted.
 pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review) -> Result<()> {
     let written: HashMap<&str, &Item> =
         registry.items.iter().map(|item| (&*item.uid, item)).collect();
@@ -100,7 +102,8 @@ fn has_one_version(owner: &Owner) -> bool {
     matches!(&*owner.api_version, "v1" | "apps/v1" | "batch/v1")
 }
 
-/// An object that cannot be decrypted may belong to any other. It is safe only beside objects that rarely own any.
+/// The created keys that are at risk because some object cannot be decrypted. Such an object may be
+/// owned by any other, so only the kinds that rarely own anything are exempt.
 fn opaque_risks(registry: &Registry) -> BTreeSet<Bytes> {
     let passive = ["secrets/", "configmaps/", "serviceaccounts/", "namespaces/"];
     let is_at_risk = registry.items.len() > 1 && registry.items.iter().any(Item::is_opaque);

@@ -205,7 +205,8 @@ async fn roots(
     Ok(roots)
 }
 
-/// Every API server creates the namespace `kube-system`.
+/// The prefix of `key` under which an API server stores its objects. It is recognised by the
+/// namespace `kube-system`, which every API server creates.
 async fn root_in_use(key: &str, live: &LiveView) -> Result<Option<String>> {
     for (end, _) in key.match_indices('/') {
         let root = &key[..=end];
