@@ -124,19 +124,20 @@ impl Session {
         else {
             return std::future::pending().await;
         };
-        let is_younger =
-            |token: &str| issued_at_index(token).is_some_and(|length| length < issued_at);
+        // Indexes only grow, so a later token with a lower index proves that the log was restarted.
+        let has_lower_index =
+            |token: &str| issued_at_index(token).is_some_and(|index| index < issued_at);
         let mut pause = CHECK_AFTER;
         loop {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(CHECK_INTERVAL_MAX);
-            if matches!(&*self.state.lock().await, State::Token(now) if is_younger(now)) {
+            if matches!(&*self.state.lock().await, State::Token(now) if has_lower_index(now)) {
                 return;
             }
             // One caller checks on behalf of all.
             let Ok(_fetching) = self.fetching.try_lock() else { continue };
             if let Ok(fresh) = Box::pin(log_in(client, user, password)).await
-                && is_younger(&fresh)
+                && has_lower_index(&fresh)
             {
                 *self.state.lock().await = State::Token(fresh);
                 return;

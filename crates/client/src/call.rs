@@ -191,7 +191,8 @@ impl Client {
         Ok(response.into_inner())
     }
 
-    /// Opens a bidirectional stream on the current endpoint. The caller handles retries.
+    /// Opens a bidirectional stream on the current endpoint, and returns it with that endpoint's
+    /// index in the pool. The caller handles retries.
     pub(crate) async fn bidi_stream<Q, A, S>(
         &self,
         path: &'static str,
@@ -236,7 +237,7 @@ impl Client {
         attempt: impl Fn(Grpc<Channel>, Request<Q>) -> Attempt<T>,
     ) -> Result<T> {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
-        let mut round = Rounds::new(self.pool.len());
+        let mut backoff = Backoff::new(self.pool.len());
         // Even a request without a timeout must not retry connecting forever.
         let give_up = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
         let mut rejected_token = false;
@@ -278,21 +279,21 @@ impl Client {
                 rejected_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
             let is_refused = error.is_learner_or_leaderless() || rejects_tokens;
             refusals += usize::from(is_refused);
-            let again = error.is_unsent()
+            let may_retry = error.is_unsent()
                 || (is_refused && refusals < self.pool.len())
                 || (effect == Effect::Read && error.is_retryable());
-            if !again {
+            if !may_retry {
                 return Err(error);
             }
             self.pool.move_on(number);
-            if round.is_over(self.config.patience, give_up) {
+            if backoff.should_give_up(self.config.patience, give_up) {
                 return Err(error);
             }
             last = Some(error);
             if give_up.is_some_and(|give_up| Instant::now() >= give_up) {
                 return Err(self.timed_out(last));
             }
-            if within(deadline, tokio::time::sleep(round.pause())).await.is_none() {
+            if within(deadline, tokio::time::sleep(backoff.pause())).await.is_none() {
                 return Err(self.timed_out(last));
             }
         }
@@ -386,19 +387,19 @@ fn is_own_timeout(error: &ClientError, deadline: Option<Instant>) -> bool {
 }
 
 /// Counts attempts and computes the backoff.
-struct Rounds {
+struct Backoff {
     endpoints: usize,
     failures: usize,
     pause: Duration,
 }
 
-impl Rounds {
+impl Backoff {
     fn new(endpoints: usize) -> Self {
-        Rounds { endpoints, failures: 0, pause: PAUSE_FIRST }
+        Backoff { endpoints, failures: 0, pause: PAUSE_FIRST }
     }
 
     /// Records a failure. Returns whether to give up.
-    fn is_over(&mut self, patience: Patience, deadline: Option<Instant>) -> bool {
+    fn should_give_up(&mut self, patience: Patience, deadline: Option<Instant>) -> bool {
         self.failures += 1;
         match (patience, deadline) {
             (Patience::UntilTimeout, Some(_)) => false,

@@ -100,13 +100,14 @@ impl Dialer {
     pub(crate) async fn dial_with_expiry(
         &self,
     ) -> std::result::Result<(Connection, Option<i64>), DialError> {
-        let mut late = Obstacle::NoConnection;
+        // What a timeout means depends on how far the attempt got.
+        let mut on_timeout = Obstacle::NoConnection;
         let attempt = async {
             let connection = self.open().await.map_err(|error| DialError {
                 cause: error.to_string(),
                 obstacle: obstacle::of_io(&error),
             })?;
-            late = Obstacle::NoAnswer;
+            on_timeout = Obstacle::NoAnswer;
             let Some((tls, name)) = &self.tls else { return Ok((connection, None)) };
             let stream = TlsConnector::from(tls.current())
                 .connect(name.clone(), connection)
@@ -122,7 +123,7 @@ impl Dialer {
         let outcome = tokio::time::timeout(self.timeout, attempt).await;
         outcome.unwrap_or_else(|_| {
             let cause = format!("connection timed out after {:?}", self.timeout);
-            Err(DialError { cause, obstacle: late })
+            Err(DialError { cause, obstacle: on_timeout })
         })
     }
 

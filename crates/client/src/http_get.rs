@@ -63,6 +63,7 @@ pub struct HttpEndpoint {
     open: Mutex<Option<Open>>,
 }
 
+/// A connection that is kept between requests.
 struct Open {
     sender: SendRequest<Empty<Bytes>>,
     certificate_ends: Option<i64>,
@@ -180,16 +181,16 @@ impl HttpEndpoint {
         let response = open.sender.send_request(request).await?;
         let status = response.status().as_u16();
         let header = |name| response.headers().get(name).and_then(|value| value.to_str().ok());
-        let (date, is_packed) =
+        let (date, is_gzip) =
             (header(DATE).map(str::to_owned), header(CONTENT_ENCODING) == Some("gzip"));
         let body = Limited::new(response.into_body(), BODY_LIMIT_BYTES).collect().await?.to_bytes();
-        let body = if is_packed { unpack(&body)? } else { body };
+        let body = if is_gzip { gunzip(&body)? } else { body };
         Ok(HttpAnswer { status, body, date, certificate_ends: open.certificate_ends })
     }
 }
 
-fn unpack(packed: &[u8]) -> std::io::Result<Bytes> {
-    let mut body = Vec::with_capacity(packed.len() * 8);
-    GzDecoder::new(packed).take(BODY_LIMIT_BYTES as u64).read_to_end(&mut body)?;
+fn gunzip(compressed: &[u8]) -> std::io::Result<Bytes> {
+    let mut body = Vec::with_capacity(compressed.len() * 8);
+    GzDecoder::new(compressed).take(BODY_LIMIT_BYTES as u64).read_to_end(&mut body)?;
     Ok(body.into())
 }

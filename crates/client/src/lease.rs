@@ -88,6 +88,7 @@ impl LeaseClient {
     }
 }
 
+/// Both directions of an open keep-alive stream.
 type Link = (mpsc::Sender<pb::LeaseKeepAliveRequest>, Streaming<pb::LeaseKeepAliveResponse>);
 
 /// Renews one lease every third of its TTL, over a stream that is reopened when it breaks.

@@ -40,6 +40,10 @@ mod snapshot;
 mod tls;
 mod watch;
 
+// Four items are exported under two names. `Patience`, `HttpAnswer`, `Obstacle` and `knock` are the
+// original names. `RetryPolicy`, `HttpResponse`, `ConnectFailure` and `probe` are their aliases in
+// standard terms, added in release 51b29e9. Both sets are released, so neither may be removed.
+// Within this workspace, use the original names, as the definitions and all callers do.
 pub use auth::AuthClient;
 pub use call::Client;
 pub use cluster::ClusterClient;

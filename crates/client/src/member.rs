@@ -27,12 +27,12 @@ const CONFIRMATIONS: usize = 6;
 /// The most connections that a search opens. If a balancer picks one of five members at random, one
 /// search in a thousand fails.
 const SEARCH_CONNECTIONS_MAX: usize = 32;
-/// How many of them are opened at a time, so that a hung member does not stall the search.
+/// How many connections a search opens at a time, so that a hung member does not stall it.
 const SEARCH_BATCH: usize = 8;
 /// The further Status requests that confirm the result of a search.
 const BURSTS: usize = 3;
 const BURST_REQUESTS: usize = 8;
-/// Ends the requests of a search if the client has no timeout.
+/// The request timeout during a search, if the client has none.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a single connection is tried before the search starts.
 const HEAD_START: Duration = Duration::from_millis(500);
@@ -105,6 +105,8 @@ impl Client {
         Ok(member)
     }
 
+    /// Tries one connection, then several at a time, and returns the first that leads to the
+    /// member.
     async fn search(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
         match tokio::time::timeout(HEAD_START, self.attempt(id, endpoint)).await {
             Ok(Err(MemberError::OtherMember { .. })) | Err(_) => {}

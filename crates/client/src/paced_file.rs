@@ -5,7 +5,8 @@
 use std::fs::File;
 use std::io::{self, Write};
 
-/// The most that a WAL sync waits for: 16 ms on a disk of 125 MB/s. Smaller steps would make the syncs' latency dominate.
+/// Bytes written between syncs. A WAL sync waits behind at most this much: 16 ms on a disk of
+/// 125 MB/s. Smaller steps would make the syncs' latency dominate.
 const STEP_BYTES: usize = 2 << 20;
 
 /// Syncs the file after every few megabytes. The caller must still sync it at the end.

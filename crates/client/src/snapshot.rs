@@ -91,7 +91,9 @@ struct RunningCheck {
     hasher: Sha256,
     tail: Vec<u8>,
     received: u64,
+    /// Hex SHA-256 of the database, once it has matched the trailing hash.
     verified: Option<String>,
+    /// Hex SHA-256 of the database and the trailing hash together.
     whole: Option<String>,
 }
 

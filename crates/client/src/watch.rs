@@ -68,6 +68,7 @@ impl WatchClient {
     }
 }
 
+/// An open watch stream, and the endpoint that serves it.
 struct Link {
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
@@ -206,8 +207,8 @@ impl Watcher {
         let broken = error.is_retryable() || matches!(error.code(), Code::Internal | Code::Unknown);
         let refused = error.etcd().is_some_and(|_| !error.is_unavailable());
         // Another member may accept the watch, and the pool has already advanced past this one.
-        let is_elsewhere = error.is_learner_or_leaderless() && self.client.pool.len() > 1;
-        if !token_refused && !is_elsewhere && (!broken || refused) {
+        let can_fail_over = error.is_learner_or_leaderless() && self.client.pool.len() > 1;
+        if !token_refused && !can_fail_over && (!broken || refused) {
             return Some(error);
         }
         tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.75..1.25))).await;

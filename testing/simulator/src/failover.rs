@@ -28,6 +28,8 @@ pub const LEADER_FAULTS: [Fault; 6] = [
     Fault::Disk(DiskFault::Hung, BACKEND),
 ];
 
+/// Checks that the leader is replaced in time, that a lease renewal sent to a follower meanwhile
+/// succeeds, and that leases still expire afterwards.
 pub async fn survives_one_fault(cluster: &Cluster, voters: &[&'static Machine]) -> Result<()> {
     // A leader that has just been removed is about to exit anyway.
     let is_voter = |leader: &&Machine| voters.iter().any(|voter| voter.number == leader.number);

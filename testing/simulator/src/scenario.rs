@@ -1,4 +1,4 @@
-//! The phases of most runs: random faults under load, recovery, one fault of a healthy cluster, and the final checks.
+//! The phases of most runs: random faults under load, recovery, one leader failover, and the final checks.
 //! The other seeds run a scenario of `targeted`.
 
 use anyhow::{Context, Result, ensure};

@@ -112,6 +112,7 @@ fn bind() -> anyhow::Result<(Ipv4Addr, UdpSocket)> {
     Err(anyhow::Error::from(last).context("port 53 is not free on any loopback address"))
 }
 
+/// Builds the response to one query. `hosts` is the suffix of the test's host names: `.<domain>.`.
 fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
     let mut answer = Message::new(question.metadata.id, MessageType::Response, OpCode::Query);
     let Some(query) = question.queries.first() else {

@@ -28,7 +28,7 @@ const VALUE_BYTES: usize = 32 << 10;
 const OBJECTS_BYTES: usize = 64 << 20;
 const PUT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the baseline put latency is measured.
-const QUIET: Duration = Duration::from_secs(10);
+const BASELINE_TIME: Duration = Duration::from_secs(10);
 /// Without the baseline, how long the member may finish its background work after the fill.
 const SETTLE: Duration = Duration::from_secs(3);
 
@@ -83,6 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     Ok(())
 }
 
+/// Fills a new member, and runs the selected steps against it.
 async fn measure(options: &Options, server: &Server) -> Result<()> {
     let built = || repo::target_dir().join("release/quorate-backup-agent");
     let agent = options.agent.clone().unwrap_or_else(built);
@@ -97,7 +98,7 @@ async fn measure(options: &Options, server: &Server) -> Result<()> {
 
     if options.selects(Step::Baseline) {
         let puts = Puts::start(&urls).await?;
-        tokio::time::sleep(QUIET).await;
+        tokio::time::sleep(BASELINE_TIME).await;
         println!("  baseline with a single client: {}", puts.stop().await?);
     } else {
         tokio::time::sleep(SETTLE).await;
@@ -242,6 +243,7 @@ impl Puts {
     }
 }
 
+/// The duration and memory of one command, and a summary of the concurrent puts, if any.
 struct Cost {
     took: Duration,
     peak_rss_bytes: u64,

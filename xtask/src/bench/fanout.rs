@@ -1,4 +1,4 @@
-//! Watch fan-out: clients put, and every one of 1,000 watchers gets every event.
+//! Benchmarks watch fan-out: clients put, and every one of 1,000 watchers gets every event.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -33,7 +33,7 @@ pub async fn fan_out(
     cpu: &dyn Fn() -> Result<Duration>,
 ) -> Result<Sample> {
     let channels = connect(urls, CONNECTIONS).await?;
-    let (phase, birth) = (Phase::new(), Instant::now());
+    let (phase, epoch) = (Phase::new(), Instant::now());
     let mut readers = JoinSet::new();
     let mut senders = Vec::new();
     for channel in channels.iter().cycle().take(STREAMS) {
@@ -44,13 +44,13 @@ pub async fn fan_out(
         };
         let (sender, stream) = open(channel, vec![create; WATCHERS_PER_STREAM]).await?;
         senders.push(sender);
-        readers.spawn(read(stream, phase.clone(), birth));
+        readers.spawn(read(stream, phase.clone(), epoch));
     }
     let mut writers = JoinSet::new();
     for (n, channel) in
         connect(urls, case.connections()).await?.iter().cycle().take(case.clients).enumerate()
     {
-        writers.spawn(write(KvClient::new(channel.clone()), n, phase.clone(), birth));
+        writers.spawn(write(KvClient::new(channel.clone()), n, phase.clone(), epoch));
     }
     let (elapsed, server_cpu) = phase.pass(window, cpu).await?;
     while let Some(ended) = writers.join_next().await {
@@ -95,7 +95,7 @@ pub async fn open(
 async fn read(
     mut stream: Streaming<WatchResponse>,
     phase: Arc<Phase>,
-    birth: Instant,
+    epoch: Instant,
 ) -> Result<Histogram> {
     let mut latencies = Histogram::default();
     while !phase.is_over() {
@@ -103,7 +103,7 @@ async fn read(
         if !phase.is_counting() {
             continue;
         }
-        let now = micros_since(birth);
+        let now = micros_since(epoch);
         for event in &response.events {
             let value = event.kv.as_ref().map(|kv| kv.value.clone()).unwrap_or_default();
             latencies.record(now.saturating_sub(stamp_of(&value)));
@@ -112,23 +112,24 @@ async fn read(
     Ok(latencies)
 }
 
+/// Starts each value with its send time, from which the readers compute the delivery latency.
 async fn write(
     mut kv: KvClient<Channel>,
     n: usize,
     phase: Arc<Phase>,
-    birth: Instant,
+    epoch: Instant,
 ) -> Result<()> {
     let key: Bytes = format!("bench/watch/{n:08}").into();
     while !phase.is_over() {
         let mut value = vec![b'v'; VALUE_BYTES];
-        value[..8].copy_from_slice(&micros_since(birth).to_le_bytes());
+        value[..8].copy_from_slice(&micros_since(epoch).to_le_bytes());
         kv.put(put(key.clone(), value.into(), 0)).await?;
     }
     Ok(())
 }
 
-fn micros_since(birth: Instant) -> u64 {
-    birth.elapsed().as_micros().try_into().unwrap_or(u64::MAX)
+fn micros_since(epoch: Instant) -> u64 {
+    epoch.elapsed().as_micros().try_into().unwrap_or(u64::MAX)
 }
 
 fn stamp_of(value: &[u8]) -> u64 {

@@ -140,7 +140,9 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
     let restrictions = RESTRICTIONS
         .iter()
         .flat_map(|restriction| sources.iter().flat_map(|source| violations(restriction, source)));
-    restrictions.chain(ONE_FILE.iter().flat_map(|engine| second_files(engine, sources))).collect()
+    restrictions
+        .chain(ONE_FILE.iter().flat_map(|engine| engine_violations(engine, sources)))
+        .collect()
 }
 
 fn violations(restriction: &Restriction, source: &Source) -> Vec<Violation> {
@@ -155,8 +157,9 @@ fn violations(restriction: &Restriction, source: &Source) -> Vec<Violation> {
     lines.into_iter().map(message).collect()
 }
 
-/// Matches only paths that start with the engine's crate name, not modules or variables of the same name.
-fn second_files(engine: &str, sources: &[Source]) -> Vec<Violation> {
+/// Reports every file that uses the engine, if more than one does. Matches only paths that start with the engine's
+/// crate name, not modules or variables of the same name.
+fn engine_violations(engine: &str, sources: &[Source]) -> Vec<Violation> {
     let path = format!("{engine}::");
     let uses_engine = |source: &&Source| {
         SERVER.iter().any(|place| source.path.starts_with(place))

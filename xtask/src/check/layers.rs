@@ -47,6 +47,7 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
     sources.iter().flat_map(part).collect()
 }
 
+/// The violations in one file. In this module, a `part` is a server component.
 fn part(source: &Source) -> Vec<Violation> {
     let Some(part) = part_of(&source.path) else { return Vec::new() };
     let mut found = Vec::new();

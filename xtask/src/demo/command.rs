@@ -95,7 +95,7 @@ async fn dashboard(env: &mut Environment, with_tour: bool) -> Result<()> {
         std::future::pending().await
     };
     tokio::select! {
-        left = guard.left() => left,
+        exited = guard.exited() => exited,
         () = narration => Ok(()),
     }
 }
@@ -106,7 +106,7 @@ struct Dashboard {
 }
 
 impl Dashboard {
-    async fn left(mut self) -> Result<()> {
+    async fn exited(mut self) -> Result<()> {
         loop {
             if let Some(status) = self.child.try_wait()? {
                 if !status.success() {

@@ -154,7 +154,7 @@ fn status_file(dir: &Path) -> (&'static str, String) {
     ("QUORATE_BACKUP_STATUS_FILE", dir.join("status.json").to_string_lossy().into_owned())
 }
 
-/// The settings are variables, because other users can read a process's arguments.
+/// The agent's settings. They are environment variables, because other users can read a process's arguments.
 fn variables(dir: &Path, urls: &[String], store: &ObjectStore) -> Variables {
     [
         ("QUORATE_BACKUP_ENDPOINTS", urls.join(",")),

@@ -1,4 +1,4 @@
-//! The demo's mistake: someone deletes a prefix. It is found in the backups and restored while the load continues.
+//! A demo step: a prefix is deleted by mistake, found in the backups, and restored while the load continues.
 
 use std::time::{Duration, Instant};
 

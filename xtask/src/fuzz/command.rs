@@ -22,7 +22,7 @@ const TARGETS: [(&str, u32); 5] = [
 const MEMORY_MAX: u32 = 512;
 /// In seconds per input. Exceeding it is a finding. The limit is generous because the host may be busy.
 const INPUT_TIME_MAX: u32 = 20;
-const COUNTERS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
+const COVERAGE_FLAGS: &str = "--cfg fuzzing -Cpasses=sancov-module -Cllvm-args=-sanitizer-coverage-level=4 \
     -Cllvm-args=-sanitizer-coverage-inline-8bit-counters -Cllvm-args=-sanitizer-coverage-pc-table \
     -Cllvm-args=-sanitizer-coverage-trace-compares -Ccodegen-units=1";
 
@@ -50,9 +50,9 @@ pub fn run(options: &Options) -> Result<()> {
     let programs = build(&dir)?;
     let at_once = std::thread::available_parallelism().map_or(1, usize::from);
     let mut found = Vec::new();
-    for several in targets.chunks(at_once) {
+    for batch in targets.chunks(at_once) {
         std::thread::scope(|scope| {
-            let running: Vec<_> = several
+            let running: Vec<_> = batch
                 .iter()
                 .map(|(name, longest)| {
                     scope.spawn(|| fuzz(options, &dir, &programs, name, *longest))
@@ -81,12 +81,12 @@ fn fuzz(
     longest: u32,
 ) -> Result<Option<String>> {
     println!("fuzz: {name} for {} s", options.seconds);
-    let kept = match &options.corpus {
+    let corpus_dir = match &options.corpus {
         Some(corpus) => corpus.join(name),
         None => repo::target_dir().join("fuzz-corpus").join(name),
     };
     let artifacts = repo::target_dir().join("fuzz-found").join(name);
-    for dir in [&kept, &artifacts] {
+    for dir in [&corpus_dir, &artifacts] {
         std::fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     }
     let mut fuzzer = Command::new(programs.join(name));
@@ -97,7 +97,7 @@ fn fuzz(
         .arg(format!("-timeout={INPUT_TIME_MAX}"))
         .arg(format!("-artifact_prefix={}/", artifacts.display()))
         .args(["-print_final_stats=1", "-verbosity=0"])
-        .args([&kept, &dir.join("corpus").join(name)]);
+        .args([&corpus_dir, &dir.join("corpus").join(name)]);
     let is_broken =
         repo::run(&mut fuzzer).is_err() && !was_starved(&programs.join(name), &artifacts)?;
     Ok(is_broken.then(|| format!("{name}: see {}", artifacts.display())))
@@ -134,7 +134,7 @@ fn build(dir: &Path) -> Result<PathBuf> {
     let target_dir = repo::target_dir().join("fuzz");
     let triple = format!("{}-unknown-linux-gnu", std::env::consts::ARCH);
     let mut build = repo::cargo();
-    build.current_dir(dir).env("CARGO_TARGET_DIR", &target_dir).env("RUSTFLAGS", COUNTERS);
+    build.current_dir(dir).env("CARGO_TARGET_DIR", &target_dir).env("RUSTFLAGS", COVERAGE_FLAGS);
     // With an explicit target, build scripts and proc macros are not instrumented.
     repo::run(build.args(["build", "--release", "--locked", "--target", &triple]))?;
     Ok(target_dir.join(triple).join("release"))

@@ -18,7 +18,7 @@ use crate::repo;
 /// The name of the generated config file in a binary's output directory.
 pub const SETTINGS: &str = "settings";
 
-/// Users run it through kubectl, so it has no completions.
+/// The kubectl plugin. Users run it through kubectl, so it has no completions.
 const PLUGIN: &str = "kubectl-quorate";
 
 /// A generated file and its install path.

@@ -63,6 +63,7 @@ fn third_party_notices(
     Ok(Page { from, to: format!("/usr/share/{home}/{package}/third-party.gz") })
 }
 
+/// Quorate's own licence and changelog. Debian also requires a changelog of the package.
 fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<Vec<Page>> {
     let tree = repo::root();
     let docs = format!("/usr/share/doc/{package}");
@@ -77,13 +78,13 @@ fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<V
     }
     let dir = built.pages.join("papers").join(package);
     fs::create_dir_all(&dir)?;
-    let (ours, theirs) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
+    let (ours, debian) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
     generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &ours)?;
-    generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &theirs)?;
+    generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &debian)?;
     Ok(vec![
         Page { from: tree.join("packaging/copyright"), to: format!("{docs}/copyright") },
         Page { from: ours, to: format!("{docs}/changelog.gz") },
-        Page { from: theirs, to: format!("{docs}/changelog.Debian.gz") },
+        Page { from: debian, to: format!("{docs}/changelog.Debian.gz") },
     ])
 }
 

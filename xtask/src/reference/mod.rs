@@ -1,4 +1,4 @@
-//! `cargo xtask reference`: installs four versions of etcd for the tests and benchmarks to compare with.
+//! `cargo xtask reference`: installs five versions of etcd for the tests and benchmarks to compare with.
 //!
 //! Each version is built or unpacked into the cache once, then linked into `target/reference/VERSION/`, so a fresh clone on the
 //! same host needs only seconds. `QUORATE_REFERENCE_DIR` overrides the destination.

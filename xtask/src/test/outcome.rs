@@ -68,6 +68,8 @@ impl Outcome {
         Self::parse(&String::from_utf8_lossy(&output), error, n_tests)
     }
 
+    /// Derives the tally from the harness's output. `error` says why the process failed, and counts
+    /// as at least one failed test. Selected tests that neither passed nor failed count as skipped.
     fn parse(output: &str, error: Option<String>, n_tests: usize) -> Self {
         let marked = output.lines().filter_map(|line| line.strip_prefix(SKIPPED)?.split_once(": "));
         let skips: BTreeMap<_, _> =

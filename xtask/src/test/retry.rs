@@ -1,4 +1,4 @@
-//! The only tests that are retried. Any other failure is final, because a rare failure is still a bug.
+//! Lists the test failures that are retried. Any other failure is final, because a rare failure is still a bug.
 
 /// How often a listed test is retried.
 pub const RETRIES_MAX: usize = 2;

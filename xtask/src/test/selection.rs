@@ -6,8 +6,9 @@ use anyhow::{Result, ensure};
 
 use super::binary::Listed;
 
-/// An ignored test joins the rotation if its reason starts with this text. Benchmarks, and tests that need special
-/// variables or much of the timeout, give another reason.
+/// The rotation is the set of ignored tests from which a default run samples a few. A test belongs to it if its
+/// `#[ignore]` reason starts with this text. Benchmarks, and tests that need special variables or much of the
+/// timeout, give another reason.
 const IN_ROTATION: &str = "runs with --full";
 /// How many tests of the rotation a default run adds. Most take one to three minutes.
 const SAMPLE_SIZE: usize = 4;

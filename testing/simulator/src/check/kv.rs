@@ -107,6 +107,8 @@ impl History {
                 trace::fail_at(*time, &format!("{what}: request #{id} at revision {revision}"));
             }
         }
+        // Every other revision of these keys must come from a request that got no response, and
+        // each such request can explain only one revision.
         let mut unknown: Vec<_> =
             (0..self.kv.len()).filter(|id| self.kv[*id].outcome.is_none()).collect();
         for (number, revision) in (2..).zip(&self.revisions) {

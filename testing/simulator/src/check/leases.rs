@@ -45,6 +45,7 @@ impl LeaseRecord {
     }
 }
 
+/// One period in which a client held the lock or led the election.
 pub(super) struct Hold {
     lease: i64,
     key: Bytes,
@@ -111,6 +112,8 @@ impl History {
         }
     }
 
+    /// Checks that each holder was once first in the queue, and that no two holds overlap. A hold
+    /// ends at its release, or when its lease is no longer promised.
     pub(super) fn check_locks(&self) {
         let held_until = |hold: &Hold| {
             hold.released_at.min(self.leases[hold.lease as usize - 1].promised_until())

@@ -84,6 +84,8 @@ impl History {
         revision
     }
 
+    /// Compares a known revision with its first recording. A new revision must follow from the
+    /// previous one, and is then recorded.
     fn record_applied(&mut self, machine: usize, events: &[Event]) {
         let revision = revision_of(&events[0]);
         if let Some(known) = self.revision(revision) {

@@ -1,4 +1,4 @@
-//! Watches deliver every event exactly once, in order, and never split a revision.
+//! Checks that watches deliver every event exactly once, in order, and never split a revision.
 
 use std::ops::Range;
 

@@ -50,6 +50,8 @@ impl tower::Service<http::Request<Body>> for Channel {
         Poll::Ready(Ok(()))
     }
 
+    /// Sends the request over a simulated stream. `serve` runs in the member's process, and the
+    /// rest in the caller's.
     fn call(&mut self, request: http::Request<Body>) -> Self::Future {
         let (headers, body) = request.into_parts();
         let server = self.0.server();

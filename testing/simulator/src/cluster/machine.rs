@@ -115,7 +115,8 @@ impl Machine {
         self.create_directory(&cluster.initial, &cluster.settings, false)
     }
 
-    /// Like [`Machine::lose_directory`], for each member of a majority.
+    /// Like [`Machine::lose_directory`], for each member of a majority. Those members bootstrap a
+    /// second cluster, so their revisions are no longer recorded.
     pub fn refound(&self) -> Result<()> {
         self.lose_directory()?;
         *self.condition.lock() = Condition::Refounded;
@@ -176,7 +177,7 @@ impl Machine {
         });
     }
 
-    /// Returns when the member has been removed.
+    /// Starts the member and serves until it has been removed or fails.
     async fn run(&'static self, process: &'static Process) -> Result<()> {
         let cluster = CLUSTER.wait();
         let config = cluster.settings.config(&format!("m{}", self.number))?;

@@ -86,6 +86,7 @@ impl Cluster {
         }
     }
 
+    /// Creates machines for the members that `witness` lists and that have none yet.
     fn provision_added(&self, witness: &Machine) -> Result<()> {
         let Some(context) = witness.context() else { return Ok(()) };
         for member in context.state.cluster.members() {

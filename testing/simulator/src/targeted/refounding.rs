@@ -1,5 +1,6 @@
-//! A majority loses its directories, and founds a second cluster with the same IDs. Then the survivor of the first
-//! returns. Neither side may disturb the other, because the survivor has the only copy of the old data.
+//! Scenario: a majority loses its data directories, and bootstraps a second cluster with the same IDs. Then the
+//! surviving member of the first cluster returns. Neither side may disturb the other, because the survivor has the
+//! only copy of the old data.
 
 use anyhow::{Context, Result, ensure};
 

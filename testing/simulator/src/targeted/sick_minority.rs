@@ -42,6 +42,7 @@ pub async fn run() -> Result<()> {
     let cluster = scenario::start(pick(&[3, 3, 5]), settings).await?;
     let leader = cluster.leader().context("there is no leader")?;
     let mut healthy = cluster.machines();
+    // The leader sorts last. The sick minority is either the leader alone, or the first followers.
     healthy.sort_by_key(|machine| machine.number == leader.number);
     let (sick, fault, grace) = match chance(25) {
         true => (healthy.split_off(healthy.len() - 1), pick(&LEADER_FAULTS), FAILOVER),

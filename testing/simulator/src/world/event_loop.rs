@@ -38,6 +38,7 @@ pub fn run(
     random::seed(seed);
     trace::install(seed, prints_trace);
     threads::install();
+    // The watchdog: fails the run if simulated time has not advanced between two of its checks.
     std::thread::spawn(|| {
         let mut seen = u64::MAX;
         while std::mem::replace(&mut seen, now()) != seen {

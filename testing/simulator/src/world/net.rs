@@ -150,6 +150,7 @@ impl Link {
         self.caller.machine != 0 && has(NetFault::Flaky)
     }
 
+    /// A random arrival time for a message that is sent now.
     fn arrival(&self) -> u64 {
         let delay = match random::between(0..=99) {
             0..=24 if self.is_flaky() => 10..=400,
@@ -159,6 +160,7 @@ impl Link {
         now() + random::between(delay)
     }
 
+    /// Whether messages of this stream currently get from one end to the other.
     fn carries(&self, from: &Process, to: &Process) -> bool {
         let (caller, callee) = (self.caller.machine, self.callee.machine);
         !has(NetFault::Mute { from: from.machine, to: to.machine })

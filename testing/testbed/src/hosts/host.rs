@@ -74,10 +74,12 @@ impl Host {
         })?;
         let boot_log = || fs::read_to_string(&log).unwrap_or_default();
         let systemd = systemd.with_context(|| format!("cannot boot a host: {}", boot_log()))?;
-        let hold = unshare.stdin.take();
+        // `boot.sh` waits for its stdin to close, so the network is connected before systemd
+        // starts.
+        let boot_gate = unshare.stdin.take();
         self.running = Some(Running { unshare, systemd });
         self.port.connect(systemd.as_raw_pid())?;
-        drop(hold);
+        drop(boot_gate);
         // Until the host has switched its root, a command would see the real host's files.
         let name = format!("/proc/{}/comm", systemd.as_raw_pid());
         wait_for("sshd", || {
@@ -130,8 +132,7 @@ impl Host {
     }
 
     /// The path through which the test can read and write one of the host's files. `path` must not go through an
-    /// absolute symlink, which
-    /// would resolve on the real host.
+    /// absolute symlink, which would resolve on the real host.
     ///
     /// # Panics
     /// If the host is off.

@@ -1,4 +1,4 @@
-//! A cluster on test hosts: its start, and the replacement of its hosts.
+//! A lab is a set of test hosts with a cluster installed. This file starts one, and replaces its hosts.
 
 use std::fs;
 use std::net::Ipv4Addr;

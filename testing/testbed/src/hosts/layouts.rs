@@ -12,7 +12,7 @@ use super::network::HOSTS_MAX;
 use crate::{ApiServer, Kubeconfig, Leaf, wait_for};
 
 /// The files in `/etc/kubernetes` that an operator copies from the first control plane node to the others.
-const KUBEADM_AUTHORITIES: [&str; 8] = [
+const KUBEADM_SHARED_PKI: [&str; 8] = [
     "pki/ca.crt",
     "pki/ca.key",
     "pki/sa.pub",
@@ -173,12 +173,14 @@ impl Lab {
         Ok(())
     }
 
+    /// Runs kubeadm on a host. The first host generates the CAs, which are saved and copied to
+    /// every later host.
     fn prepare_kubeadm(&self, index: usize, cluster: &str) -> Result<()> {
         let host = &self.hosts[index];
         let (saved, installed) = (self.kubeadm_dir(), host.path("/etc/kubernetes"));
         let is_first = !saved.exists();
         if !is_first {
-            for file in KUBEADM_AUTHORITIES {
+            for file in KUBEADM_SHARED_PKI {
                 copy(&saved.join(file), &installed.join(file))?;
             }
         }
@@ -192,7 +194,7 @@ impl Lab {
             "bash /opt/lab/kubeadm.sh {address} {gateway} {version} '{cluster}' {components}"
         ))?;
         if is_first {
-            for file in KUBEADM_AUTHORITIES.iter().chain(&KUBEADM_CREDENTIALS) {
+            for file in KUBEADM_SHARED_PKI.iter().chain(&KUBEADM_CREDENTIALS) {
                 copy(&installed.join(file), &saved.join(file))?;
             }
         }

@@ -20,6 +20,7 @@ impl Workspace {
         // Lock the parent, so that another test cannot mistake the new directory for an abandoned one before it is locked.
         let parent = File::open(PARENT)?;
         parent.lock()?;
+        // A directory that can be locked is abandoned, and dropping its `Workspace` removes it.
         for entry in fs::read_dir(PARENT)?.flatten() {
             drop(Self::lock(entry.path()));
         }

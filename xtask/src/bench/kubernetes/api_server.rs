@@ -1,4 +1,4 @@
-//! A real kube-apiserver creates and lists ConfigMaps. The costs are the cluster's, without the API server's.
+//! Benchmarks creating and listing ConfigMaps through a real kube-apiserver. Only the members' costs are counted.
 
 use anyhow::{Result, ensure};
 use testbed::{ApiServer, kubernetes_dir};

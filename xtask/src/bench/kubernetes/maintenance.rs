@@ -29,7 +29,8 @@ pub fn run(round: &mut Round<'_>) -> Result<()> {
     round.measure(Phase::RollingRestart, |_| restart_each(deployment, writes))
 }
 
-/// The writes start and end with the measured time: from the new member's start until it has caught up.
+/// Replaces a follower with an empty member. The writes and the measurement both last from the new member's start
+/// until it has caught up.
 fn replace(deployment: &mut Deployment, writes: &Action) -> Result<Sample> {
     let load = &mut deployment.generator;
     let member = load.perform(&Action::FindFollower)?.follower;

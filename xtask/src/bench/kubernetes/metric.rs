@@ -1,4 +1,4 @@
-//! The figures that the report derives from a sample.
+//! The metrics that the report derives from a sample.
 
 use serde::Serialize;
 

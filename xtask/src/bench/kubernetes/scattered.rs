@@ -1,4 +1,4 @@
-//! Ranges over small keys that were written in random order, on one member without TLS.
+//! Benchmarks ranges over small keys that were written in random order, on one member without TLS.
 
 use anyhow::Result;
 

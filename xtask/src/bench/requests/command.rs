@@ -54,6 +54,8 @@ pub fn run(options: &Options) -> Result<()> {
     run_optimised(if options.servers.needs_build() { &["quorate-server"] } else { &[] })
 }
 
+/// Runs all rounds for each cluster size. The echo server and the disk baseline do not depend on
+/// the size, so they run only with the first. The synced echo server runs only with one member.
 fn measure(options: &Options) -> Result<()> {
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let cases = Case::all(&options.only, &options.clients);
@@ -116,6 +118,7 @@ impl Bench<'_> {
         cluster.stop()
     }
 
+    /// Runs the cases that have a baseline against the echo server.
     async fn run_floor(&self, report: &mut Report) -> Result<()> {
         let dir = tempfile::tempdir()?;
         let port = free_ports(1)?[0];

@@ -82,8 +82,8 @@ impl Report {
     fn measurements(&self, members: usize, case: Case, subject: Subject) -> Option<Measurements> {
         // The echo server is a single process, so its results apply to every cluster size.
         let is_size = |r: &Record| r.members == members || subject == Subject::Floor;
-        let is_it = |r: &&Record| r.case == case && r.subject == subject && is_size(r);
-        let records: Vec<&Record> = self.records.iter().filter(is_it).collect();
+        let is_selected = |r: &&Record| r.case == case && r.subject == subject && is_size(r);
+        let records: Vec<&Record> = self.records.iter().filter(is_selected).collect();
         let of = |field: fn(&Record) -> f64| median(records.iter().map(|r| field(r)).collect());
         Some(Measurements {
             rate: of(|r| r.per_second)?,
@@ -162,7 +162,7 @@ impl Report {
     /// Reports whether each measured goal is met for this cluster size.
     pub fn goals(&self, members: usize, cases: &[Case]) -> String {
         let mut out = String::new();
-        let mut judge = |what: String, share: f64, goal: f64| {
+        let mut report_goal = |what: String, share: f64, goal: f64| {
             let word = if (share * 100.0).round() <= goal * 100.0 { "met" } else { "MISSED" };
             let _ = writeln!(out, "goal: {what} ≤ {goal} × etcd's: {share:.2}, {word}");
         };
@@ -172,19 +172,19 @@ impl Report {
                 continue;
             };
             if let Some(goal) = cpu_goal(case) {
-                judge(format!("CPU of {case}"), ours.cpu / theirs.cpu, goal);
+                report_goal(format!("CPU of {case}"), ours.cpu / theirs.cpu, goal);
             }
         }
         let peak = |subject| self.peak_memory(members, subject);
         if let (Some(ours), Some(theirs)) = (peak(Subject::Quorate), peak(Subject::Etcd)) {
-            judge("peak memory".to_owned(), ours / theirs, MEMORY_GOAL);
+            report_goal("peak memory".to_owned(), ours / theirs, MEMORY_GOAL);
         }
         out
     }
 
     fn peak_memory(&self, members: usize, subject: Subject) -> Option<f64> {
-        let of_it = self.memory.iter().filter(|m| m.members == members && m.subject == subject);
-        median(of_it.map(|m| m.peak_rss_bytes as f64).collect())
+        let samples = self.memory.iter().filter(|m| m.members == members && m.subject == subject);
+        median(samples.map(|m| m.peak_rss_bytes as f64).collect())
     }
 }
 
