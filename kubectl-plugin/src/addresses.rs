@@ -41,25 +41,34 @@ impl Address {
     }
 }
 
+/// A member's pod, with the addresses that lead to it.
 #[derive(Clone, Debug)]
 pub struct Member {
     pub pod: Pod,
-    /// An address that leads to no other member, and that the certificate should name.
+    /// The address that the tools dial. It leads to no other member, and the member's certificate
+    /// should name it.
     pub endpoint: Address,
     /// The port in the pod. A Service may publish it under another number.
     pub client_port: u16,
     pub peer_port: u16,
+    /// The advertised client URLs. `route` matches requests against these and `peers`.
     clients: Vec<Address>,
+    /// The advertised peer URLs.
     peers: Vec<Address>,
+    /// The client and peer URLs that the server binds inside the pod.
     listeners: Vec<Address>,
 }
 
 impl Member {
+    /// Derives the member's URLs, ports and scheme from the pod's settings, with etcd's default
+    /// ports as the fallback. `endpoint` is the pod's own name or IP until `members` finds a better
+    /// one.
     fn of(pod: &Pod, settings: &Settings) -> Self {
         let urls = |flag: &str| {
             let list = settings.get(flag).unwrap_or_default().split(',');
             Vec::from_iter(list.filter_map(|entry| Address::parse(entry.rsplit('=').next()?)))
         };
+        // `endpoints` and `initial-cluster` list every member, so keep only this pod's entries.
         let is_own = |address: &Address| address.host.split('.').next() == Some(pod.hostname());
         let mut clients = urls("advertise-client-urls");
         clients.extend(urls("endpoints").into_iter().filter(is_own));
@@ -67,6 +76,8 @@ impl Member {
         peers.extend(urls("initial-cluster").into_iter().filter(is_own));
         let (mut listeners, peer_listeners) =
             (urls("listen-client-urls"), urls("listen-peer-urls"));
+        // The first listener decides the scheme and port. Prefer one that a tunnel can reach, and
+        // then one whose port is advertised to clients.
         listeners.sort_by_key(|listener| {
             (!listener.is_forwardable(), !clients.iter().any(|url| url.port == listener.port))
         });
@@ -90,7 +101,8 @@ impl Member {
             let listens = self.listeners.iter().any(|listener| listener.port == port);
             return Some(if listens { port } else { self.client_port });
         }
-        // The search path completes a shorter name, and a longer one has the cluster's domain.
+        // Compare only the DNS labels that both names have. `host` may be shorter than the pod's
+        // name (the DNS search path completes it), or longer (it ends in the cluster's domain).
         let is_named = self.pod.dns_name().is_some_and(|name| {
             name.split('.').zip(host.split('.')).all(|(own, label)| own == label)
         });
@@ -110,10 +122,14 @@ pub fn members(pods: &[Pod], objects: &Objects) -> Vec<Member> {
     let all = Vec::from_iter(pods.iter().map(|pod| Member::of(pod, &Settings::of(pod, objects))));
     let mut members = all.clone();
     for member in &mut members {
+        // An address must reach only this member, at its client port. That rules out a Service or
+        // `localhost` that several members advertise.
         let is_usable = |address: &Address| {
             let reached = all.iter().filter_map(|any| any.route(&address.host, address.port));
             reached.eq([member.client_port]) && !address.is_unspecified()
         };
+        // Prefer an advertised client URL, because the certificate most likely names its host.
+        // Next, try each advertised host with the listener's scheme and port.
         let at_host = |other: &Address| Address { host: other.host.clone(), ..member.endpoint };
         let advertised = member.clients.iter().cloned();
         let advertised = advertised.filter(|url| url.is_secure == member.endpoint.is_secure);

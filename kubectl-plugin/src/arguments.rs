@@ -30,6 +30,7 @@ pub struct Arguments {
 impl Arguments {
     pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Self> {
         let (mut parsed, mut words) = (Self::default(), words.into_iter());
+        // Whether the previous argument is a flag of the tool that still needs its value.
         let mut is_value = false;
         while let Some(word) = words.next() {
             let text = word.to_string_lossy().into_owned();
@@ -61,7 +62,8 @@ impl Arguments {
             let value = attached.map(str::to_owned).or_else(|| rest.next()?.into_string().ok());
             value.ok_or_else(|| Error::new(format!("{name} needs a value")))
         };
-        // Both programs have the flags that depend on this.
+        // kubectl and the tool both have `--user`, `--cluster` and `--insecure-skip-tls-verify`.
+        // These go to kubectl only before the target and all of the tool's arguments.
         let is_early = self.tool.is_empty() && self.selection.target.is_none();
         match name {
             "-n" | "--namespace" => self.kubectl.namespace = Some(value()?),
@@ -87,7 +89,7 @@ impl Arguments {
         Ok(true)
     }
 
-    /// `None` opens the dashboard.
+    /// The tool's command. Without a command, the plugin opens the dashboard.
     pub fn command(&self) -> Option<&str> {
         self.operand(0).map(|word| word.to_str().unwrap_or_default())
     }

@@ -1,4 +1,4 @@
-//! `backup FILE`: saves a snapshot of the most recent member, and verifies it.
+//! `backup FILE`: saves a snapshot from the most up-to-date member, and verifies it.
 
 use std::fs::File;
 use std::path::Path;
@@ -48,7 +48,7 @@ pub async fn run(session: &Session, arguments: &Arguments, file: &Path) -> Resul
     Ok(())
 }
 
-/// The endpoint of the voter with the highest revision. One that is cut off would serve old data.
+/// The endpoint of the voter with the highest revision. A partitioned voter would serve old data.
 pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<String> {
     let flags = arguments.without_operands(usize::MAX);
     let statuses = json(session.tool("quoratectl").args(flags).args(["endpoint", "status"])).await;
@@ -64,7 +64,8 @@ pub async fn most_recent(session: &Session, arguments: &Arguments) -> Result<Str
     Ok(text(&best["Endpoint"]).to_owned())
 }
 
-/// `endpoint status` fails if any member is down, but still lists the others.
+/// Runs the tool and parses its JSON output. A non-empty list is accepted even after a failure,
+/// because `endpoint status` fails if any member is down, but still lists the others.
 async fn json(tool: &mut Command) -> Result<Value> {
     tool.env_remove("ETCDCTL_WRITE_OUT").env_remove("QUORATECTL_WRITE_OUT").arg("--write-out=json");
     let output =

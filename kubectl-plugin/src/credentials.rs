@@ -70,6 +70,8 @@ struct Search<'a> {
 }
 
 impl Search<'_> {
+    /// The `user` and `password` flags from the container's variables. An unreadable Secret is an
+    /// error only if no password is found elsewhere.
     async fn password_flags(&mut self) -> Result<Vec<(&'static str, String)>> {
         let is_login = |name: &str| name.ends_with("PASSWORD") || name == "ETCDCTL_USER";
         let secrets = volumes::of_variables(self.pod, is_login);
@@ -91,6 +93,8 @@ impl Search<'_> {
         }
     }
 
+    /// The TLS files that the user has not passed, by flag. They are read from Secrets and
+    /// ConfigMaps if all are stored there, and otherwise with `kubectl exec`.
     async fn tls(&mut self) -> Result<Vec<(&'static str, File)>> {
         let mut paths = tls_paths(self.pod, self.settings);
         paths.retain(|(flag, _)| !self.arguments.has(&format!("--{flag}")));
@@ -110,7 +114,9 @@ impl Search<'_> {
         Ok(files)
     }
 
-    /// The CA that a member trusts for its clients need not have issued its own certificate.
+    /// The CA that verifies the server. The CA at `path`, which the member trusts for its clients,
+    /// need not have issued the server's certificate, so `ca.crt` next to that certificate is tried
+    /// first. The last resort is the server's certificate itself.
     async fn server_ca(&mut self, path: &str) -> Result<File> {
         let (first, settings) = (self.read(path).await?, self.settings);
         let own = settings.get("cert-file").filter(|_| settings.get("cacert").is_none());
@@ -121,7 +127,8 @@ impl Search<'_> {
         Ok(candidates.find(|ca| has_issued(ca, &server)).unwrap_or(server))
     }
 
-    /// A member's own certificates do not always allow client authentication.
+    /// A client certificate and key that the member accepts. Other Secrets are searched too,
+    /// because a member's own certificates do not always allow client authentication.
     async fn key_pair(&mut self) -> Result<[File; 2]> {
         let settings = self.settings;
         let ca = match settings.get("trusted-ca-file") {

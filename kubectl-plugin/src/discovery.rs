@@ -91,8 +91,9 @@ pub fn clusters(list: &Value) -> Vec<Cluster> {
     groups.into_iter().map(cluster).collect()
 }
 
-/// Looks beyond the context's namespace if that has no cluster. Only a command that
-/// `is_read_only` may use what it finds there, which could be the control plane's etcd.
+/// Selects exactly one cluster. If the context's namespace has none, all namespaces are searched.
+/// Only a read-only command may use a cluster found that way, because it could be the control
+/// plane's etcd.
 pub async fn select(kubectl: &Kubectl, wanted: &Selection, is_read_only: bool) -> Result<Cluster> {
     let mut found = search(kubectl, wanted, wanted.all_namespaces).await;
     let mut is_elsewhere = false;

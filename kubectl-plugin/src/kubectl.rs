@@ -62,6 +62,8 @@ impl Kubectl {
         command.stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = command.spawn().map_err(cannot_run)?;
         let (mut pipe, mut stderr) = (child.stderr.take().expect("it is piped"), Vec::new());
+        // If kubectl is slow, pass its stderr through so that the user sees the login prompt. The
+        // text is also kept for the error message.
         let echo = async {
             tokio::time::sleep(LOGIN_AFTER).await;
             while let Ok(count @ 1..) = pipe.read_buf(&mut stderr).await {
@@ -102,7 +104,8 @@ pub fn cannot_run(error: std::io::Error) -> Error {
     Error::new(format!("cannot run kubectl: {error}")).hint("kubectl must be in PATH")
 }
 
-/// kubectl's conclusion, which follows any warnings and log lines.
+/// Extracts the error message from kubectl's stderr, which may start with warnings and log lines:
+/// the last line that starts with "error", or else the last line.
 pub fn message(stderr: &str) -> String {
     let mut lines = stderr.lines().map(str::trim).filter(|line| !line.is_empty());
     let error = lines.clone().rfind(|line| line.to_lowercase().starts_with("error"));
@@ -110,12 +113,13 @@ pub fn message(stderr: &str) -> String {
     line.trim_start_matches("error: ").to_owned()
 }
 
-/// The elements of a JSON array. Kubernetes omits empty ones.
+/// The elements of a JSON array. A missing array counts as empty, because Kubernetes omits empty
+/// arrays.
 pub fn items(list: &Value) -> impl Iterator<Item = &Value> + Clone {
     list.as_array().into_iter().flatten()
 }
 
-/// A JSON string. Kubernetes omits empty ones.
+/// A JSON string. A missing string counts as empty, because Kubernetes omits empty strings.
 pub fn text(value: &Value) -> &str {
     value.as_str().unwrap_or_default()
 }

@@ -35,7 +35,7 @@ use error::{Error, Result};
 use process::Signals;
 use session::Session;
 
-/// For `doctor` and `--check`, 1 and 2 are verdicts.
+/// The exit code for an error in `doctor` or `--check`, which use 1 and 2 for their verdicts.
 const UNKNOWN: u8 = 3;
 
 #[tokio::main(flavor = "current_thread")]

@@ -104,6 +104,8 @@ pub fn command_line(container: &Value) -> impl Iterator<Item = &str> {
     items(&container["command"]).chain(items(&container["args"])).map(text)
 }
 
+/// Guesses from the command, image, ports and variables whether a container runs a member. The
+/// image alone is enough only if the container keeps the image's entry point.
 fn runs_server(container: &Value) -> bool {
     let is_server = |path: &str| path.rsplit('/').next().is_some_and(|end| SERVERS.contains(&end));
     let words = Vec::from_iter(command_line(container).flat_map(str::split_whitespace));

@@ -1,7 +1,8 @@
 //! Reads TLS files that are in no Secret, such as kubeadm's, with `kubectl exec`.
 //!
 //! etcd's recent images have no program that prints a file. A node's files then come from the
-//! backup agent's DaemonSet or from a temporary pod. Never from a log, which the kubelet stores.
+//! backup agent's DaemonSet or from a temporary pod. They never pass through a pod's log, because
+//! the kubelet stores logs on disk.
 
 use futures::future::try_join_all;
 use serde_json::{Value, json};
@@ -67,6 +68,7 @@ async fn exec(
     try_join_all(paths.iter().map(read)).await
 }
 
+/// Reads a node's files through the first backup agent pod that mounts them all and can print them.
 async fn from_agent(kubectl: &Kubectl, on_node: &[String]) -> Option<Vec<String>> {
     let selector = "--selector=app.kubernetes.io/name=quorate-backup-agent";
     let list =
@@ -87,6 +89,7 @@ async fn from_agent(kubectl: &Kubectl, on_node: &[String]) -> Option<Vec<String>
     None
 }
 
+/// Reads a node's files through a temporary pod on the member's node.
 async fn from_node(
     kubectl: &Kubectl,
     member: &Pod,

@@ -95,7 +95,8 @@ impl Group {
         leader.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null()).spawn().map(Self)
     }
 
-    /// A tool that the leader also terminates. It stays in our group, where it has the terminal.
+    /// Names the tool that the leader terminates when the plugin exits. The tool is not in this
+    /// group: it stays in the plugin's, where it has the terminal.
     fn set_tool(&self, pid: Option<u32>) {
         if let Some(mut pipe) = self.0.stdin.as_ref() {
             drop(writeln!(pipe, "{}", pid.map(|pid| pid.to_string()).unwrap_or_default()));
@@ -109,7 +110,7 @@ impl Group {
 
 impl Drop for Group {
     fn drop(&mut self) {
-        // This closes the pipe first.
+        // `wait` first closes the leader's stdin, which makes the leader end the group.
         drop(self.0.wait());
     }
 }

@@ -24,7 +24,7 @@ use crate::tunnel::{Failure, Tunnel};
 use crate::volumes::Objects;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
-/// How much longer than the first tunnel the others may take. One to a dead node hangs.
+/// How long to wait for the other tunnels once the first is open. A tunnel to a dead node hangs.
 const START_SPREAD: Duration = Duration::from_secs(5);
 const LIST_PAUSE: Duration = Duration::from_secs(5);
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -40,6 +40,7 @@ pub struct Relay {
     members: watch::Sender<Vec<Member>>,
     /// By pod and port.
     tunnels: Mutex<BTreeMap<(String, u16), Tunnel>>,
+    /// Wakes `follow`, which lists the pods again.
     unknown_address: Notify,
 }
 
@@ -59,7 +60,9 @@ impl Relay {
     }
 
     /// Starts the tunnels in advance, so that the tools' timeouts do not include kubectl's start.
-    /// Fails only if the tunnels are at fault: members that are down are for the tools to report.
+    /// With `is_audit` (the dashboard and `doctor`), that includes the peer ports and the backup
+    /// agent. Fails only if the tunnels are at fault: members that are down are for the tools to
+    /// report.
     pub async fn open(&self, is_audit: bool) -> Result<()> {
         if let Some(address) = self.backup_address().filter(|_| is_audit) {
             self.backup_tunnel(address.port);
@@ -145,7 +148,7 @@ impl Relay {
     }
 
     async fn connect(&self, host: &str, port: u16) -> Result<TcpStream, Failure> {
-        // The address of a Service leads to several members.
+        // The address of a Service leads to several members. Prefer one whose tunnel is open.
         let tunnel = (self.members.borrow().iter())
             .filter_map(|member| Some(self.tunnel(member, member.route(host, port)?)))
             .min_by_key(|tunnel| !tunnel.as_ref().is_ok_and(Tunnel::is_open));

@@ -18,7 +18,8 @@ use crate::process::{self, Group};
 use crate::relay::Relay;
 use crate::volumes::Objects;
 
-/// The user's variables for these flags are about some other cluster.
+/// Flags whose variables are removed from the tools' environment, because the user set them for
+/// some other cluster.
 const IGNORED: &str = "api endpoints discovery-srv local metrics-urls cacert cert key \
     insecure-skip-tls-verify user auth-jwt-token";
 

@@ -86,6 +86,7 @@ struct Forwarder {
 }
 
 impl Forwarder {
+    /// Restarts kubectl whenever it exits, and publishes why the port is unavailable in between.
     async fn run(self) {
         let mut pod = Ok(self.pod.clone());
         loop {
@@ -100,7 +101,8 @@ impl Forwarder {
             };
             let was_open = matches!(*self.state.borrow(), Some(Ok(_)));
             if was_open && !matches!(failure, Failure::Refused) {
-                // One reset connection is enough to end kubectl. New ones wait for its successor.
+                // kubectl exits after a single reset connection. Restart it at once, and let new
+                // connections wait for it.
                 self.state.send_replace(None);
             } else {
                 self.state.send_replace(Some(Err(failure)));
@@ -117,7 +119,8 @@ impl Forwarder {
         Pod::member(&json).or_else(|| Pod::backup_agent(&json, &self.pod)).ok_or_else(absent)
     }
 
-    /// kubectl can outlive its pod, and its connections then hang.
+    /// Resolves once the pod is deleted or replaced. kubectl can outlive its pod, and its
+    /// connections then hang.
     async fn until_gone(&self, pod: &Pod) -> Failure {
         loop {
             sleep(POD_CHECK_INTERVAL).await;
@@ -145,7 +148,9 @@ impl Forwarder {
         tokio::join!(self.publish(stdout, is_doubtful), cause_of_exit(stderr)).1
     }
 
-    /// Reads to the end, because kubectl prints a line for every connection.
+    /// Publishes the local port that kubectl prints. If the member may be down (`is_doubtful`),
+    /// probes the port first. Reads stdout to the end, because kubectl prints a line for every
+    /// connection.
     async fn publish(&self, stdout: ChildStdout, is_doubtful: bool) {
         let mut lines = BufReader::new(stdout).lines();
         while let Ok(Some(line)) = lines.next_line().await {

@@ -33,14 +33,15 @@ impl Object {
 /// Where a file of the member's container comes from.
 #[derive(Debug, PartialEq, Eq)]
 pub enum Source {
-    /// With the key.
+    /// A key of a Secret or ConfigMap.
     Object(Object, String),
-    /// With the path on the node.
+    /// A path on the node.
     Host(String),
     /// Only the container can read it.
     Container,
 }
 
+/// Resolves a path in the container through the innermost volume mount that contains it.
 pub fn source(pod: &Pod, path: &str) -> Source {
     let below = mounts(pod).filter_map(|(mount, volume)| {
         Some((Path::new(path).strip_prefix(text(&mount["mountPath"])).ok()?, mount, volume))
@@ -57,6 +58,8 @@ pub fn source(pod: &Pod, path: &str) -> Source {
         let item = items(&reference["items"]).find(|item| item["path"] == inner)?;
         Some(Source::Object(object, text(&item["key"]).to_owned()))
     });
+    // An object without `items` mounts all of its keys. With several such objects, the pod's spec
+    // does not show which one has the file.
     let mut whole = parts(volume).filter(|(_, reference)| reference["items"].is_null());
     listed.unwrap_or_else(|| match (whole.next(), whole.next()) {
         (Some((object, _)), None) => Source::Object(object, inner.to_owned()),
@@ -71,7 +74,7 @@ fn mounts(pod: &Pod) -> impl Iterator<Item = (&Value, &Value)> {
     })
 }
 
-/// A projected volume has several objects.
+/// The Secrets and ConfigMaps of a volume, each with its reference. A projected volume has several.
 fn parts(volume: &Value) -> impl Iterator<Item = (Object, &Value)> {
     let parts = items(&volume["projected"]["sources"]).chain([volume]);
     parts.filter_map(|part| Object::referenced(part, ""))

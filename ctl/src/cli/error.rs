@@ -179,7 +179,8 @@ fn unknown_command(definition: &Command, word: &str, arguments: &[OsString]) -> 
         .collect();
     let mut text = format!("unknown command {quoted} for \"{program}\"\n");
     let at = arguments.iter().position(|argument| argument == word);
-    if let Some(successor) = at.and_then(|at| crate::v2::in_v3(program, arguments, at)) {
+    if let Some(successor) = at.and_then(|at| crate::v2::suggest_v3_command(program, arguments, at))
+    {
         text.push_str(&format!("\n{successor}\n\n"));
     } else if !near.is_empty() {
         text.push_str(&format!("\nDid you mean this?\n\t{}\n\n", near.join("\n\t")));

@@ -52,6 +52,8 @@ pub fn parse(program: &'static str, arguments: &[OsString]) -> Result<Cli, CliEr
         matches!(arguments, [_, word] if program == crate::PROGRAM && word == "--version");
     let version = [OsString::from(program), OsString::from("version")];
     let arguments = if asks_version { &version } else { arguments };
+    // Parse twice: the first pass shows which flags are on the command line, and the second
+    // includes those from the environment.
     let (_, matches) = parse_with::<Cli>(&definition, arguments)?;
     let arguments = environment::complete(&definition, &matches, arguments)?;
     let (mut cli, matches) = parse_with::<Cli>(&definition, &arguments)?;

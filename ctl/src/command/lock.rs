@@ -34,22 +34,22 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         ));
     };
     let name = bytes(name);
-    let entered = tokio::select! {
-        entered = Candidate::join(session, &name, Bytes::new(), args.ttl) => entered?,
+    let candidate = tokio::select! {
+        candidate = Candidate::join(session, &name, Bytes::new(), args.ttl) => candidate?,
         () = interrupted() => return Err(cancelled()),
     };
-    let entered = entered.win(&name).await?;
+    let candidate = candidate.win(&name).await?;
     let Some(program) = words.next() else {
-        let outcome = hold(session, &entered).await;
-        let left = entered.leave().await;
-        return outcome.and(left);
+        let outcome = hold(session, &candidate).await;
+        let released = candidate.leave().await;
+        return outcome.and(released);
     };
     let (outcome, is_lost) = {
-        let executed = execute(&program, words.collect(), &entered);
+        let executed = execute(&program, words.collect(), &candidate);
         tokio::pin!(executed);
         tokio::select! {
             outcome = &mut executed => (outcome, false),
-            () = entered.lost() => {
+            () = candidate.lost() => {
                 // Another client may now acquire the lock without the command noticing.
                 let text = "lost the lock while the command is still running";
                 log("warn", text, &[("lock", &String::from_utf8_lossy(&name))]);
@@ -57,32 +57,32 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             }
         }
     };
-    let left = entered.leave().await;
+    let released = candidate.leave().await;
     // Releasing a lost lock fails, and that must not mask the command's exit code.
-    if is_lost { outcome } else { outcome.and(left) }
+    if is_lost { outcome } else { outcome.and(released) }
 }
 
 /// Prints the lock's key and waits for a signal.
-async fn hold(session: &Session, entered: &Candidate) -> Outcome {
-    let response = session.client.kv().get(entered.key().clone()).await?;
+async fn hold(session: &Session, candidate: &Candidate) -> Outcome {
+    let response = session.client.kv().get(candidate.key().clone()).await?;
     if response.kvs.is_empty() {
         return Err(Failure::new(exit::ERROR, "lock lost on init"));
     }
     session.printer.print(&Output::Get { response, value_only: false })?;
     tokio::select! {
         () = interrupted() => Ok(()),
-        () = entered.lost() => Err(Failure::new(exit::ERROR, "session expired")),
+        () = candidate.lost() => Err(Failure::new(exit::ERROR, "session expired")),
     }
 }
 
-async fn execute(program: &OsString, arguments: Vec<OsString>, entered: &Candidate) -> Outcome {
+async fn execute(program: &OsString, arguments: Vec<OsString>, candidate: &Candidate) -> Outcome {
     let mut command = Command::new(program);
     command
         .args(arguments)
         // As in etcdctl, the command does not inherit stdin.
         .stdin(Stdio::null())
-        .env("ETCD_LOCK_KEY", String::from_utf8_lossy(entered.key()).as_ref())
-        .env("ETCD_LOCK_REV", entered.revision().to_string());
+        .env("ETCD_LOCK_KEY", String::from_utf8_lossy(candidate.key()).as_ref())
+        .env("ETCD_LOCK_REV", candidate.revision().to_string());
     let status = tokio::task::spawn_blocking(move || command.status()).await;
     match status {
         Ok(Ok(status)) if status.success() => Ok(()),

@@ -65,15 +65,17 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     // If stdout carries structured output, messages go to stderr, because the operator still has to
     // see the command that starts the member.
     let is_structured = session.printer.is_structured();
-    let say = |line: String| if is_structured { print_error(line) } else { print_line(line) };
+    let print = |line: String| if is_structured { print_error(line) } else { print_line(line) };
     // Print the whole plan first. If this process is interrupted, the operator can finish the
     // repair by running the remaining commands.
-    guard::describe(&plan).into_iter().chain([String::new()]).for_each(say);
+    guard::describe(&plan).into_iter().chain([String::new()]).for_each(print);
     let (progress_tx, progress) = mpsc::channel(PROGRESS_MAX);
     let (_never_stopped, stop) = watch::channel(false);
     let runner = Runner::new(&session.client).with_metrics_urls(session.flags.metrics_urls.clone());
-    let ((record, result), ()) =
-        tokio::join!(runner.run(confirmed, progress_tx, stop), report(progress, &plan.steps, say));
+    let ((record, result), ()) = tokio::join!(
+        runner.run(confirmed, progress_tx, stop),
+        report(progress, &plan.steps, print)
+    );
     if let Err(error) = result {
         let n_done = record.steps.iter().filter(|step| step.outcome == plan::Outcome::Done).count();
         let hint = how_to_resume(&plan.steps[..n_done]).to_owned();
@@ -124,18 +126,20 @@ fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
 }
 
 /// Prints each finished step, what a step is waiting for, and the command for a step that the operator has to run.
-async fn report(mut progress: mpsc::Receiver<Progress>, steps: &[Step], say: impl Fn(String)) {
+async fn report(mut progress: mpsc::Receiver<Progress>, steps: &[Step], print: impl Fn(String)) {
     let mut waiting_for = String::new();
     while let Some(progress) = progress.recv().await {
         match progress {
             Progress::Doing { step, text } if text != waiting_for => {
-                say(format!("In progress: {}: {text}", steps[step].what));
+                print(format!("In progress: {}: {text}", steps[step].what));
                 waiting_for = text;
             }
             Progress::Begun { step } if steps[step].action.is_manual() => {
-                say(format!("Waiting for the {}:\n  {}", steps[step].what, steps[step].command));
+                print(format!("Waiting for the {}:\n  {}", steps[step].what, steps[step].command));
             }
-            Progress::Done { step, text, .. } => say(format!("Done: {}: {text}", steps[step].what)),
+            Progress::Done { step, text, .. } => {
+                print(format!("Done: {}: {text}", steps[step].what))
+            }
             _ => {}
         }
     }

@@ -169,6 +169,8 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     })
 }
 
+/// Exports the member's data, or salvages it with `--skip-damaged`. A failed export suggests that
+/// flag if salvaging looks possible.
 fn export_or_salvage(
     member: &StoppedMember,
     policy: TailPolicy,

@@ -155,18 +155,18 @@ impl Client {
     /// Tries the members in order until one responds or the total timeout expires.
     pub async fn call(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
         if request.is_watch {
-            return self.round(request).await;
+            return self.try_endpoints(request).await;
         }
         let deadline = tokio::time::Instant::now() + self.limits.total;
         // A timer is rounded up to the next millisecond, which is long enough for a whole request.
         if tokio::time::Instant::now() >= deadline {
             return Err(RequestError::Deadline);
         }
-        let response = tokio::time::timeout_at(deadline, self.round(request)).await;
+        let response = tokio::time::timeout_at(deadline, self.try_endpoints(request)).await;
         response.unwrap_or(Err(RequestError::Deadline))
     }
 
-    async fn round(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
+    async fn try_endpoints(&mut self, request: &HttpRequest) -> Result<HttpResponse, RequestError> {
         let mut errors = Vec::new();
         for at in 0..self.endpoints.len() {
             let endpoint = self.endpoints[at].clone();

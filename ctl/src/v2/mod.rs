@@ -26,4 +26,4 @@ mod transport;
 mod v3_hint;
 
 pub use run::{is_selected, run};
-pub use v3_hint::in_v3;
+pub use v3_hint::suggest_v3_command;

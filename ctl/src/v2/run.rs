@@ -49,6 +49,7 @@ fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &
     }
     let words = std::mem::take(&mut global.words);
     let (mut members, mut path, mut words) = (COMMANDS, program.to_owned(), words.as_slice());
+    // Descend through command groups. `members` holds the commands of the current level.
     loop {
         let [name, rest @ ..] = words else {
             return Ok(None);

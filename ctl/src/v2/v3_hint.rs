@@ -9,7 +9,7 @@ use std::ffi::OsString;
 const SECRETS: [&str; 3] = ["--user", "--password", "--auth-jwt-token"];
 
 /// Returns the hint for the command at `words[at]`, or `None` if it is not a v2 command.
-pub fn in_v3(program: &str, words: &[OsString], at: usize) -> Option<String> {
+pub fn suggest_v3_command(program: &str, words: &[OsString], at: usize) -> Option<String> {
     let name = words.get(at)?.to_string_lossy();
     let command = COMMANDS.iter().find(|command| command.name == name)?;
     let mut line = vec![program.to_owned()];
@@ -35,6 +35,8 @@ struct Advice {
 }
 
 impl Advice {
+    /// The advice for the v2 command `name`: its v3 equivalent, or a note that v3 has no
+    /// directories.
     fn on(&self, name: &str) -> String {
         let (key, given) = (self.word(0, "KEY"), &self.given);
         let below = format!("{}/", key.trim_end_matches('/'));
@@ -132,7 +134,7 @@ mod tests {
         let words: Vec<OsString> =
             shlex::split(typed).unwrap().into_iter().map(Into::into).collect();
         let at = words.iter().position(|word| COMMANDS.iter().any(|command| command.name == *word));
-        in_v3("quoratectl", &words, at.unwrap()).unwrap()
+        suggest_v3_command("quoratectl", &words, at.unwrap()).unwrap()
     }
 
     /// Hints are shell-quoted and keep the global flags, but never contain secrets.

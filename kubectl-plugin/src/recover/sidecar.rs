@@ -30,7 +30,7 @@ pub fn exec<'a>(pod: &'a str, flags: &[&'a str]) -> Vec<&'a str> {
     [&["exec", pod, "--container=agent"], flags, &["--", "quorate-backup-agent"]].concat()
 }
 
-/// Runs `pod ARGUMENTS`, and returns the line that it prints.
+/// Runs `quorate-backup-agent pod ARGUMENTS` in the sidecar, and returns the line that it prints.
 pub async fn query(
     kubectl: &Kubectl,
     pod: &str,
@@ -42,7 +42,8 @@ pub async fn query(
     run(command.arg("pod").args(arguments), pod).await
 }
 
-/// Shows the agent's standard error without kubectl's remark, so that a hint is the last line.
+/// Runs the command and returns its captured stdout. Forwards the agent's stderr without kubectl's
+/// line about the exit code, so that the agent's hint stays the last line.
 pub async fn run(command: &mut Command, pod: &str) -> Result<String, Failure> {
     let mut child = command.stderr(Stdio::piped()).spawn().map_err(cannot_run)?;
     let mut lines = BufReader::new(child.stderr.take().expect("it is piped")).lines();

@@ -14,42 +14,43 @@ use crate::kubectl::{Kubectl, items, text};
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
-/// Returns the agent's `Findings`, with at least one survey.
+/// Surveys the pods, and returns the agent's `Findings` as JSON, with at least one survey. Retries
+/// until every pod with a volume responds, one reports a quorum, or `START_TIMEOUT` expires.
 pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) -> Result<Value> {
     let (began, mut is_announced) = (Instant::now(), false);
     loop {
         let (pods, with_volume) = pod_names(kubectl, release, leave_out).await?;
-        let (mut surveys, mut unread) = (Vec::new(), BTreeMap::new());
+        let (mut surveys, mut unreadable) = (Vec::new(), BTreeMap::new());
         let results = join_all(pods.iter().map(|pod| survey(kubectl, pod))).await;
         for (pod, result) in pods.iter().zip(results) {
             match result {
                 Ok(survey) => surveys.push(survey),
                 Err(error) if error.is_forbidden => return Err(error),
-                Err(error) => _ = unread.insert(pod.as_str(), error.text),
+                Err(error) => _ = unreadable.insert(pod.as_str(), error.text),
             }
         }
         let is_late = began.elapsed() >= START_TIMEOUT;
         if !surveys.is_empty() {
-            unread.retain(|pod, _| with_volume.iter().any(|name| name == pod));
+            unreadable.retain(|pod, _| with_volume.iter().any(|name| name == pod));
             let has_quorum = surveys.iter().any(|survey| survey["has_quorum"] == true);
-            if unread.is_empty() || has_quorum || is_late {
+            if unreadable.is_empty() || has_quorum || is_late {
                 let scaled_away =
                     Vec::from_iter(with_volume.iter().filter(|pod| !pods.contains(pod)));
                 return Ok(json!({
                     "surveys": surveys,
-                    "unread": unread,
+                    "unread": unreadable,
                     "scaled_away": scaled_away,
                     "leave_out": leave_out,
                 }));
             }
         } else if is_late || pods.is_empty() {
             let causes =
-                String::from_iter(unread.iter().map(|(pod, why)| format!("\n  {pod}: {why}")));
+                String::from_iter(unreadable.iter().map(|(pod, why)| format!("\n  {pod}: {why}")));
             return Err(Error::new(format!("no pod of {release} can run the recovery{causes}"))
                 .hint("it needs one pod that is not left out, and whose container `agent` runs"));
         }
         if !std::mem::replace(&mut is_announced, true) {
-            let names = Vec::from_iter(unread.into_keys()).join(", ");
+            let names = Vec::from_iter(unreadable.into_keys()).join(", ");
             eprintln!("Waiting up to {} s for {names} to start.", START_TIMEOUT.as_secs());
         }
         tokio::time::sleep(RETRY_DELAY).await;

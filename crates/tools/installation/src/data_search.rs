@@ -1,4 +1,5 @@
-//! Identifies a stopped member by its data, if its start-up is not understood.
+//! Searches for a stopped member's data directory when its settings cannot be fully derived from
+//! the command or script that starts it.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -33,7 +34,9 @@ pub(crate) fn keep_known_settings(host: &Host, candidate: &mut Candidate) -> boo
     true
 }
 
-/// The only data directory within the candidate's reach, as the server sees it, and its owner.
+/// Searches below the known part of the configured path `written`, and then below the candidate's
+/// `data_roots`. Returns a data directory, as the server sees it, and its owner only if it is the
+/// sole match of a search.
 fn locate(host: &Host, candidate: &Candidate, written: &Path) -> Option<(PathBuf, Owner)> {
     let known_part = written.iter().take_while(|part| !is_unknown(&part.to_string_lossy()));
     // A tentative candidate has no settings, so `written` is only etcd's default.

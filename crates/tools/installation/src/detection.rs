@@ -1,4 +1,4 @@
-//! The entry points, and the choice of a single installation.
+//! Runs detection over all sources, and picks the host's only member or explains why that fails.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -143,6 +143,7 @@ impl Detection {
         }
         let found = installations.pop();
         let is_denied = |problem: &Problem| problem.kind == ProblemKind::PermissionDenied;
+        // A running member is certainly the real one, so only its unreadable TLS files matter.
         if let Some(running) = found.as_ref().filter(|found| found.pid.is_some()) {
             let files = running.tls.iter().flat_map(|tls| [&tls.ca, &tls.cert, &tls.key]);
             let files: Vec<_> = files.flatten().collect();

@@ -12,7 +12,7 @@ pub const HELD_BY_RECOVERY: &str = "An unfinished recovery keeps this host's mem
 const MARKERS: [&str; 2] =
     ["/var/lib/quorate-recovery/held-by", "/etc/systemd/system/*.d/zz-quorate-stopped.conf"];
 
-/// Examines the host in `root`.
+/// Whether the host in `root` has a marker file of an unfinished recovery.
 pub fn is_held_by_recovery(root: &Path) -> bool {
     let host = Host::new(root);
     let mut files = MARKERS.iter().flat_map(|path| host.glob(&host.path(path)).unwrap_or_default());

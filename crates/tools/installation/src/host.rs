@@ -104,7 +104,8 @@ impl Host {
         })
     }
 
-    /// `service` is the account that a trusted unit, manifest or container runs the server as.
+    /// Whether an account's files and processes are trusted. `service` is the account that a
+    /// trusted unit, manifest or container runs the server as.
     pub fn trusts(&self, uid: u32, service: Option<Owner>) -> bool {
         let is_service_account = |(name, owner): &(String, Owner)| {
             let is_kubespray = name == "kube" && uid < FIRST_LOGIN_UID;
@@ -171,6 +172,7 @@ impl Host {
         Ok(current)
     }
 
+    /// Why one directory, link or file on a path is not trusted. `None` if it is trusted.
     fn objection(
         &self,
         path: &Path,

@@ -14,7 +14,8 @@ pub(crate) type Settings = BTreeMap<String, Setting>;
 /// How a server is, or would be, started.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launch {
-    /// Without the program.
+    /// The server's arguments, without the program. A source first stores the whole command here,
+    /// and `follow` reduces it.
     pub args: Vec<String>,
     /// The file that contains `args`.
     pub file: Option<PathBuf>,

@@ -17,6 +17,7 @@ pub(crate) fn merge(
     mut candidates: Vec<Candidate>,
     processes: Vec<Process>,
 ) -> Vec<Candidate> {
+    // Unmatched processes in another network namespace count only if the host has no other member.
     let mut isolated = Vec::new();
     for process in processes {
         let Some(process) = attach(host, &mut candidates, process) else { continue };
@@ -58,6 +59,8 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
             && !process.launch.args.is_empty()
             && candidate.launch.args == process.launch.args
     };
+    // Match by container, then by unit, then by a static pod's arguments. If none of these matches,
+    // fall back to a candidate with the same data directory.
     let known = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
     let started_by = known.into_iter().find_map(|test| candidates.iter().position(test));
     let may_be_ours = started_by.is_some()
@@ -178,7 +181,8 @@ fn is_on_a_volume(host: &Host, candidate: &Candidate) -> bool {
     !is_lost
 }
 
-/// Drops what merely has access to the data of a better known candidate, such as a backup container.
+/// Drops a candidate, such as a backup container, that merely has access to the data of a more
+/// certain candidate.
 fn without_non_members(host: &Host, candidates: Vec<Candidate>) -> Vec<Candidate> {
     let certainty = |found: &Candidate| (!found.is_tentative, !found.has_unknown_settings);
     let is_member = |candidate: &&Candidate| {

@@ -133,7 +133,8 @@ async fn diagnose(args: &Args, flags: Global, program: &'static str) -> Outcome<
     Ok(diagnosis.exit_code)
 }
 
-/// Hashing comes last, because it would distort the latencies and could be mistaken for a stall.
+/// Collects the cluster snapshot. Hashing comes last, because it would distort the latencies and
+/// could be mistaken for a stall.
 async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> ClusterSnapshot {
     let collector = Collector::start(CollectorOptions {
         config: session.client.config().clone(),
@@ -143,7 +144,7 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         audit: Some(AuditOptions {
             hashing: Hashing::Never,
             backup: BackupSource::of(args.backup_status.as_deref(), &[]),
-            // Detection is slow, so it runs below, and only if there is a question.
+            // Detection is slow, so it runs below, and only if there are ports to probe.
             local: Vec::new(),
             state_dir: None,
         }),

@@ -16,7 +16,7 @@ pub(super) const WIDTH_MAX: usize = 100;
 /// The most lines for a healthy cluster.
 const HEALTHY_LINES_MAX: usize = 12;
 
-/// A cause that affects more rules does not name them.
+/// If one cause prevents more rules than this from running, they are counted instead of named.
 const RULES_NAMED_MAX: usize = 2;
 
 /// The line width for stdout.
@@ -133,7 +133,8 @@ impl Page {
         self.lines.extend([String::new(), text.to_owned()]);
     }
 
-    /// What could change the verdict, and the titles of the notes. For a healthy cluster, only as many as fit.
+    /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
+    /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
     fn remarks(&mut self, report: &Report, is_healthy: bool) {
         let gaps = report.open_gaps().into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),

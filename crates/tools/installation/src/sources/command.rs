@@ -47,7 +47,9 @@ pub(super) fn follow(host: &Host, launch: &mut Launch) -> Program {
     if let Program::Server(_) = program { Program::Server(String::new()) } else { program }
 }
 
-/// An untrusted script is interpreted too, but only to learn whether it runs the server.
+/// Follows wrappers and scripts, one script per iteration, until it reaches the server's command.
+/// An untrusted script sets `objection`. It is interpreted too, but only to learn whether it runs
+/// the server.
 fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -> Program {
     let mut words = std::mem::take(&mut launch.args);
     let mut fallback = Program::Other;
@@ -60,6 +62,7 @@ fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -
         }
         let Some((at, is_run_by_shell)) = operand(&words) else { break };
         apply_prefix(launch, &words[..at]);
+        // The script is either the text after `sh -c`, or a file.
         let (text, args) = if is_run_by_shell && is_command_option(&words[at - 1]) {
             (words[at].clone(), words.get(at + 2..).unwrap_or_default())
         } else {
@@ -78,6 +81,8 @@ fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -
             (launch.file, launch.script) = (Some(file.clone()), Some(file));
             (text, &words[at + 1..])
         };
+        // A script that mentions this setting may start the server, even if no command for it is
+        // found.
         if text.to_lowercase().replace('_', "-").contains("listen-client-urls") {
             fallback = Program::Hidden;
         }
@@ -163,6 +168,7 @@ pub(super) fn is_member(args: &[String]) -> bool {
     args.first().is_none_or(|first| !OTHER_USES.contains(&first.as_str()))
 }
 
+/// The position of the server's binary, if the command runs it directly or through a wrapper.
 fn server_position(words: &[String]) -> Option<usize> {
     let first = words.iter().position(|word| assignment(word).is_none())?;
     // A word with spaces is the text of `sh -c`.

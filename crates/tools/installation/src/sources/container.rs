@@ -115,6 +115,8 @@ fn text(value: &Value) -> Option<&str> {
     value.as_str().filter(|text| !text.is_empty())
 }
 
+/// Builds a candidate from one container's `inspect` output. It is tentative unless its command is
+/// known to run the server.
 fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate> {
     let config = &container["Config"];
     // The kubelet manages these, and would restart them.
@@ -136,7 +138,7 @@ fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate>
     let restart = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
     let is_enabled = restart.is_some_and(|policy| policy != "no");
     let is_named = is_named_for_server(name) || is_named_for_server(image);
-    // A running container that had the server would show its process.
+    // Only a stopped container can hide the server. In a running one, its process would be found.
     let may_hide_server = pid.is_none()
         && (program == Program::Hidden || (is_enabled && is_named && launch.script.is_none()))
         && !TOOLS.iter().any(|tool| command.contains(tool));

@@ -123,6 +123,8 @@ pub(crate) fn embedded(host: &Host) -> Vec<Candidate> {
     [Product::K3s, Product::Rke2].into_iter().filter_map(|product| find(host, product)).collect()
 }
 
+/// The product's member, from etcd's generated config file. Without that file, the name and data
+/// directory come from the product's own settings.
 fn find(host: &Host, product: Product) -> Option<Candidate> {
     let (kind, unit) = match product {
         Product::K3s => (Kind::K3s, "k3s.service"),

@@ -45,6 +45,7 @@ impl MountTable {
     /// The mounts that the host can reach. Outside a container, those that change no path are left out.
     pub fn translate(&self, of_host: &MountTable, host: &Host) -> Vec<Mount> {
         let is_container = self.is_container(of_host);
+        // Find a host path for the same directory on the same device. Try the identical path first.
         let mount = |entry: &Entry| {
             let target = self.locate(&entry.mount_point)?;
             let leads_there = |path: &PathBuf| of_host.locate(path).as_ref() == Some(&target);

@@ -55,6 +55,8 @@ pub(crate) fn processes(host: &Host) -> Vec<Process> {
 }
 
 impl Process {
+    /// `None` unless the process in `dir` is a member or a k3s server. `reference` is the `/proc`
+    /// directory of a process in the host's namespaces, and `of_host` is its mount table.
     fn read(host: &Host, dir: &Path, reference: &Path, of_host: &MountTable) -> Option<Process> {
         let pid = file_name(dir).parse().ok()?;
         let program = program_name(dir)?;

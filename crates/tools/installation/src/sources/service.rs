@@ -169,6 +169,8 @@ impl Service {
         let program = command.trim_start_matches(COMMAND_PREFIXES);
         let prefixes = &command[..command.len() - program.len()];
         let mut args = self.words(host, program);
+        // With the prefix `@`, the second word is argv[0]. The prefix `:` turns off variable
+        // expansion.
         if prefixes.contains('@') && args.len() > 1 {
             args.remove(1);
         }

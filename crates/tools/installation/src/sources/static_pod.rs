@@ -88,7 +88,8 @@ fn changed_at(_: &Path) -> Option<(i64, i64)> {
     None
 }
 
-/// `manifest` is where the file must be for the kubelet to run it.
+/// Reads a pod manifest, and describes its first container that runs the server. `manifest` is
+/// where the file must be for the kubelet to run it.
 fn read(host: &Host, file: &Path, manifest: &Path) -> Result<Option<Candidate>, ReadError> {
     let pod: Value = serde_yaml_ng::from_str(&host.read(file, None)?)
         .map_err(|error| ReadError::Invalid(format!("invalid YAML: {error}")))?;

@@ -43,6 +43,7 @@ fn likely_units(host: &Host) -> BTreeMap<String, Vec<String>> {
     units
 }
 
+/// Builds a candidate from a unit. It is tentative unless the unit is known to run the server.
 fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate> {
     let service = Service::load(host, &unit, aliases)?;
     let mut launch = service.launch_server(host)?;
@@ -50,6 +51,7 @@ fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate>
         Program::Server(program) => Some(program),
         Program::Hidden | Program::Other => None,
     };
+    // The program's path is empty if an untrusted script starts the server.
     let is_known = program.as_ref().is_some_and(|program| !program.is_empty());
     let is_named = is_named_for_server(&unit);
     // A script such as rc.local or a backup job does other work, and does not supervise what it starts.

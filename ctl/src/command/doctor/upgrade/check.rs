@@ -154,6 +154,8 @@ impl<'a> Check<'a> {
         self.report.findings.sort_by_key(|finding| finding.severity);
     }
 
+    /// Records a rule's findings. If it has none and was not skipped, `passed` is listed as its
+    /// result.
     fn add(
         &mut self,
         rule: &'static str,
@@ -204,7 +206,7 @@ impl<'a> Check<'a> {
     fn next_step(&self) -> String {
         let is_local =
             |member: &&MemberSnapshot| self.locals.iter().any(|local| local.member.id == member.id);
-        let unread = names(self.pending.iter().copied().filter(|member| !is_local(member)));
+        let unchecked = names(self.pending.iter().copied().filter(|member| !is_local(member)));
         let needs_edits = self.report.findings.iter().any(|finding| finding.rule == flags::RULE);
         if self.pending.is_empty() {
             String::new()
@@ -214,11 +216,11 @@ impl<'a> Check<'a> {
             "Run this check again.".to_owned()
         } else if self.locals.is_empty() {
             "Run this check as root on each member's host.".to_owned()
-        } else if unread.is_empty() {
+        } else if unchecked.is_empty() {
             format!("Take a backup. Then {}", self.rollout())
         } else {
             format!(
-                "Run this check as root on {unread}. If all are ready, take a backup, and {}",
+                "Run this check as root on {unchecked}. If all are ready, take a backup, and {}",
                 self.rollout()
             )
         }

@@ -58,7 +58,8 @@ fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -
         .advice(advice)
 }
 
-/// The target is not the next step from the members' releases, so no other check applies.
+/// Reports a target that is not the next step from the members' releases. No other check then
+/// applies.
 pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
     if pending.iter().any(|member| is_quorate(member)) {
         let advice = format!(
@@ -84,6 +85,7 @@ pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<
     Some(version_finding(title, &older, advice))
 }
 
+/// Reports members whose patch release is too old for the upgrade.
 pub(super) fn patch_release(
     target: Target,
     pending: &[&MemberSnapshot],
@@ -104,7 +106,8 @@ pub(super) fn patch_release(
     (!old.is_empty()).then(|| version_finding(title, &old, advice))
 }
 
-/// etcd 3.4 has no request for this, but rejects a login in a different way if authentication is off.
+/// Tries an empty login. etcd 3.4 has no AuthStatus request, but rejects a login with a different
+/// error if authentication is off.
 pub(super) async fn is_auth_enabled(client: &Client) -> Result<bool, String> {
     match client.auth().authenticate("", "").await {
         Ok(_) => Ok(true),
@@ -123,7 +126,8 @@ pub(super) fn auth_finding() -> Finding {
         .advice("Plan a short outage, so that 3.4 and 3.5 never run together.")
 }
 
-/// etcd 3.5 takes its members from the v2 store, and so does not notice that its database lists others.
+/// Reports databases whose member list is out of date, because etcd 3.6 relies on it. etcd 3.5
+/// takes its members from the v2 store, and so does not notice the difference.
 pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option<Finding> {
     let (mut affected, mut all) = (Vec::new(), BTreeSet::new());
     for local in locals {

@@ -70,6 +70,7 @@ enum Change<'a> {
     Invalid,
 }
 
+/// How a setting must change for `target`. `None` if this rule needs no edit.
 fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
     use Target::{Quorate, V3_5, V3_6, V3_7};
     let is_parsed = matches!(setting.form, Form::Flag | Form::Variable);
@@ -106,6 +107,8 @@ fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
     })
 }
 
+/// One finding for a member: the settings that `target` rejects or ignores, and the edits, grouped
+/// by where to make them.
 pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
     let (mut rejected, mut ignored, mut gates) = (Vec::new(), Vec::new(), Vec::new());
     let mut edits: BTreeMap<String, Vec<String>> = BTreeMap::new();
@@ -113,6 +116,8 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
         let is_generated = local.is_embedded() && GENERATED.contains(&setting.name.as_str());
         let Some(change) = change(target, setting).filter(|_| !is_generated) else { continue };
         let (form, name) = (setting.form, setting.spelling());
+        // An invalid value or an unknown flag stops the server. An unknown variable or key is only
+        // ignored, which matters only if another setting replaces it.
         match &change {
             Change::Value(_) | Change::Invalid => rejected.push(name.clone()),
             _ if form == Form::Flag => rejected.push(name.clone()),
@@ -133,6 +138,7 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
             }
         });
     }
+    // All gates go into one `feature-gates` setting, after any that it already has.
     if let Some((first, _)) = gates.first() {
         let existing = local.setting("feature-gates").filter(|gates| !gates.value.is_empty());
         let all = existing.map(|gates| gates.value.as_str()).into_iter();

@@ -14,9 +14,10 @@ pub(super) struct Local<'a> {
     pub installation: &'a Installation,
     pub settings: Vec<Setting>,
     pub data_dir: DataDir,
-    /// Read only for etcd 3.6 and Quorate, which do not take it over.
+    /// Read only if the target is etcd 3.6 or Quorate, which do not keep v2 data.
     pub v2: V2Data,
-    /// Read only for etcd 3.6, the first release that relies on them.
+    /// The database's member list. Read only if the target is etcd 3.6, the first release that
+    /// relies on it.
     pub stored_members: Option<Vec<Member>>,
 }
 

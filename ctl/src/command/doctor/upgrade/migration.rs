@@ -17,6 +17,7 @@ pub(super) fn check(local: &Local<'_>) -> Option<Finding> {
     Some(finding.evidence(evidence).advice(advice))
 }
 
+/// The evidence and the advice for the first obstacle to the migration.
 fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
     let (member, wal) = (local.data_dir.member(), local.data_dir.wal());
     if local.is_embedded() {

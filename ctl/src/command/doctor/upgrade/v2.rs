@@ -1,4 +1,4 @@
-//! Rule about the v2 API and its data, which neither etcd 3.6 nor a migration to Quorate takes over.
+//! Rule about the v2 API and its data. Neither etcd 3.6 nor a migration to Quorate keeps that data.
 
 use super::local::{Form, Local, Setting};
 use futures::future::join_all;
@@ -35,6 +35,7 @@ pub(super) fn skips_check(local: &Local<'_>) -> bool {
     local.setting("v2-deprecation").is_some_and(|setting| setting.value == SKIP_CHECK)
 }
 
+/// The member's `enable-v2` setting, if it is on.
 fn switch<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
     local.settings.iter().find(|setting| setting.name == "enable-v2" && setting.is_on())
 }
@@ -72,6 +73,7 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
     let n_requests = locals.iter().map(|local| local.v2.n_requests).max().unwrap_or(0);
     let ttls = || locals.iter().flat_map(|local| &local.v2.ttls);
     let ttl_left = ttls().map(|(_, left)| *left).max();
+    // Nothing blocks the upgrade. Any v2 data that remains only gets a note.
     if !is_served && !has_data && n_requests == 0 && ttl_left.is_none() {
         let finding = Finding::new(RULE, Severity::Info, "etcd 3.6 will discard the v2 data");
         let advice = "Copy anything that you still need before you upgrade.";
