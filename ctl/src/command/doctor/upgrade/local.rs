@@ -14,7 +14,7 @@ pub(super) struct Local<'a> {
     pub installation: &'a Installation,
     pub settings: Vec<Setting>,
     pub data_dir: DataDir,
-    /// Read only if the target is etcd 3.6 or Quorate, which do not keep v2 data.
+    /// Read only if the target is etcd 3.6 or Quorate, which do not carry v2 data over.
     pub v2: V2Data,
     /// The database's member list. Read only if the target is etcd 3.6, the first release that
     /// relies on it.

@@ -1,4 +1,4 @@
-//! Rule about the v2 API and its data. Neither etcd 3.6 nor a migration to Quorate keeps that data.
+//! Rule about the v2 API and its data. Neither etcd 3.6 nor Quorate carries that data over.
 
 use super::local::{Form, Local, Setting};
 use futures::future::join_all;
