@@ -149,12 +149,12 @@ where
     if ABANDONED.available_permits() == 0 {
         return Err(EtcdError::TooManyRequests.into());
     }
-    let gone = CancellationToken::new();
+    let cancellation = CancellationToken::new();
     // The connection drops this future when the client cancels.
-    let _guard = gone.clone().drop_guard();
-    let mut work = Box::pin(work(gone.clone()));
+    let _guard = cancellation.clone().drop_guard();
+    let mut work = Box::pin(work(cancellation.clone()));
     let finished = tokio::spawn(async move {
-        if let Some(outcome) = gone.run_until_cancelled(&mut work).await {
+        if let Some(outcome) = cancellation.run_until_cancelled(&mut work).await {
             return outcome;
         }
         // Count this request as abandoned. It must finish its cleanup even if the limit has been reached since it started.
@@ -180,13 +180,13 @@ fn ops(requests: Vec<Op>) -> Vec<RequestOp> {
 }
 
 /// Converts a response with pre-encoded key-value pairs into one with decoded pairs.
-fn decode_pairs<T: Message + Default>(answer: &impl Message) -> Result<T, Status> {
-    T::decode(Bytes::from(answer.encode_to_vec())).map_err(|error| status::from_decode(&error))
+fn decode_pairs<T: Message + Default>(reply: &impl Message) -> Result<T, Status> {
+    T::decode(Bytes::from(reply.encode_to_vec())).map_err(|error| status::from_decode(&error))
 }
 
 /// The key-value pairs of a transaction's n-th response.
 fn pairs(response: &TxnResponse, n: usize) -> &[KeyValue] {
-    match response.responses.get(n).and_then(|answer| answer.response.as_ref()) {
+    match response.responses.get(n).and_then(|reply| reply.response.as_ref()) {
         Some(OpResponse::ResponseRange(range)) => &range.kvs,
         _ => &[],
     }
@@ -218,20 +218,20 @@ impl Caller {
     }
 
     pub(super) async fn range(&self, request: RangeRequest) -> Result<RangeResponse, Status> {
-        let answer = self.kv().range(self.request(request)).await;
-        decode_pairs(answer.map_err(without_code)?.get_ref())
+        let reply = self.kv().range(self.request(request)).await;
+        decode_pairs(reply.map_err(without_code)?.get_ref())
     }
 
     async fn txn(&self, request: TxnRequest) -> Result<TxnResponse, Status> {
-        let answer = self.kv().txn(self.request(request)).await;
-        decode_pairs(answer.map_err(without_code)?.get_ref())
+        let reply = self.kv().txn(self.request(request)).await;
+        decode_pairs(reply.map_err(without_code)?.get_ref())
     }
 
     /// Deletes one key. A missing key is not an error.
     pub(super) async fn delete(&self, key: Bytes) -> Result<Option<ResponseHeader>, Status> {
         let request = DeleteRangeRequest { key, ..DeleteRangeRequest::default() };
-        let answer = self.kv().delete_range(self.request(request)).await;
-        answer.map(|answer| answer.into_inner().header).map_err(without_code)
+        let reply = self.kv().delete_range(self.request(request)).await;
+        reply.map(|reply| reply.into_inner().header).map_err(without_code)
     }
 
     /// Returns `lease`, or grants a new one if it is 0.
@@ -241,8 +241,8 @@ impl Caller {
         }
         let api = LeaseApi::new(self.context.clone());
         let request = self.request(LeaseGrantRequest { ttl: SESSION_TTL, id: 0 });
-        let answer = api.lease_grant(request).await;
-        answer.map(|answer| answer.into_inner().id).map_err(without_code)
+        let reply = api.lease_grant(request).await;
+        reply.map(|reply| reply.into_inner().id).map_err(without_code)
     }
 
     /// Adds the caller to the queue, unless its lease already has a key under the prefix.
@@ -285,15 +285,15 @@ impl Caller {
             ..first_created(prefix)
         };
         loop {
-            let answer = match self.range(before.clone()).await {
+            let reply = match self.range(before.clone()).await {
                 Err(status) if status.message() == EtcdError::LeaderChanged.text() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
                 }
-                answer => answer?,
+                reply => reply?,
             };
-            let Some(other) = answer.kvs.into_iter().next() else { return Ok(()) };
-            let revision = answer.header.map_or(0, |header| header.revision);
+            let Some(other) = reply.kvs.into_iter().next() else { return Ok(()) };
+            let revision = reply.header.map_or(0, |header| header.revision);
             let mut watch = self.watch(&other.key, &Bytes::new(), revision, true).await?;
             // A compaction may have discarded the delete event, so the keys are read again however the wait ends.
             watch.next().await?;
@@ -307,10 +307,10 @@ impl Caller {
         queue_entry: &QueueEntry,
     ) -> Result<Option<Option<ResponseHeader>>, Status> {
         let own = RangeRequest { key: queue_entry.key.clone(), ..RangeRequest::default() };
-        let answer = self.range(own).await?;
+        let reply = self.range(own).await?;
         let is_same =
-            answer.kvs.first().is_some_and(|pair| pair.create_revision == queue_entry.revision);
-        Ok(is_same.then_some(answer.header))
+            reply.kvs.first().is_some_and(|pair| pair.create_revision == queue_entry.revision);
+        Ok(is_same.then_some(reply.header))
     }
 
     /// Watches an interval that the caller has just read.

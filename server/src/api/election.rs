@@ -41,19 +41,21 @@ fn missing_leader() -> Status {
     Status::unknown("\"leader\" field must be provided")
 }
 
+/// Enqueues the candidate's key and waits until it is first. The key is deleted if the wait fails or is cancelled, or
+/// if this request created it and the client cancelled just as it won.
 async fn campaign(
     caller: Caller,
     request: CampaignRequest,
-    gone: CancellationToken,
+    cancellation: CancellationToken,
 ) -> Result<CampaignResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
     let place = caller.enqueue(&prefix, lease, request.value.clone()).await?;
     let outcome = tokio::select! {
         outcome = wait(&caller, &prefix, &place, lease, &request.value) => outcome,
-        () = gone.cancelled() => Err(Status::cancelled("context canceled")),
+        () = cancellation.cancelled() => Err(Status::cancelled("context canceled")),
     };
-    let is_abandoned = gone.is_cancelled() && place.found_value.is_none();
+    let is_abandoned = cancellation.is_cancelled() && place.found_value.is_none();
     match outcome {
         Ok(()) if !is_abandoned => {
             let (name, rev) = (request.name, place.revision);
@@ -91,7 +93,7 @@ async fn wait(
 struct Observer {
     caller: Caller,
     prefix: Bytes,
-    answers: mpsc::Sender<Result<LeaderResponse, Status>>,
+    responses: mpsc::Sender<Result<LeaderResponse, Status>>,
 }
 
 /// Why an observer stops following the current leader.
@@ -99,7 +101,7 @@ enum Break {
     /// The keys must be read again.
     Reread,
     /// The stream has ended.
-    Over,
+    Closed,
 }
 
 impl Observer {
@@ -108,7 +110,7 @@ impl Observer {
         loop {
             match self.follow_leader().await {
                 Ok(()) | Err(Break::Reread) => {}
-                Err(Break::Over) => return,
+                Err(Break::Closed) => return,
             }
         }
     }
@@ -119,14 +121,15 @@ impl Observer {
         let (header, kv) = match answer.kvs.into_iter().next() {
             Some(kv) => (answer.header, kv),
             None => {
-                let seen = answer.header.map_or(0, |header| header.revision);
-                let kv = self.first_put(seen).await?;
+                let read_revision = answer.header.map_or(0, |header| header.revision);
+                let kv = self.first_put(read_revision).await?;
                 (self.caller.header(kv.mod_revision), kv)
             }
         };
-        let (key, seen) = (kv.key.clone(), header.as_ref().map_or(0, |header| header.revision));
+        let (key, read_revision) =
+            (kv.key.clone(), header.as_ref().map_or(0, |header| header.revision));
         self.send(header, kv).await?;
-        let watch = self.caller.watch(&key, &Bytes::new(), seen + 1, false).await;
+        let watch = self.caller.watch(&key, &Bytes::new(), read_revision + 1, false).await;
         let mut watch = self.or_close(watch).await?;
         loop {
             for event in self.events(&mut watch).await? {
@@ -137,8 +140,9 @@ impl Observer {
     }
 
     /// Waits for the first put under the prefix, which makes a leader.
-    async fn first_put(&self, seen: i64) -> Result<KeyValue, Break> {
-        let mut watch = self.or_close(self.caller.watch_prefix(&self.prefix, seen).await).await?;
+    async fn first_put(&self, read_revision: i64) -> Result<KeyValue, Break> {
+        let mut watch =
+            self.or_close(self.caller.watch_prefix(&self.prefix, read_revision).await).await?;
         loop {
             let events = self.events(&mut watch).await?;
             if let Some(kv) = events.into_iter().find_map(put) {
@@ -153,7 +157,7 @@ impl Observer {
 
     async fn send(&self, header: Option<ResponseHeader>, kv: KeyValue) -> Result<(), Break> {
         let response = LeaderResponse { header, kv: Some(kv) };
-        self.answers.send(Ok(response)).await.map_err(|_| Break::Over)
+        self.responses.send(Ok(response)).await.map_err(|_| Break::Closed)
     }
 
     /// On any failure, ends the stream with etcd's error.
@@ -162,11 +166,12 @@ impl Observer {
             return Ok(value);
         }
         // The client may have disconnected already.
-        let _ = self.answers.send(Err(Status::unknown("election: observe closed early"))).await;
-        Err(Break::Over)
+        let _ = self.responses.send(Err(Status::unknown("election: observe closed early"))).await;
+        Err(Break::Closed)
     }
 }
 
+/// The key-value pair of a put event; `None` for a delete.
 fn put(event: Event) -> Option<KeyValue> {
     let is_put = event.r#type() == EventType::Put;
     event.kv.filter(|_| is_put)
@@ -180,7 +185,8 @@ impl Election for ElectionApi {
     ) -> Result<Response<CampaignResponse>, Status> {
         let caller = Caller::of(&self.context, &request);
         let response =
-            run_to_completion(|gone| campaign(caller, request.into_inner(), gone)).await?;
+            run_to_completion(|cancellation| campaign(caller, request.into_inner(), cancellation))
+                .await?;
         Ok(Response::new(response))
     }
 
@@ -222,7 +228,7 @@ impl Election for ElectionApi {
         tokio::spawn(async move {
             let closed = sender.clone();
             tokio::select! {
-                () = Observer { caller, prefix, answers: sender }.run() => {}
+                () = Observer { caller, prefix, responses: sender }.run() => {}
                 () = closed.closed() => {}
             }
         });

@@ -152,6 +152,7 @@ async fn health(context: &Context, query: &Query) -> Response<Bytes> {
     text_page(status, format!("{body}\n"))
 }
 
+/// The reason that `/health` reports for an unhealthy member; `None` if it is healthy.
 async fn health_fault(context: &Context, query: &Query) -> Option<String> {
     for (kind, name) in [(AlarmType::Nospace, "NOSPACE"), (AlarmType::Corrupt, "CORRUPT")] {
         if !query.excludes(name) && context.state.alarms.is_raised(kind) {

@@ -198,9 +198,9 @@ impl Jwt {
         let claims: RawClaims = serde_json::from_value(claims.into()).ok()?;
         let now = self.clock.unix_time().as_secs_f64();
         // Go's library treats zero as unset.
-        let is_over = claims.exp.is_some_and(|exp| exp != 0.0 && now >= exp);
+        let is_expired = claims.exp.is_some_and(|exp| exp != 0.0 && now >= exp);
         let is_early = claims.nbf.is_some_and(|nbf| nbf != 0.0 && now < nbf);
-        if is_over || is_early || claims.revision < 0.0 {
+        if is_expired || is_early || claims.revision < 0.0 {
             return None;
         }
         Some(Caller { name: claims.username.into(), revision: claims.revision as u64 })
@@ -288,7 +288,7 @@ fn ecdsa_signing(method: &str) -> Option<&'static EcdsaSigningAlgorithm> {
 }
 
 /// The first PEM block with one of these labels. `openssl ecparam` writes a parameters block before the key.
-fn block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
+fn pem_block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
     let text = std::str::from_utf8(pem).ok()?;
     let mut rest = text;
     loop {
@@ -304,9 +304,10 @@ fn block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
     }
 }
 
+/// Parses a PEM private key for an RSA, ECDSA or `EdDSA` signing method.
 fn signer(method: &str, pem: &[u8]) -> Result<Signer, JwtError> {
     let bad = |reason: &'static str| JwtError::BadKey("private", method.to_owned(), reason);
-    let (label, der) = block(pem, &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"])
+    let (label, der) = pem_block(pem, &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"])
         .ok_or_else(|| bad("it has no PRIVATE KEY block"))?;
     let other_kind = |_| bad("wrong key type");
     if let Some(padding) = rsa_padding(method) {
@@ -324,13 +325,14 @@ fn signer(method: &str, pem: &[u8]) -> Result<Signer, JwtError> {
     Ok(Signer::Ed25519(key.map_err(other_kind)?))
 }
 
+/// Parses a PEM public key, or extracts it from a PEM certificate.
 fn public(
     method: &str,
     verification: &'static dyn VerificationAlgorithm,
     pem: &[u8],
 ) -> Result<ParsedPublicKey, JwtError> {
     let bad = |reason: &'static str| JwtError::BadKey("public", method.to_owned(), reason);
-    let (label, der) = block(pem, &["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"])
+    let (label, der) = pem_block(pem, &["PUBLIC KEY", "RSA PUBLIC KEY", "CERTIFICATE"])
         .ok_or_else(|| bad("it has no PUBLIC KEY or CERTIFICATE block"))?;
     let key = if label == "CERTIFICATE" {
         let parsed = x509_parser::parse_x509_certificate(&der);

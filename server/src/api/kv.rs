@@ -309,15 +309,15 @@ fn is_read_only(request: &TxnRequest) -> bool {
 /// Estimates how many values a write's response may contain. Each single-key operation that returns a value counts as one,
 /// and one that returns a key range counts as more than `RETURNED_VALUES_MAX`.
 fn returned_values(request: &TxnRequest) -> usize {
-    let shown = |shows: bool, range_end: &bytes::Bytes| match (shows, range_end.is_empty()) {
+    let count = |returns: bool, range_end: &bytes::Bytes| match (returns, range_end.is_empty()) {
         (false, _) => 0,
         (true, true) => 1,
         (true, false) => RETURNED_VALUES_MAX + 1,
     };
     let of = |op: &RequestOp| match &op.request {
-        Some(Op::RequestRange(range)) => shown(!range.count_only, &range.range_end),
+        Some(Op::RequestRange(range)) => count(!range.count_only, &range.range_end),
         Some(Op::RequestPut(put)) => usize::from(put.prev_kv),
-        Some(Op::RequestDeleteRange(delete)) => shown(delete.prev_kv, &delete.range_end),
+        Some(Op::RequestDeleteRange(delete)) => count(delete.prev_kv, &delete.range_end),
         Some(Op::RequestTxn(txn)) => returned_values(txn),
         None => 0,
     };

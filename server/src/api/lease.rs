@@ -87,11 +87,12 @@ pub(super) async fn time_to_live_on_leader(
 ) -> Result<LeaseTimeToLiveResponse, Status> {
     let (lessor, id) = (&context.state.lessor, request.id);
     let term = Some(context.confirm_leadership().await?);
-    let kept_deadlines = lessor.term() == term;
+    let tracked_deadlines = lessor.term() == term;
     let (shared, with_keys) = (lessor.clone(), request.keys);
     let n_keys = if with_keys { lessor.n_keys(id) } else { 0 };
     let info = context.visit(n_keys, move || shared.info(id, with_keys)).await?;
-    if !kept_deadlines || lessor.term() != term {
+    // The remaining TTL is valid only if this member tracked the deadlines of that term throughout the read.
+    if !tracked_deadlines || lessor.term() != term {
         return Err(EtcdError::NotLeader.into());
     }
     Ok(match info {
@@ -137,13 +138,13 @@ async fn keep_alive_stream(
     context: SharedContext,
     credentials: Credentials,
     mut requests: Streaming<LeaseKeepAliveRequest>,
-    answers: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
+    responses: mpsc::Sender<Result<LeaseKeepAliveResponse, Status>>,
 ) {
     loop {
         let request = tokio::select! {
             request = requests.message() => request,
             () = context.stopped() => Err(EtcdError::Stopped.into()),
-            () = answers.closed() => return,
+            () = responses.closed() => return,
         };
         let answer = match request {
             Ok(None) => return,
@@ -158,8 +159,8 @@ async fn keep_alive_stream(
             }
             Err(status) => Err(status),
         };
-        let is_end = answer.is_err();
-        if answers.send(answer).await.is_err() || is_end {
+        let has_failed = answer.is_err();
+        if responses.send(answer).await.is_err() || has_failed {
             return;
         }
     }
@@ -239,8 +240,9 @@ impl Lease for LeaseApi {
         if request.keys {
             // Check exactly the keys that will be returned.
             let keys = Arc::new(std::mem::take(&mut response.keys));
-            let shown = keys.clone();
-            let decide = move |authorizer: &Authorizer<'_>| authorizer.keys(&shown, Access::Read);
+            let to_check = keys.clone();
+            let decide =
+                move |authorizer: &Authorizer<'_>| authorizer.keys(&to_check, Access::Read);
             let caller =
                 self.context.authorize_keys(&credentials, Some(keys.len()), decide).await?;
             response.keys = Arc::unwrap_or_clone(keys);
@@ -257,10 +259,10 @@ impl Lease for LeaseApi {
         let state = self.context.state.clone();
         let ids =
             Arc::new(self.context.visit(state.lessor.len(), move || state.lessor.ids()).await?);
-        let shown = ids.clone();
+        let to_check = ids.clone();
         let decide = move |authorizer: &Authorizer<'_>| {
             authorizer.view.check_authenticated(authorizer.caller)?;
-            shown.iter().try_for_each(|id| authorizer.lease_keys(*id, Access::Read))
+            to_check.iter().try_for_each(|id| authorizer.lease_keys(*id, Access::Read))
         };
         // The number of keys is unknown, because counting them would itself visit every lease.
         let caller = self.context.authorize_keys(&credentials, None, decide).await?;

@@ -19,24 +19,25 @@ impl LockApi {
     }
 }
 
+/// Enqueues the caller's key and waits until it is first. If the wait fails or is cancelled, the key is deleted.
 async fn lock(
     caller: Caller,
     request: LockRequest,
-    gone: CancellationToken,
+    cancellation: CancellationToken,
 ) -> Result<LockResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
     let entry = caller.enqueue(&prefix, lease, Bytes::new()).await?;
     if entry.is_first() {
-        if gone.is_cancelled() && entry.found_value.is_none() {
+        if cancellation.is_cancelled() && entry.found_value.is_none() {
             caller.leave_with_retries(&entry).await;
         }
         return Ok(LockResponse { header: entry.header, key: entry.key });
     }
     let outcome = tokio::select! {
-        // A caller that is gone must not be left holding the lock.
+        // A caller that has cancelled must not be left holding the lock.
         biased;
-        () = gone.cancelled() => Err(Status::cancelled("context canceled")),
+        () = cancellation.cancelled() => Err(Status::cancelled("context canceled")),
         outcome = wait(&caller, &prefix, &entry) => outcome,
     };
     match outcome {
@@ -64,7 +65,9 @@ async fn wait(
 impl Lock for LockApi {
     async fn lock(&self, request: Request<LockRequest>) -> Result<Response<LockResponse>, Status> {
         let caller = Caller::of(&self.context, &request);
-        let response = run_to_completion(|gone| lock(caller, request.into_inner(), gone)).await?;
+        let response =
+            run_to_completion(|cancellation| lock(caller, request.into_inner(), cancellation))
+                .await?;
         Ok(Response::new(response))
     }
 

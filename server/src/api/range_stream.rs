@@ -82,14 +82,14 @@ async fn next(
     last_read: &LastRead,
 ) -> Result<(Option<Chunk>, RangeStream), Status> {
     let read = move || (stream.next_chunk(), stream);
-    let ((chunk, stream), reading) = context.read_large(read).await?;
+    let ((chunk, stream), read_permit) = context.read_large(read).await?;
     let Some(chunk) = chunk.map_err(|error| status::from_mvcc(&error))? else {
         return Ok((None, stream));
     };
     // End the stream if permissions have changed.
     context.check_unchanged(caller)?;
     let answer = response(context, chunk);
-    let share = reading.share_of(answer.encoded_len(), last_read.clone()).await?;
+    let share = read_permit.share_of(answer.encoded_len(), last_read.clone()).await?;
     let chunk = match share {
         None => Chunk::Small(answer),
         Some(share) => {

@@ -48,9 +48,9 @@ impl Context {
         }
         let measured = move || store.read(read).map(|response| (response.encoded_len(), response));
         Box::pin(async {
-            let (outcome, reading) = self.read_large(measured).await?;
+            let (outcome, read_permit) = self.read_large(measured).await?;
             let (bytes, response) = outcome.map_err(|error| status::from_mvcc(&error))?;
-            Ok((response, reading.share(bytes).await?))
+            Ok((response, read_permit.share(bytes).await?))
         })
         .await
     }

@@ -36,6 +36,7 @@ use super::services::{Encoding, GRPC_OVERHEAD_BYTES, Services};
 #[derive(Debug)]
 struct Entry {
     shape: Shape,
+    /// Whether a learner may serve the method.
     on_learner: bool,
     counters: Arc<CallCounters>,
     /// Set if the method has a fast path.
@@ -65,6 +66,7 @@ struct Inner {
 }
 
 impl Router {
+    /// Builds the method table, the gRPC services and, if it is enabled, the JSON gateway.
     ///
     /// # Errors
     /// The protobuf descriptors do not match the gateway's routes, which is a build defect.
@@ -156,6 +158,7 @@ impl ClientService for Router {
         }
     }
 
+    /// The request size limit if this RPC can take the fast path (`reply`); `None` if it must go through `call`.
     fn message_max(&self, head: &RequestHead) -> Option<usize> {
         let headers = head.headers();
         let is_ours = self.serves.accepts_rpcs() && head.is_valid_rpc();
@@ -165,6 +168,7 @@ impl ClientService for Router {
         (entry.fast_path.is_some() && is_plain).then_some(limit)
     }
 
+    /// Serves a unary RPC on the fast path, from its complete request message.
     fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> ReplyFuture {
         let known = self.inner.methods.get(head.path());
         let known = known.and_then(|entry| Some((entry, entry.fast_path?)));
@@ -236,6 +240,7 @@ impl Calls for GatewayCalls {
 }
 
 impl Inner {
+    /// Serves an RPC on the regular path, through its tonic service.
     fn serve_grpc(
         self: Arc<Self>,
         entry: Arc<Entry>,

@@ -101,6 +101,8 @@ fn check_open_deletes<'a>(
     Ok(deleted_from)
 }
 
+/// Checks the size, depth and individual operations of a transaction. As in etcd, a nested transaction may use only
+/// what its parent leaves of `ops_max`.
 fn check_txn_ops(request: &TxnRequest, ops_max: usize, depth_max: usize) -> Result<(), EtcdError> {
     let ops = request.compare.len().max(request.success.len()).max(request.failure.len());
     if ops > ops_max {
@@ -146,6 +148,7 @@ impl<'a> Deleted<'a> {
         }
     }
 
+    /// Adds an interval, merging it with all intervals that it overlaps or touches.
     fn insert_interval(&mut self, mut start: &'a [u8], mut end: &'a [u8]) {
         if start >= end {
             return;

@@ -93,7 +93,7 @@ struct Session {
     context: SharedContext,
     requests: Streaming<WatchRequest>,
     /// A client may close its sending side and keep receiving.
-    has_requests: bool,
+    is_request_side_open: bool,
     stream: Arc<AsyncWatchStream>,
     auth: WatchAuth,
     meter: Option<WatchMeter>,
@@ -102,7 +102,7 @@ struct Session {
     shares: Shares,
     progress: tokio::time::Interval,
     stop: watch::Receiver<bool>,
-    is_over: bool,
+    has_failed: bool,
     consecutive_deliveries: u32,
 }
 
@@ -140,7 +140,7 @@ impl Session {
     ) -> Session {
         Session {
             requests,
-            has_requests: true,
+            is_request_side_open: true,
             stream: Arc::new(context.state.store().async_watch_stream()),
             auth,
             meter,
@@ -148,7 +148,7 @@ impl Session {
             shares: Shares::of_resumable(),
             progress: interval(jittered(context.limits.progress_interval)),
             stop: context.stop.clone(),
-            is_over: false,
+            has_failed: false,
             consecutive_deliveries: 0,
             context,
         }
@@ -166,11 +166,11 @@ impl Session {
                 }
                 return frame.map(Ok);
             }
-            if self.is_over {
+            if self.has_failed {
                 return None;
             }
             if let Err(status) = self.step().await {
-                self.is_over = true;
+                self.has_failed = true;
                 return Some(Err(status));
             }
         }
@@ -186,9 +186,9 @@ impl Session {
         self.auth.refresh(&self.stream).await;
         match input {
             Input::Delivery(delivery) => self.deliver_timed(delivery),
-            Input::Request(Some(request)) => self.take(request).await,
+            Input::Request(Some(request)) => self.handle_request(request).await,
             Input::AuthChanged => {}
-            Input::Request(None) => self.has_requests = false,
+            Input::Request(None) => self.is_request_side_open = false,
             Input::ProgressTick => self.stream.tick_progress().await,
             Input::End => return Err(EtcdError::Stopped.into()),
         }
@@ -206,7 +206,7 @@ impl Session {
     }
 
     async fn wait(&mut self) -> Result<Input, Status> {
-        let accepts_requests = self.has_requests && self.stream.n_waiting() < WAITING_MAX;
+        let accepts_requests = self.is_request_side_open && self.stream.n_waiting() < WAITING_MAX;
         Ok(tokio::select! {
             delivery = self.stream.recv() => Input::Delivery(delivery),
             request = self.requests.message(), if accepts_requests => Input::Request(request?),
@@ -216,7 +216,7 @@ impl Session {
         })
     }
 
-    async fn take(&mut self, request: WatchRequest) {
+    async fn handle_request(&mut self, request: WatchRequest) {
         match request.request_union {
             Some(RequestUnion::CreateRequest(create)) => {
                 let created = self.create(&create).await;
@@ -289,6 +289,7 @@ impl Session {
         }
     }
 
+    /// Converts a delivery into frames in the outbox. Oversized events are fragmented if the watcher allows it.
     fn deliver(&mut self, delivery: Delivery) {
         let header = self.context.header(delivery.revision);
         let mut response =

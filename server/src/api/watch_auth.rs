@@ -29,14 +29,21 @@ pub struct WatchAuth {
     checked: u64,
     changed: watch::Receiver<u64>,
     /// Watches that are being cancelled, with the reason.
-    ended: HashMap<i64, EtcdError>,
+    cancel_reasons: HashMap<i64, EtcdError>,
 }
 
 impl WatchAuth {
     pub fn new(context: SharedContext, credentials: Credentials) -> WatchAuth {
         let changed = context.state.auth.changed();
         let checked = context.state.auth.generation();
-        WatchAuth { context, credentials, owner: None, checked, changed, ended: HashMap::new() }
+        WatchAuth {
+            context,
+            credentials,
+            owner: None,
+            checked,
+            changed,
+            cancel_reasons: HashMap::new(),
+        }
     }
 
     pub fn credentials(&self) -> &Credentials {
@@ -107,7 +114,7 @@ impl WatchAuth {
             if let Err(error) = checked
                 && stream.cancel(id).await
             {
-                self.ended.insert(id, error);
+                self.cancel_reasons.insert(id, error);
             }
         }
     }
@@ -132,11 +139,11 @@ impl WatchAuth {
 
     /// Whether the watch was cancelled for lack of permission, so that its events must be dropped.
     pub fn is_ended(&self, watch_id: i64) -> bool {
-        !self.ended.is_empty() && self.ended.contains_key(&watch_id)
+        !self.cancel_reasons.is_empty() && self.cancel_reasons.contains_key(&watch_id)
     }
 
     /// The cancel reason of a watch. Empty if the client cancelled it.
     pub fn take_reason(&mut self, watch_id: i64) -> String {
-        self.ended.remove(&watch_id).map(grpc_text).unwrap_or_default()
+        self.cancel_reasons.remove(&watch_id).map(grpc_text).unwrap_or_default()
     }
 }

@@ -18,12 +18,12 @@ pub struct DeprecatedFlag {
     pub replacement: Replacement,
 }
 
-const fn flag(name: &'static str, kind: Kind, now: &'static str) -> DeprecatedFlag {
-    DeprecatedFlag { name, kind, replacement: Replacement::Flag(now) }
+const fn flag(name: &'static str, kind: Kind, new_name: &'static str) -> DeprecatedFlag {
+    DeprecatedFlag { name, kind, replacement: Replacement::Flag(new_name) }
 }
 
-const fn gate(name: &'static str, now: &'static str) -> DeprecatedFlag {
-    DeprecatedFlag { name, kind: Kind::Switch, replacement: Replacement::Gate(now) }
+const fn gate(name: &'static str, new_name: &'static str) -> DeprecatedFlag {
+    DeprecatedFlag { name, kind: Kind::Switch, replacement: Replacement::Gate(new_name) }
 }
 
 /// From `etcd:server/embed/config.go` in 3.4, 3.5 and 3.6.

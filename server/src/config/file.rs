@@ -102,6 +102,7 @@ fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
 }
 
 impl ConfigLoader<'_> {
+    /// Loads the whole document: top-level keys and sections.
     fn top(&mut self, document: &Value) -> Result<(), ConfigError> {
         // Top-level keys first, so that sections override them.
         let (nested, plain): (Vec<_>, Vec<_>) =
@@ -162,6 +163,8 @@ impl ConfigLoader<'_> {
         self.nested_if(name, map, keys, |_| true)
     }
 
+    /// Sets the flags for the keys of section `name`, and warns about unknown keys. Keys for which `is_in_section`
+    /// returns false are skipped silently.
     fn nested_if(
         &mut self,
         name: &str,
@@ -178,6 +181,7 @@ impl ConfigLoader<'_> {
         Ok(())
     }
 
+    /// Loads a top-level key: a flag name, a deprecated flag name, or else a key that is ignored.
     fn plain(&mut self, key: &str, value: &Value) -> Result<(), ConfigError> {
         if let Some(flag) =
             FLAGS.iter().find(|flag| flag.name == key && key != "discovery-fallback")
@@ -215,6 +219,7 @@ impl ConfigLoader<'_> {
         ConfigError::File { path: self.path.to_owned(), reason }
     }
 
+    /// Checks that `value` has the type of flag `name`, and stores it as the text that the command line would give.
     fn set(&mut self, name: &'static str, value: &Value) -> Result<(), ConfigError> {
         let Some(flag) = FLAGS.iter().find(|flag| flag.name == name) else { return Ok(()) };
         let value = &as_yaml_1_1(value, flag.kind);

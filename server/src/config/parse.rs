@@ -219,6 +219,8 @@ fn find(
     Ok(Some((normalize(name, &label, value.clone(), warnings)?, source)))
 }
 
+/// Overlays the defaults with flags and environment variables, maps deprecated names to their replacements, and warns
+/// about unknown `ETCD_*` variables.
 fn collect(
     matches: &ArgMatches,
     environment: &BTreeMap<String, String>,

@@ -1,4 +1,5 @@
-//! Typed access to the raw values. Combinations of flags are checked in `validation`.
+//! Reads the raw text of each flag as a number, duration, list or URL. Combinations of flags are checked in
+//! `validation`.
 
 use super::parse::{Source, Values};
 use super::{ConfigError, ListenUrl, UrlError, parse_url_list};

@@ -25,7 +25,8 @@ struct State {
     lines: Vec<Vec<u8>>,
     /// Includes the lines that are being written.
     bytes: usize,
-    is_late: bool,
+    /// Set when a caller's wait times out, and cleared once the queue is empty. Callers do not wait meanwhile.
+    is_writer_behind: bool,
     dropped: u64,
 }
 
@@ -55,7 +56,7 @@ impl LogQueue {
             }
             let mut state = self.state.lock();
             state.bytes -= lines.iter().map(Vec::len).sum::<usize>();
-            state.is_late &= state.bytes > 0;
+            state.is_writer_behind &= state.bytes > 0;
             let dropped = std::mem::take(&mut state.dropped);
             drop(state);
             self.written.notify_all();
@@ -79,9 +80,9 @@ impl Write for &LogQueue {
         state.bytes += line.len();
         state.lines.push(line.to_vec());
         self.queued.notify_one();
-        if !state.is_late {
+        if !state.is_writer_behind {
             self.written.wait_while_for(&mut state, |state| state.bytes > 0, LINE_WAIT);
-            state.is_late = state.bytes > 0;
+            state.is_writer_behind = state.bytes > 0;
         }
         Ok(line.len())
     }

@@ -36,6 +36,7 @@ pub(super) fn remove_others(
     };
     join_log_and_state(wal_dir, &mut log, &mut replay, &state)
         .context("--force-new-cluster cannot use this data directory")?;
+    // Collect every ID that may be a member: those in the WAL's configuration changes, and those in the database.
     let reader = log.entry_reader();
     let (mut ids, mut last_leader) = (BTreeSet::new(), 0);
     for location in &replay.entries {

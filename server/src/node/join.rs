@@ -190,8 +190,9 @@ pub(super) async fn reject_if_bootstrapped(
     Ok(())
 }
 
-/// Keeps a voter that has lost its data out of an election. It would vote for a member that lacks acknowledged writes,
-/// and the member that has them would then be overwritten. A leader that was elected without it has them all.
+/// Keeps a voter that has lost its data out of an election. It could vote for a member that lacks acknowledged
+/// writes, and the new leader would then overwrite them on the member that has them. A leader that was elected
+/// without this voter has all acknowledged writes.
 ///
 /// # Errors
 /// This voter has started before, and the others elect no leader within a few election timeouts.

@@ -91,6 +91,7 @@ fn hosts<'a>(urls: impl Iterator<Item = &'a ListenUrl>) -> Vec<String> {
     hosts
 }
 
+/// The configured certificate and key, or else a self-signed pair for `hosts` in `dir`.
 fn pair(listener: &ListenerSecurity, dir: &Path, hosts: &[String], years: u32) -> Result<Pair> {
     match (&listener.cert_file, &listener.key_file) {
         (Some(cert), Some(key)) => {
@@ -206,10 +207,11 @@ pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<Client
     let is_split = !config.listen_client_http_urls.is_empty();
     let calls = if is_split { Serves::Grpc } else { Serves::All };
     let calls = config.listen_client_urls.iter().map(|url| (url, calls));
-    let pages = config.listen_client_http_urls.iter().map(|url| (url, Serves::Http));
+    let http_urls = config.listen_client_http_urls.iter().map(|url| (url, Serves::Http));
     let metrics = config.listen_metrics_urls.iter().map(|url| (url, Serves::Metrics));
+    // One group per address and kind of traffic: (URL, traffic, accepts TLS, accepts plaintext).
     let mut groups: Vec<(&ListenUrl, Serves, bool, bool)> = Vec::new();
-    for (url, serves) in calls.chain(pages).chain(metrics) {
+    for (url, serves) in calls.chain(http_urls).chain(metrics) {
         // Do not warn about a plaintext metrics port. Having one next to TLS client ports is common, and kubeadm sets it up
         // that way.
         if serves != Serves::Metrics {

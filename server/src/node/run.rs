@@ -117,23 +117,23 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
     };
     let context = server.member.context.clone();
     let router = Router::new(context.clone()).context("failed to create the JSON gateway")?;
-    let shards = ServingThreads::start(
+    let serving = ServingThreads::start(
         &listeners::serve_options(&server.member.config, connections_max),
         &server.closing.subscribe(),
     )
     .context("failed to start the serving threads")?;
-    let shards = Arc::new(shards);
+    let serving = Arc::new(serving);
     let (early_ports, client_ports): (Vec<_>, Vec<_>) =
         client_ports.into_iter().partition(ClientPort::opens_early);
-    server.open(&shards, &router, early_ports);
+    server.open(&serving, &router, early_ports);
     let ended = tokio::select! {
         checked = server.member.joined() => checked.err().map(|error| StopReason::Fatal(Fatal::new(error))),
         ended = wait_for_stop(&server.member, &mut signals) => Some(ended),
     };
     if let Some(ended) = ended {
-        return server.stop(shards, ended).await;
+        return server.stop(serving, ended).await;
     }
-    server.open(&shards, &router, client_ports);
+    server.open(&serving, &router, client_ports);
     tracing::info!("ready to serve client requests");
     super::systemd::notify_ready();
     let (raft, fault) = (context.raft.clone(), server.member.fatal.clone());
@@ -142,7 +142,7 @@ async fn run_member(config: Config) -> Result<Option<StopSignal>> {
         raft.wait_applied(raft.applied_index()).await && fault.borrow().is_none()
     }));
     let ended = wait_for_stop(&server.member, &mut signals).await;
-    server.stop(shards, ended).await
+    server.stop(serving, ended).await
 }
 
 async fn start(
@@ -192,21 +192,23 @@ impl Server {
     /// Starts serving the ports.
     fn open(
         &mut self,
-        shards: &Arc<ServingThreads<Router>>,
+        serving: &Arc<ServingThreads<Router>>,
         router: &Router,
         ports: Vec<ClientPort>,
     ) {
         for port in ports {
-            let (listener, opening) = port.open(router);
-            let (shards, closing) = (shards.clone(), self.closing.subscribe());
-            self.member.tasks.spawn(async move { shards.accept(listener, opening, closing).await });
+            let (listener, listener_config) = port.open(router);
+            let (serving, closing) = (serving.clone(), self.closing.subscribe());
+            self.member
+                .tasks
+                .spawn(async move { serving.accept(listener, listener_config, closing).await });
         }
     }
 
     /// Transfers leadership, closes the listeners, stops raft and flushes the database.
     async fn stop(
         mut self,
-        shards: Arc<ServingThreads<Router>>,
+        serving: Arc<ServingThreads<Router>>,
         ended: StopReason,
     ) -> Result<Option<StopSignal>> {
         let (fault, signal) = match ended {
@@ -232,7 +234,7 @@ impl Server {
         }
         self.member.halt().await;
         let threads =
-            tokio::task::spawn_blocking(move || Arc::into_inner(shards).map(ServingThreads::join));
+            tokio::task::spawn_blocking(move || Arc::into_inner(serving).map(ServingThreads::join));
         threads.await.context("failed to stop the serving threads")?;
         let backend = self.member.context.state.backend.clone();
         if let Some(fault) = fault {

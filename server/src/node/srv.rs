@@ -44,6 +44,7 @@ pub(super) async fn initial_cluster(
         "" => String::new(),
         service_name => format!("-{service_name}"),
     };
+    // This member's advertised URLs by resolved address and port, to recognize its SRV records.
     let mut own = BTreeMap::new();
     for url in advertised {
         let Some((scheme, host, port)) = parts(url) else { continue };
@@ -51,6 +52,7 @@ pub(super) async fn initial_cluster(
             own.insert((address, port), (scheme, url));
         }
     }
+    // SRV records carry no member names, so the other members are named by number.
     let (mut members, mut reasons) = (InitialUrls::new(), Vec::new());
     let mut n_others = 0;
     for (scheme, service) in SERVICES {
@@ -63,10 +65,10 @@ pub(super) async fn initial_cluster(
         };
         for target in targets {
             let addresses = addresses(dns, &target.host).await;
-            let mine = addresses.iter().find_map(|address| own.get(&(*address, target.port)));
+            let own_match = addresses.iter().find_map(|address| own.get(&(*address, target.port)));
             let url = format!("{scheme}://{}:{}", target.host, target.port);
             tracing::info!(url, "got bootstrap from DNS for etcd-server");
-            match mine {
+            match own_match {
                 Some((own_scheme, _)) if *own_scheme != scheme => reasons.push(format!(
                     "bootstrap url {url} has a different scheme from --initial-advertise-peer-urls"
                 )),

@@ -68,8 +68,9 @@ fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
             let size_bytes = backend.sizes().in_use_bytes;
             tracing::info!(%from, %to, size_bytes, "converting the database's layout");
             // One member above the quota would make the whole cluster read-only.
-            let room = u64::try_from(config.quota_bytes).map_or(u64::MAX, |quota| quota / 10 * 9);
-            let report = match backend.defragment_within(room.max(backend.sizes().quota_bytes())) {
+            let size_max =
+                u64::try_from(config.quota_bytes).map_or(u64::MAX, |quota| quota / 10 * 9);
+            let report = match backend.defragment_within(size_max.max(backend.sizes().quota_bytes())) {
                 Err(StorageError::TooLarge { bytes }) => refuse!(
                     "with the {to} layout, the database would take {bytes} bytes and exceed 90 % of the quota. Raise \
                      --quota-backend-bytes, or start without --storage-layout to use the database as it is"

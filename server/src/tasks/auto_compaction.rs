@@ -78,6 +78,7 @@ async fn run_periodic(period: Duration, raft: &Raft<Outcome>, state: &State) {
     // The samples span the retention period, so the oldest is the revision to compact to.
     let n_samples = (period.as_nanos() / pause.as_nanos().max(1)).max(1) as usize;
     let mut samples = VecDeque::with_capacity(n_samples + 1);
+    // Samples to take before the next compaction.
     let mut until_next = 0;
     loop {
         tokio::time::sleep(pause).await;

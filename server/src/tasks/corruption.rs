@@ -83,8 +83,8 @@ impl CorruptionCheck {
             return Ok(());
         }
         let Ok(own) = hash(&self.state, revision).await else { return Ok(()) };
-        let answers = self.fetch_hashes(revision).await;
-        let comparable = answers.iter().filter(|(_, hash)| is_comparable(&own, hash));
+        let responses = self.fetch_hashes(revision).await;
+        let comparable = responses.iter().filter(|(_, hash)| is_comparable(&own, hash));
         let asked = comparable.clone().count();
         let differing = comparable.filter(|(_, hash)| hash.hash != own.hash).count();
         let agreeing = 1 + asked - differing;
@@ -118,9 +118,11 @@ impl CorruptionCheck {
         }
     }
 
+    /// Hashes the local store before and after fetching the peers' hashes. Raises CORRUPT for this member if its two
+    /// hashes of one revision differ, for a peer that is ahead of the leader, and for the members in the minority.
     async fn compare_full_hashes(&self) -> Result<(), String> {
         let first = hash(&self.state, 0).await?;
-        let answers = self.fetch_hashes(first.hash_revision).await;
+        let responses = self.fetch_hashes(first.hash_revision).await;
         self.raft.read_index().await.map_err(|error| error.to_string())?;
         let second = hash(&self.state, 0).await?;
         let is_same = first.hash_revision == second.hash_revision
@@ -132,17 +134,16 @@ impl CorruptionCheck {
             );
             self.raise(self.state.cluster.local_id()).await;
         }
-        for (id, answer) in &answers {
-            let revision = answer.header.as_ref().map_or(0, |header| header.revision);
+        for (id, reply) in &responses {
+            let revision = reply.header.as_ref().map_or(0, |header| header.revision);
             // The leader's second hash was taken after this response and after a read index, so a healthy member cannot be
             // ahead of it.
-            if revision > second.hash_revision || answer.compact_revision > second.compact_revision
-            {
+            if revision > second.hash_revision || reply.compact_revision > second.compact_revision {
                 tracing::warn!(member = format_args!("{id:x}"), "member is ahead of the leader");
                 self.raise(*id).await;
             }
         }
-        self.compare(&first, &answers).await;
+        self.compare(&first, &responses).await;
         Ok(())
     }
 
@@ -157,16 +158,18 @@ impl CorruptionCheck {
         }
     }
 
-    /// Returns the newest revision at which all members matched.
+    /// Compares the hashes of the compactions after revision `checked`, newest first. Returns the newest revision at
+    /// which all members matched.
     async fn compare_compactions(&self, checked: i64) -> i64 {
         let mut hashes = self.state.store().compact_hashes();
         hashes.retain(|hash| hash.hash_revision > checked);
         let (mut n_checked, mut matched) = (0, None);
         for own in hashes.iter().rev() {
             n_checked += 1;
-            let answers = self.fetch_hashes(own.hash_revision).await;
-            let is_same = self.compare(own, &answers).await;
-            let n_comparable = answers.iter().filter(|(_, hash)| is_comparable(own, hash)).count();
+            let responses = self.fetch_hashes(own.hash_revision).await;
+            let is_same = self.compare(own, &responses).await;
+            let n_comparable =
+                responses.iter().filter(|(_, hash)| is_comparable(own, hash)).count();
             if is_same && n_comparable == self.others().len() {
                 matched = Some(own.hash_revision);
             }
@@ -186,8 +189,8 @@ impl CorruptionCheck {
     }
 
     /// Raises alarms for the members in the minority. Returns false on a mismatch.
-    async fn compare(&self, own: &KvHash, answers: &[(MemberId, HashKvResponse)]) -> bool {
-        let comparable = answers.iter().filter(|(_, hash)| is_comparable(own, hash));
+    async fn compare(&self, own: &KvHash, responses: &[(MemberId, HashKvResponse)]) -> bool {
+        let comparable = responses.iter().filter(|(_, hash)| is_comparable(own, hash));
         let mut votes = vec![(self.state.cluster.local_id(), own.hash)];
         votes.extend(comparable.map(|(id, hash)| (*id, hash.hash)));
         let corrupt = minority(&votes, 1 + self.others().len());
@@ -215,7 +218,7 @@ impl CorruptionCheck {
             let body = body.clone();
             async move {
                 match self.raft.forward(id, HASH_REQUEST, body, RESPONSE_TIMEOUT).await {
-                    Ok(answer) => Some((id, HashKvResponse::decode(answer).ok()?)),
+                    Ok(reply) => Some((id, HashKvResponse::decode(reply).ok()?)),
                     Err(ForwardError::Refused(reason)) => {
                         let reason = String::from_utf8_lossy(&reason).into_owned();
                         tracing::debug!(reason, "peer has no hash for this revision");
@@ -260,12 +263,12 @@ fn minority(votes: &[(MemberId, u32)], n_members: usize) -> Vec<MemberId> {
         return Vec::new();
     }
     let quorum = n_members / 2 + 1;
-    let right = holders.iter().find(|(_, ids)| ids.len() >= quorum).map(|(hash, _)| *hash);
-    match right {
+    let majority = holders.iter().find(|(_, ids)| ids.len() >= quorum).map(|(hash, _)| *hash);
+    match majority {
         None => vec![0],
-        Some(right) => holders
+        Some(majority) => holders
             .into_iter()
-            .filter(|(hash, _)| *hash != right)
+            .filter(|(hash, _)| *hash != majority)
             .flat_map(|(_, ids)| ids)
             .collect(),
     }

@@ -63,8 +63,8 @@ pub fn import(
     database: &Database,
     imported: &Imported,
 ) -> Result<(), ImportError> {
-    let is_known = !imported.membership.membership.members.is_empty();
-    let membership = is_known.then(|| imported.membership.encode());
+    let has_membership = !imported.membership.membership.members.is_empty();
+    let membership = has_membership.then(|| imported.membership.encode());
     let mut rows = Vec::new();
     for member in &imported.members {
         rows.push((Keyspace::Members, member_row_key(member.id), member.to_json().into()));
@@ -73,14 +73,14 @@ pub fn import(
         let removed = bytes::Bytes::from_static(b"removed");
         rows.push((Keyspace::MembersRemoved, member_row_key(*id), removed));
     }
-    if is_known {
+    if has_membership {
         let conf_state = super::applier::conf_state_row(&imported.membership.membership);
         rows.push((Keyspace::Meta, (&b"confState"[..]).into(), conf_state.into()));
     }
     let is_replaced = |keyspace, key: &[u8]| match keyspace {
         Keyspace::Members | Keyspace::MembersRemoved => true,
         // Do not import the storage version. It describes this server, not the one that wrote the database.
-        Keyspace::Meta => key == b"storageVersion" || (is_known && key == b"confState"),
+        Keyspace::Meta => key == b"storageVersion" || (has_membership && key == b"confState"),
         _ => false,
     };
     replace(backend, database, membership, rows, &is_replaced, imported.mark.clone())
@@ -101,8 +101,8 @@ fn replace(
         let Some(bucket) = database.bucket(keyspace.name()).map_err(Fatal::new)? else { continue };
         for row in bucket.rows().map_err(Fatal::new)? {
             let (key, value) = row.map_err(Fatal::new)?;
-            let is_own = keyspace == Keyspace::Meta && is_applied_marker_row(&key);
-            if is_own || is_replaced(keyspace, &key) {
+            let is_marker = keyspace == Keyspace::Meta && is_applied_marker_row(&key);
+            if is_marker || is_replaced(keyspace, &key) {
                 continue;
             }
             rows::check(database.path(), keyspace.name(), &key, &value)

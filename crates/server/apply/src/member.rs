@@ -77,6 +77,8 @@ impl Applier {
             batch.put(Keyspace::MembersRemoved, member_row_key(id), &b"removed"[..]);
             return Ok(());
         }
+        // An add, update or promotion. Start from the entry's context, keep the name and client URLs that the member
+        // has published, and take its peer URLs and role from the new raft membership.
         let mut member = match change.change.context() {
             [] => Member::default(),
             json => {

@@ -22,6 +22,7 @@ use std::cmp::Ordering;
 
 /// The branch selected for each transaction and nested transaction, in execution order.
 struct Path {
+    /// True for the success branch, false for the failure branch.
     taken: std::collections::VecDeque<bool>,
 }
 

@@ -1,4 +1,5 @@
-//! Reads that stop as soon as they turn out to be large.
+//! Reads with a work limit. A read that exceeds the limit is abandoned, so that the caller can repeat it on a thread
+//! where a large read delays no other request.
 //!
 //! A request does not reveal its cost: `limit = 1` can still count, filter and sort the whole range. The work is
 //! therefore metered as it runs.
@@ -55,6 +56,7 @@ impl Meter {
         self.ranges.set(self.ranges.get() + 1);
     }
 
+    /// Returns whether the read may continue. Once a bound is exceeded, it stays exceeded.
     fn check(&self, is_within: bool) -> bool {
         if !is_within || self.bytes.get() > BYTES_MAX {
             self.is_exceeded.set(true);

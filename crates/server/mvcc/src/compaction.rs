@@ -15,7 +15,7 @@ use std::num::NonZeroUsize;
 use std::sync::Arc;
 
 /// Rows collected before removal starts: 24 MiB. Sorting this many makes the removals sequential in storage.
-const LISTED_ROWS_MAX: usize = 1 << 20;
+const COLLECTED_ROWS_MAX: usize = 1 << 20;
 
 /// The state of a compaction after a step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,11 +49,11 @@ enum Phase {
         hasher: KvHasher,
         from: Revision,
     },
-    /// Rows are being listed and removed.
+    /// Alternates between walking the index to collect obsolete rows in `to_remove`, and deleting those rows.
     Removing {
         cursor: CompactCursor,
-        listed: Vec<RevisionKey>,
-        is_listed: bool,
+        to_remove: Vec<RevisionKey>,
+        is_walk_done: bool,
     },
     Done,
 }
@@ -84,7 +84,7 @@ impl Compaction {
 
     /// Whether the next step walks the index, in chunks, instead of removing rows.
     pub fn is_walk_next(&self) -> bool {
-        matches!(&self.phase, Phase::Removing { listed, is_listed: false, .. } if listed.is_empty())
+        matches!(&self.phase, Phase::Removing { to_remove, is_walk_done: false, .. } if to_remove.is_empty())
     }
 
     /// Tells the store to expect this compaction's hash, if there will be one. Called when the compaction is published.
@@ -145,27 +145,29 @@ impl Compaction {
         }
     }
 
+    /// Refills `to_remove` from the index if it is empty, and otherwise deletes up to `batch_limit` of its rows.
     fn remove_some(&mut self, batch_limit: usize) -> Result<Progress, MvccError> {
-        let Phase::Removing { cursor, listed, is_listed } = &mut self.phase else {
+        let Phase::Removing { cursor, to_remove, is_walk_done } = &mut self.phase else {
             return Ok(Progress::Done);
         };
-        if listed.is_empty() && !*is_listed {
-            while listed.len() < LISTED_ROWS_MAX && !*is_listed {
+        if to_remove.is_empty() && !*is_walk_done {
+            while to_remove.len() < COLLECTED_ROWS_MAX && !*is_walk_done {
                 let index = &self.store.index;
-                *is_listed = !index.compact_chunk(self.revision, cursor, LISTED_ROWS_MAX, listed);
+                *is_walk_done =
+                    !index.compact_chunk(self.revision, cursor, COLLECTED_ROWS_MAX, to_remove);
             }
             // Descending, so that the lowest rows are taken off the end.
-            listed.sort_unstable_by(|a, b| b.cmp(a));
+            to_remove.sort_unstable_by(|a, b| b.cmp(a));
             return Ok(Progress::Working);
         }
         let mut batch = Batch::housekeeping();
-        let n = batch_limit.min(listed.len());
-        for row in listed.drain(listed.len() - n..).rev() {
+        let n = batch_limit.min(to_remove.len());
+        for row in to_remove.drain(to_remove.len() - n..).rev() {
             batch.delete(Keyspace::Key, row_key(row));
         }
         self.n_removed += n as u64;
         self.store.counters.compacted_rows.add(n as u64);
-        let is_done = listed.is_empty() && *is_listed;
+        let is_done = to_remove.is_empty() && *is_walk_done;
         if is_done {
             batch.put(Keyspace::Meta, FINISHED_COMPACT, compact_mark(self.revision));
         }
@@ -181,6 +183,10 @@ impl Compaction {
 
 impl Phase {
     fn removing() -> Phase {
-        Phase::Removing { cursor: CompactCursor::default(), listed: Vec::new(), is_listed: false }
+        Phase::Removing {
+            cursor: CompactCursor::default(),
+            to_remove: Vec::new(),
+            is_walk_done: false,
+        }
     }
 }

@@ -31,7 +31,7 @@ use std::ops::ControlFlow;
 /// Keys visited per lock acquisition: about 30 µs, which bounds how long a writer waits for a reader.
 const WALK_CHUNK: usize = 512;
 
-/// The key's metadata as determined by a put.
+/// What the index computes for a put: the key's create revision, its new version, and its previous lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct PutMetadata {
     pub(super) created: i64,
@@ -191,13 +191,13 @@ impl Index {
         removed: &mut Vec<RevisionKey>,
     ) -> bool {
         let mut root = self.root.write();
-        let enough = removed.len() + n_rows_max;
+        let removed_max = removed.len() + n_rows_max;
         let mut n_visited = 0;
-        while n_visited < WALK_CHUNK && removed.len() < enough {
+        while n_visited < WALK_CHUNK && removed.len() < removed_max {
             let mut next = root.leaf(&cursor.next).1.map(Key::to_vec);
             root.trim(&cursor.next, |leaf| {
                 let mut position = leaf.find(&cursor.next).unwrap_or_else(|place| place);
-                while position < leaf.len() && removed.len() < enough {
+                while position < leaf.len() && removed.len() < removed_max {
                     n_visited += 1;
                     let slot = leaf.item_mut(position);
                     if slot.compact(at, |row: RowRef| removed.push(row.row_key())) {

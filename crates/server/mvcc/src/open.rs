@@ -86,16 +86,18 @@ impl Store {
     }
 }
 
-/// Builds the index, and returns it with the newest main revision (0 if there are no rows).
+/// Builds the index: threads sort the rows by key into runs, which are then merged. Also returns the newest main
+/// revision (0 if there are no rows).
 fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> {
     let n_cores = std::thread::available_parallelism().map_or(1, usize::from);
     let n_threads = (THREADS_PER_CORE * n_cores).min(THREADS_MAX);
-    let unread = Mutex::new(0);
+    // The lowest main revision that no thread has claimed yet.
+    let next_revision = Mutex::new(0);
     let (mut runs, mut newest) = (Vec::new(), 0);
-    for sorted in parallel::map(0..n_threads, |_| sort_rows(rows, &unread)) {
-        let (its_runs, its_newest) = sorted?;
-        runs.extend(its_runs);
-        newest = newest.max(its_newest);
+    for sorted in parallel::map(0..n_threads, |_| sort_rows(rows, &next_revision)) {
+        let (thread_runs, thread_newest) = sorted?;
+        runs.extend(thread_runs);
+        newest = newest.max(thread_newest);
     }
     let index = Index::merged(runs, n_threads);
     let mut n_alive = 0;
@@ -104,10 +106,11 @@ fn rebuild(rows: &Rows, counters: &Counters) -> Result<(Index, i64), MvccError> 
     Ok((index, newest))
 }
 
-/// Claims and sorts revision ranges until none is left. Returns their runs and their newest main revision.
-fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccError> {
+/// One thread's work: claims ranges of revisions until none is left, and sorts their rows by key. Returns the sorted
+/// runs and the newest main revision that it read.
+fn sort_rows(rows: &Rows, next_revision: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccError> {
     let (mut sorter, mut newest) = (Sorter::default(), 0);
-    while let Some((from, to)) = claim_revisions(rows, unread)? {
+    while let Some((from, to)) = claim_revisions(rows, next_revision)? {
         let mut outcome = Ok(());
         rows.scan(from, to, |row, key, value| {
             let Some(metadata) = PairMetadata::of(value) else {
@@ -123,17 +126,21 @@ fn sort_rows(rows: &Rows, unread: &Mutex<i64>) -> Result<(Vec<Run>, i64), MvccEr
     Ok((sorter.finish(), newest))
 }
 
-/// Claims the next range of revisions, starting at `unread`. The range's length is counted from the first existing row,
-/// because compactions and restores can leave gaps of billions of revisions.
-fn claim_revisions(rows: &Rows, unread: &Mutex<i64>) -> Result<Option<(Revision, i64)>, MvccError> {
-    let mut unread = unread.lock();
-    let from = Revision { main: *unread, sub: 0 };
+/// Claims the range of revisions that starts at `next_revision`, and advances `next_revision` past it. Returns the
+/// inclusive bounds, or `None` if no rows remain. The range's length is counted from the first existing row, because
+/// compactions and restores can leave gaps of billions of revisions.
+fn claim_revisions(
+    rows: &Rows,
+    next_revision: &Mutex<i64>,
+) -> Result<Option<(Revision, i64)>, MvccError> {
+    let mut next_revision = next_revision.lock();
+    let from = Revision { main: *next_revision, sub: 0 };
     let mut claimed = None;
     rows.scan(from, REVISION_MAX, |row, _, _| {
         // Never move backwards, even if a damaged page returns an older row.
         let to =
             row.revision.main.max(from.main).saturating_add(REVISIONS_PER_CLAIM).min(REVISION_MAX);
-        *unread = to + 1;
+        *next_revision = to + 1;
         claimed = Some((from, to));
         ControlFlow::Break(())
     })?;

@@ -7,7 +7,9 @@ pub(super) fn map<I: Send, O: Send>(
 ) -> Vec<O> {
     std::thread::scope(|scope| {
         let threads: Vec<_> = inputs.into_iter().map(|input| scope.spawn(|| work(input))).collect();
-        let ends = threads.into_iter().map(|thread| thread.join());
-        ends.map(|end| end.unwrap_or_else(|panic| std::panic::resume_unwind(panic))).collect()
+        let results = threads.into_iter().map(|thread| thread.join());
+        results
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
     })
 }

@@ -9,7 +9,7 @@ use std::sync::Arc;
 pub(super) struct Pending {
     finished: Vec<Arc<Changes>>,
     open: Changes,
-    /// The rows of their puts, in revision order.
+    /// The encoded rows of all unpublished puts, in revision order.
     rows: Vec<(Revision, Bytes)>,
 }
 

@@ -42,7 +42,7 @@ pub struct RangeStream {
     chunk_bytes: usize,
     chunk_keys: i64,
     /// Pairs that the limit still allows, if there is one.
-    left: Option<i64>,
+    remaining: Option<i64>,
     n_sent: i64,
     /// The revision for the response header.
     revision: i64,
@@ -52,14 +52,14 @@ pub struct RangeStream {
 impl RangeStream {
     /// Prepares the stream; nothing is read yet. A good `chunk_bytes` is `--max-request-bytes`.
     pub fn new(store: Arc<Store>, request: RangeRequest, chunk_bytes: usize) -> RangeStream {
-        let left = (request.limit > 0).then_some(request.limit);
+        let remaining = (request.limit > 0).then_some(request.limit);
         let (chunk_keys, n_sent, revision) = (FIRST_CHUNK_KEYS, 0, 0);
         RangeStream {
             store,
             request,
             chunk_bytes,
             chunk_keys,
-            left,
+            remaining,
             n_sent,
             revision,
             is_done: false,
@@ -74,7 +74,8 @@ impl RangeStream {
         if self.is_done {
             return Ok(None);
         }
-        let limit = self.left.map_or(self.chunk_keys, |left| left.min(self.chunk_keys));
+        let limit =
+            self.remaining.map_or(self.chunk_keys, |remaining| remaining.min(self.chunk_keys));
         let request = RangeRequest { limit, ..self.request.clone() };
         let RangeResult { kvs, more, count, revision }: RangeResult<EncodedPair> =
             self.store.read(|view| view.range_counting(&request, Counting::Listed))?;
@@ -84,13 +85,13 @@ impl RangeStream {
                 self.request.revision = revision;
             }
         }
-        self.left = self.left.map(|left| left - kvs.len() as i64);
+        self.remaining = self.remaining.map(|remaining| remaining - kvs.len() as i64);
         if let Some(last) = kvs.last().filter(|_| more) {
             let last = PairMetadata::of(last).expect("reads never return a damaged row");
             self.request.key = key_after(last.key);
             self.adapt_chunk(&kvs);
         }
-        self.is_done = !more || self.left == Some(0);
+        self.is_done = !more || self.remaining == Some(0);
         let end = match self.is_done {
             true => Some(self.end(more, count)?),
             false => None,

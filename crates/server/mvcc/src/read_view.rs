@@ -42,20 +42,20 @@ pub struct ReadView<'a> {
     meter: Option<&'a Meter>,
 }
 
-/// What a range counts.
+/// Which keys a range read includes in the `count` of its result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Counting {
-    /// All keys in the range, as reported to clients.
+    /// All keys in the range, even those beyond the limit. This is the count that clients expect.
     Interval,
-    /// Only the listed keys. The rest of the range is not visited.
+    /// Only the keys collected as candidates. Cheaper, because the rest of the range is not visited.
     Listed,
 }
 
 /// What [`ReadView::candidates`] must collect.
 #[derive(Clone, Copy, Debug)]
 struct FetchPlan {
-    /// Pairs to list.
-    fetch: usize,
+    /// The index walk stops after collecting this many candidates; see `fetch_limit`.
+    candidates_max: usize,
     /// Whether to copy the keys. Not needed if the rows will be read, because they contain the keys.
     with_keys: bool,
     /// Whether create revision and version are needed.
@@ -76,7 +76,7 @@ struct Listing {
     candidates: Vec<Candidate>,
     /// The candidates' keys, one after the other. Only filled if no row will be read.
     keys: Vec<u8>,
-    /// See [`Counting`].
+    /// The number of keys that the plan's `counting` includes.
     count: i64,
 }
 
@@ -176,6 +176,8 @@ impl<'a> ReadView<'a> {
         result
     }
 
+    /// Collects candidates from the index, then filters, sorts and limits them. Rows are read last, so that only the
+    /// returned pairs are fetched. A sort by value is the exception: it needs the row of every candidate.
     fn range_sorted<P: Pair>(
         &self,
         request: &RangeRequest,
@@ -188,10 +190,14 @@ impl<'a> ReadView<'a> {
         let only_keys = request.keys_only && !needs_values;
         let is_filtered = is_filtered(request);
         let limit = usize::try_from(request.limit).ok().filter(|limit| *limit > 0);
-        let fetch = fetch_limit(limit, sort, is_filtered);
+        let candidates_max = fetch_limit(limit, sort, is_filtered);
         let needs_metadata = only_keys || is_filtered || sort.is_some();
-        let fetch_plan =
-            FetchPlan { fetch, with_keys: only_keys, with_metadata: needs_metadata, counting };
+        let fetch_plan = FetchPlan {
+            candidates_max,
+            with_keys: only_keys,
+            with_metadata: needs_metadata,
+            counting,
+        };
         let Listing { mut candidates, keys, count } = self.candidates(range, at, fetch_plan);
         candidates.retain(|candidate| passes_filters(request, &candidate.found));
         if let Some(sort) = sort.filter(|_| !needs_values) {
@@ -212,29 +218,29 @@ impl<'a> ReadView<'a> {
             P::from_keys(candidates.iter().map(listed))
         } else if let Some(sort) = sort.filter(|_| needs_values) {
             let mut kvs: Vec<(KeyValue, P)> = self.rows(&candidates)?;
-            kvs.sort_by(|(a, _), (b, _)| sort.direct(a.value.cmp(&b.value)));
+            kvs.sort_by(|(a, _), (b, _)| sort.with_direction(a.value.cmp(&b.value)));
             kvs.truncate(limit.unwrap_or(usize::MAX));
-            let shown = |(decoded, whole)| match request.keys_only {
+            let to_output = |(decoded, whole)| match request.keys_only {
                 true => P::from_decoded(KeyValue { value: Bytes::new(), ..decoded }),
                 false => whole,
             };
-            kvs.into_iter().map(shown).collect()
+            kvs.into_iter().map(to_output).collect()
         } else {
             self.rows(&candidates)?
         };
         Ok(RangeResult { kvs, more, count, revision: self.current })
     }
 
-    /// Lists the wanted pairs in the range, and counts its keys.
+    /// Walks the index to collect the keys that exist at revision `at`, and counts them. Reads no rows.
     fn candidates(&self, range: &KeyRange, at: i64, fetch_plan: FetchPlan) -> Listing {
         let Listing { mut candidates, mut keys, mut count } = Listing::default();
-        let mut unlisted = None;
+        let mut remainder = None;
         self.store.index.walk_while(range, |key, history| {
             if !self.admit_keys(1) {
                 return ControlFlow::Break(());
             }
-            if candidates.len() >= fetch_plan.fetch {
-                unlisted = Some(range.starting_at(key.to_vec().into()));
+            if candidates.len() >= fetch_plan.candidates_max {
+                remainder = Some(range.starting_at(key.to_vec().into()));
                 return ControlFlow::Break(());
             }
             let found = if fetch_plan.with_metadata {
@@ -259,8 +265,8 @@ impl<'a> ReadView<'a> {
             }
             ControlFlow::Continue(())
         });
-        if let Some(unlisted) = unlisted.filter(|_| fetch_plan.counting == Counting::Interval) {
-            count += self.count(&unlisted, at);
+        if let Some(remainder) = remainder.filter(|_| fetch_plan.counting == Counting::Interval) {
+            count += self.count(&remainder, at);
         }
         Listing { candidates, keys, count }
     }
@@ -333,15 +339,19 @@ impl Sort {
             items.reverse();
             return;
         }
-        items.sort_by(|a, b| self.direct(number(a, self.target).cmp(&number(b, self.target))));
+        items.sort_by(|a, b| {
+            self.with_direction(number(a, self.target).cmp(&number(b, self.target)))
+        });
     }
 
-    fn direct(self, ordering: Ordering) -> Ordering {
+    /// Reverses an ascending comparison if the sort is descending.
+    fn with_direction(self, ordering: Ordering) -> Ordering {
         if self.is_descending { ordering.reverse() } else { ordering }
     }
 }
 
-/// How many pairs to list. If the order is only implied by the sort target, the limit applies before sorting, as in
+/// How many candidates to collect: one more than the limit, to detect `more`, or all if a filter or an explicit sort
+/// order must see them. If the order is only implied by the sort target, the limit applies before sorting, as in
 /// etcd.
 fn fetch_limit(limit: Option<usize>, sort: Option<Sort>, is_filtered: bool) -> usize {
     match limit {

@@ -1,4 +1,4 @@
-//! The statistics of one thread.
+//! One thread's share of the request statistics: counts by client, method and prefix, and the slowest requests.
 //!
 //! Most requests belong to a recently seen flow (client, method and prefix). Such a request only updates the flow's
 //! slot in a small direct-mapped cache. The sketches are updated when another flow needs that slot.

@@ -1,4 +1,5 @@
-//! The Space-Saving heavy-hitters sketch (Metwally, Agrawal and El Abbadi, 2005).
+//! Finds the heaviest flows of requests in fixed memory, with the Space-Saving sketch (Metwally, Agrawal and El
+//! Abbadi, 2005).
 //!
 //! When the table is full, a new flow replaces the one with the lowest weight. The new flow inherits that weight, which
 //! is an upper bound on its own traffic that went uncounted. A flow with more than 1/[`CAPACITY`] of the total weight

@@ -68,8 +68,8 @@ impl WatchStreams {
     }
 }
 
-/// Event bytes are summed before they are recorded. Sending an event is so cheap that recording each one would add
-/// noticeable CPU time.
+/// Records one watch stream in the request statistics. Event bytes are summed first, because sending an event is so
+/// cheap that recording each one would add noticeable CPU time.
 pub struct WatchMeter {
     context: SharedContext,
     rpc: Rpc,

@@ -31,9 +31,9 @@ impl Form {
             if part.contains(&b';') {
                 return Err(refused("invalid semicolon separator in query"));
             }
-            let middle = part.iter().position(|byte| *byte == b'=').unwrap_or(part.len());
-            let value = part.get(middle + 1..).unwrap_or_default();
-            self.0.push((unescape(&part[..middle], true)?, unescape(value, true)?));
+            let equals_at = part.iter().position(|byte| *byte == b'=').unwrap_or(part.len());
+            let value = part.get(equals_at + 1..).unwrap_or_default();
+            self.0.push((unescape(&part[..equals_at], true)?, unescape(value, true)?));
         }
         Ok(())
     }
@@ -47,15 +47,15 @@ pub fn unescape(text: &[u8], is_form: bool) -> Result<Vec<u8>, V2Error> {
     let digit = |byte: u8| char::from(byte).to_digit(16).and_then(|digit| u8::try_from(digit).ok());
     let mut out = Vec::with_capacity(text.len());
     let mut rest = text;
-    while let Some((&byte, behind)) = rest.split_first() {
-        rest = behind;
-        match (byte, behind) {
-            (b'%', [high, low, behind @ ..]) if digit(*high).is_some() && digit(*low).is_some() => {
+    while let Some((&byte, tail)) = rest.split_first() {
+        rest = tail;
+        match (byte, tail) {
+            (b'%', [high, low, tail @ ..]) if digit(*high).is_some() && digit(*low).is_some() => {
                 out.push(digit(*high).unwrap_or(0) << 4 | digit(*low).unwrap_or(0));
-                rest = behind;
+                rest = tail;
             }
             (b'%', _) => {
-                let wrong = [b"%", &behind[..behind.len().min(2)]].concat();
+                let wrong = [b"%", &tail[..tail.len().min(2)]].concat();
                 let wrong = String::from_utf8_lossy(&wrong).into_owned();
                 return Err(refused(format!("invalid URL escape {wrong:?}")));
             }

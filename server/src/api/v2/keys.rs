@@ -53,7 +53,7 @@ async fn try_handle(
             if is_quorum {
                 context.linearize().await.map_err(|status| from_status(&status))?;
             }
-            show(context, path, is_recursive).await
+            read_node(context, path, is_recursive).await
         }
         KeyRequest::Wait(watch_options) => watch::handle(context, watch_options, credentials),
         KeyRequest::Write { request, omits_values } => {
@@ -73,8 +73,9 @@ async fn form(context: &Context, parts: &Parts, body: RequestBody) -> Result<For
     Ok(form)
 }
 
-/// A directory can be large, so it is listed on the blocking pool, within the response memory budget.
-async fn show(
+/// Serves a read of a key or directory. A directory can be large, so it is listed on the blocking pool, within the
+/// response memory budget.
+async fn read_node(
     context: &SharedContext,
     path: Path,
     is_recursive: bool,
@@ -87,9 +88,9 @@ async fn show(
     };
     let failed = |status: tonic::Status| from_status(&status);
     let listed = if is_large {
-        let (listed, reading) = context.read_large(list).await.map_err(failed)?;
+        let (listed, read_permit) = context.read_large(list).await.map_err(failed)?;
         let bytes = listed.as_ref().map_or(0, |(body, _)| body.len());
-        let share = reading.share(bytes).await.map_err(failed)?;
+        let share = read_permit.share(bytes).await.map_err(failed)?;
         listed.map(|(body, index)| (ResponseBody::budgeted(body, share), index))
     } else {
         list().map(|(body, index)| (ResponseBody::page(body), index))

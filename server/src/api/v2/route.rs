@@ -1,4 +1,4 @@
-//! Paths and methods of the v2 API.
+//! Routes a v2 API request to its handler by path and method, and redirects paths that are not in canonical form.
 
 use super::form::unescape;
 use super::response::{HttpResponse, page};

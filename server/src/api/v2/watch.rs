@@ -12,18 +12,18 @@ use quorate_http::ResponseBody;
 use quorate_v2::{V2Error, Watch, WatchOptions};
 use tonic::Status;
 
-struct Waiting {
+struct EventLines {
     context: SharedContext,
     credentials: Credentials,
     watch: Watch,
     is_stream: bool,
-    is_over: bool,
+    is_finished: bool,
 }
 
-impl Waiting {
+impl EventLines {
     /// The next line. `None` when the watch has ended, the member stops, or the client has lost its permission.
     async fn next(&mut self) -> Option<Bytes> {
-        if self.is_over {
+        if self.is_finished {
             return None;
         }
         let event = tokio::select! {
@@ -31,7 +31,7 @@ impl Waiting {
             () = self.context.stopped() => return None,
         };
         self.context.require_root(&self.credentials).await.ok()?;
-        self.is_over = !self.is_stream;
+        self.is_finished = !self.is_stream;
         Some(json::event(&event, false))
     }
 }
@@ -50,7 +50,7 @@ pub fn handle(
     let index = watch.index;
     let context = context.clone();
     let waiting =
-        Waiting { context: context.clone(), credentials, watch, is_stream, is_over: false };
+        EventLines { context: context.clone(), credentials, watch, is_stream, is_finished: false };
     let lines = futures::stream::unfold(waiting, |mut waiting| async move {
         let line = waiting.next().await?;
         Some((Ok::<_, Status>(Frame::data(line)), waiting))

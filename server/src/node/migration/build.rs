@@ -68,13 +68,13 @@ fn reject_newer_version(database: &Database) -> Result<String> {
     };
     let schema = row(bucket::META, meta::STORAGE_VERSION)?;
     let cluster = row(bucket::CLUSTER, meta::CLUSTER_VERSION)?;
-    let line = |version: &str| -> Option<(u32, u32)> {
+    let major_minor = |version: &str| -> Option<(u32, u32)> {
         let mut parts = version.split('.').map(|part| part.parse().ok());
         Some((parts.next()??, parts.next()??))
     };
-    let ours = line(ETCD_VERSION).unwrap_or_default();
+    let ours = major_minor(ETCD_VERSION).unwrap_or_default();
     for version in [&schema, &cluster].into_iter().flatten() {
-        if line(version).is_none_or(|theirs| theirs > ours) {
+        if major_minor(version).is_none_or(|theirs| theirs > ours) {
             refuse!(
                 "etcd's data directory has version {version:?}, but this server supports only up to {}.{}. Downgrade the \
                  cluster with etcd first, or upgrade Quorate.",
@@ -84,9 +84,10 @@ fn reject_newer_version(database: &Database) -> Result<String> {
         }
     }
     let short = |(major, minor): (u32, u32)| format!("{major}.{minor}");
-    if let Some(version) = schema.as_deref().and_then(line) {
+    if let Some(version) = schema.as_deref().and_then(major_minor) {
         return Ok(short(version));
     }
+    // Releases before 3.6 write no storage version. Of those, only 3.5 writes the `term` row.
     let is_35 = row(bucket::META, meta::TERM)?.is_some();
     Ok(if is_35 { "3.5".to_owned() } else { "3.4".to_owned() })
 }

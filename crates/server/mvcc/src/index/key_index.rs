@@ -11,22 +11,22 @@ use crate::{Revision, RevisionKey};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct RowRef {
     main: i64,
-    sub_and_mark: u32,
+    sub_and_tombstone: u32,
 }
 
 impl RowRef {
     fn new(revision: Revision, is_tombstone: bool) -> RowRef {
         let sub = u32::try_from(revision.sub).ok().filter(|sub| *sub <= u32::MAX >> 1);
         let sub = sub.expect("one transaction makes fewer than 2^31 changes");
-        RowRef { main: revision.main, sub_and_mark: sub << 1 | u32::from(is_tombstone) }
+        RowRef { main: revision.main, sub_and_tombstone: sub << 1 | u32::from(is_tombstone) }
     }
 
     pub(crate) fn revision(self) -> Revision {
-        Revision { main: self.main, sub: i64::from(self.sub_and_mark >> 1) }
+        Revision { main: self.main, sub: i64::from(self.sub_and_tombstone >> 1) }
     }
 
     pub(crate) fn is_tombstone(self) -> bool {
-        self.sub_and_mark & 1 == 1
+        self.sub_and_tombstone & 1 == 1
     }
 
     pub(crate) fn row_key(self) -> RevisionKey {
@@ -206,6 +206,7 @@ impl KeyIndex {
         (!rows[position].is_tombstone()).then_some(position)
     }
 
+    /// The metadata of the put at `position`, computed from its distance to the start of its generation.
     fn found(&self, position: usize) -> Found {
         let rows = self.rows.as_slice();
         let newest_start = self.newest_start as usize;

@@ -1,4 +1,5 @@
-//! Merges sorted runs into the leaves of the index, writing each leaf once. Each thread merges a different key range.
+//! Builds the index's leaves at startup by merging the sorted runs from `run`, writing each leaf once. Each thread
+//! merges a different key range.
 
 use super::key_index::KeyIndex;
 use super::packed::{Packed, Packer};
@@ -9,23 +10,23 @@ use crate::parallel;
 
 /// The leaves for all rows of `runs`, in order.
 pub(super) fn leaves(runs: Vec<Run>, n_threads: usize) -> Vec<Packed<Slot>> {
-    let floors = floors(&runs, n_threads);
-    let ends = floors.iter().skip(1).map(|floor| Some(&floor[..])).chain([None]);
+    let start_keys = start_keys(&runs, n_threads);
+    let ends = start_keys.iter().skip(1).map(|start_key| Some(&start_key[..])).chain([None]);
     let parts: Vec<_> =
-        floors.iter().zip(ends).map(|(from, to)| Part::of(&runs, from, to)).collect();
+        start_keys.iter().zip(ends).map(|(from, to)| Part::of(&runs, from, to)).collect();
     // From here on a block is freed as soon as it is read.
     drop(runs);
     parallel::map(parts, Part::merge).into_iter().flatten().collect()
 }
 
 /// The start keys of up to `n` ranges that have about the same number of blocks.
-fn floors(runs: &[Run], n: usize) -> Vec<Vec<u8>> {
+fn start_keys(runs: &[Run], n: usize) -> Vec<Vec<u8>> {
     let blocks = runs.iter().flat_map(|run| &run.0);
     let mut keys: Vec<&[u8]> = blocks.map(|block| &*block.first_key).chain([&[][..]]).collect();
     keys.sort_unstable();
-    let mut floors: Vec<_> = (0..n).map(|part| keys[part * keys.len() / n].to_vec()).collect();
-    floors.dedup();
-    floors
+    let mut start_keys: Vec<_> = (0..n).map(|part| keys[part * keys.len() / n].to_vec()).collect();
+    start_keys.dedup();
+    start_keys
 }
 
 /// A key range, and the blocks of each run that may have rows in it.
@@ -39,29 +40,31 @@ impl<'a> Part<'a> {
     fn of(runs: &[Run], from: &'a [u8], to: Option<&'a [u8]>) -> Part<'a> {
         let reader = |Run(blocks): &Run| {
             let n_below = |key: &[u8]| blocks.partition_point(|block| &*block.first_key < key);
+            // Include the last block that starts below `from`, because it may extend into the range.
             let inside = n_below(from).saturating_sub(1)..to.map_or(blocks.len(), n_below);
             Reader::new(&blocks[inside])
         };
         Part { from, to, readers: runs.iter().map(reader).collect() }
     }
 
+    /// Merges the rows in this key range by key and revision, and packs each key's history into leaves.
     fn merge(self) -> Vec<Packed<Slot>> {
         let Part { from, to, readers } = self;
-        let begun = readers.into_iter().filter_map(|mut reader| {
+        let positioned = readers.into_iter().filter_map(|mut reader| {
             reader.advance()?;
             while *reader.key < *from {
                 reader.advance()?;
             }
             Some(reader)
         });
-        let mut rows = Tournament::new(begun.collect());
+        let mut rows = Tournament::new(positioned.collect());
         let mut leaves = Packer::<Slot>::default();
         while let Some(Reader { key, row, .. }) = rows.least()
             && to.is_none_or(|to| **key < *to)
         {
             match leaves.last_mut(key) {
                 Some(slot) => slot.grow(|history| extend_history(history, *row)),
-                None => leaves.push(key, begin(*row).into()),
+                None => leaves.push(key, start_history(*row).into()),
             }
             rows.advance();
         }
@@ -70,7 +73,7 @@ impl<'a> Part<'a> {
 }
 
 /// Starts a key's history from its oldest row.
-fn begin(row: Row) -> KeyIndex {
+fn start_history(row: Row) -> KeyIndex {
     match row.is_tombstone {
         true => KeyIndex::restored_tombstone(row.revision),
         false => KeyIndex::restored(row.revision, row.created, row.version, row.lease),

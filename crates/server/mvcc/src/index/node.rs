@@ -27,8 +27,8 @@ impl Node {
             let mut branches = Packer::default();
             for (position, child) in level.into_iter().enumerate() {
                 // The first child also receives future keys that sort before all others.
-                let floor = if position == 0 { Vec::new() } else { child.floor() };
-                branches.push(&floor, child);
+                let separator = if position == 0 { Vec::new() } else { child.separator() };
+                branches.push(&separator, child);
             }
             level = branches.finish().into_iter().map(Node::Branch).collect();
         }
@@ -98,7 +98,7 @@ impl Node {
         if let Some(upper) = upper {
             let mut children = Packed::default();
             children.insert(0, &[], std::mem::take(self));
-            children.insert(1, &upper.floor(), upper);
+            children.insert(1, &upper.separator(), upper);
             *self = Node::Branch(children);
         }
         result
@@ -122,7 +122,7 @@ impl Node {
                 let position = child_of(children, key);
                 let (result, upper) = children.item_mut(position).write_below(key, grow, create);
                 let upper = upper.and_then(|upper| {
-                    children.insert(position + 1, &upper.floor(), upper);
+                    children.insert(position + 1, &upper.separator(), upper);
                     children.split(position + 1).map(Node::Branch)
                 });
                 (result, upper)
@@ -147,9 +147,9 @@ impl Node {
                 let position = child_of(children, key);
                 children.item_mut(position).trim_below(key, change);
                 if position > 0 {
-                    let floor = children.key(position).to_vec();
+                    let separator = children.key(position).to_vec();
                     let [before, child] = children.pair_mut(position - 1);
-                    if before.absorb(child, &floor) {
+                    if before.absorb(child, &separator) {
                         children.remove(position);
                     }
                 }
@@ -158,17 +158,17 @@ impl Node {
     }
 
     /// Merges `next` into this node if both are small. Returns whether `next` is now empty.
-    fn absorb(&mut self, next: &mut Node, floor: &[u8]) -> bool {
+    fn absorb(&mut self, next: &mut Node, separator: &[u8]) -> bool {
         match (self, next) {
             (Node::Leaf(leaf), Node::Leaf(next)) => leaf.slots_mut().absorb(next.slots_mut(), None),
-            // The first child of `next` may have a separator that is too low for this node, so use `floor` instead.
-            (Node::Branch(children), Node::Branch(next)) => children.absorb(next, Some(floor)),
+            // The first child of `next` may have a separator that is too low for this node, so use `separator` instead.
+            (Node::Branch(children), Node::Branch(next)) => children.absorb(next, Some(separator)),
             _ => unreachable!("all leaves are at the same depth"),
         }
     }
 
     /// A lower bound for all keys of a node that was just built or split off.
-    fn floor(&self) -> Vec<u8> {
+    fn separator(&self) -> Vec<u8> {
         match self {
             Node::Leaf(leaf) => leaf.slots().key(0).to_vec(),
             Node::Branch(children) => children.key(0).to_vec(),

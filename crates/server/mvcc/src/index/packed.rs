@@ -1,4 +1,5 @@
-//! A prefix-compressed node: adjacent keys and their items, with the keys' common prefix stored once.
+//! The storage of one node of the index's B-tree: sorted keys and their items, with the keys' common prefix stored
+//! once.
 //!
 //! Kubernetes names objects by kind, namespace and name, so adjacent keys differ only in their last few bytes.
 //! Contiguous keys are also faster to search than separate allocations.
@@ -57,10 +58,12 @@ impl Suffix {
     }
 }
 
+/// Sorted keys, each with an item: a key's history in a leaf, or a child node in a branch.
 #[derive(Debug)]
 pub(super) struct Packed<T> {
     /// The common prefix, followed by each key's suffix.
     bytes: Vec<u8>,
+    /// Length of the common prefix.
     n_shared: usize,
     suffixes: Vec<Suffix>,
     items: Vec<T>,
@@ -121,15 +124,15 @@ impl<T> Packed<T> {
         }
         let rest = &key[self.n_shared..];
         let (start, old_len) = (self.start(position), self.bytes.len());
-        make_room(&mut self.bytes, rest.len(), BYTES_STEP);
+        reserve_in_steps(&mut self.bytes, rest.len(), BYTES_STEP);
         self.bytes.extend_from_slice(rest);
         self.bytes.copy_within(start..old_len, start + rest.len());
         self.bytes[start..start + rest.len()].copy_from_slice(rest);
         let added = offset(rest.len());
         self.suffixes[position..].iter_mut().for_each(|rest| rest.end += added);
-        make_room(&mut self.suffixes, 1, ITEMS_STEP);
+        reserve_in_steps(&mut self.suffixes, 1, ITEMS_STEP);
         self.suffixes.insert(position, Suffix::new(rest, start + rest.len()));
-        make_room(&mut self.items, 1, ITEMS_STEP);
+        reserve_in_steps(&mut self.items, 1, ITEMS_STEP);
         self.items.insert(position, item);
     }
 
@@ -220,10 +223,12 @@ impl<T> Packed<T> {
         self.n_shared = n_shared;
     }
 
+    /// The offset in `bytes` at which the suffix of the key at `position` starts.
     fn start(&self, position: usize) -> usize {
         position.checked_sub(1).map_or(self.n_shared, |before| self.suffixes[before].end as usize)
     }
 
+    /// The range of `bytes` that holds the suffix of the key at `position`.
     fn rest(&self, position: usize) -> Range<usize> {
         self.start(position)..self.suffixes[position].end as usize
     }
@@ -267,6 +272,7 @@ impl<T> Packer<T> {
         self.full
     }
 
+    /// Whether `key` fits into the open node, measuring the node's size after prefix compression if necessary.
     fn has_room(&self, key: &[u8]) -> bool {
         let (n, whole) = (self.open.len(), self.open.bytes.len() + key.len());
         let packed = || whole - n * common_prefix_len(self.open.key(0).rest, key);
@@ -306,7 +312,7 @@ pub(super) fn offset(bytes: usize) -> u32 {
     bytes.try_into().expect("a request with a few keys is far below 4 GiB")
 }
 
-fn make_room<T>(list: &mut Vec<T>, n: usize, step: usize) {
+fn reserve_in_steps<T>(list: &mut Vec<T>, n: usize, step: usize) {
     if list.capacity() - list.len() < n {
         list.reserve_exact(n.max(step));
     }

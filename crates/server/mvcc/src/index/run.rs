@@ -51,13 +51,13 @@ pub(super) struct Reader {
     offset: usize,
     /// How far `bytes` has been prefetched.
     fetched: usize,
-    later: VecDeque<Block>,
+    next_blocks: VecDeque<Block>,
 }
 
 impl Reader {
     /// Creates a reader positioned before the first row.
     pub(super) fn new(blocks: &[Block]) -> Reader {
-        Reader { later: blocks.iter().cloned().collect(), ..Reader::default() }
+        Reader { next_blocks: blocks.iter().cloned().collect(), ..Reader::default() }
     }
 
     /// Advances to the next row, if any. Returns the length of the prefix that its key shares with the previous key.
@@ -65,7 +65,7 @@ impl Reader {
         if self.offset < self.bytes.len() {
             return Some(self.read());
         }
-        let Block { first_key, bytes } = self.later.pop_front()?;
+        let Block { first_key, bytes } = self.next_blocks.pop_front()?;
         let n_shared = common_prefix_len(&self.key, &first_key);
         first_key[..].clone_into(&mut self.key);
         (self.bytes, self.offset, self.fetched) = (bytes, 0, 0);
@@ -73,6 +73,7 @@ impl Reader {
         Some(n_shared)
     }
 
+    /// Decodes the row at `offset` into `key` and `row`. Returns the length of the reused key prefix.
     fn read(&mut self) -> usize {
         let mut rest = &self.bytes[self.offset..];
         if self.offset + LINE_BYTES > self.fetched {
@@ -82,10 +83,10 @@ impl Reader {
             self.fetched = self.offset + FETCH_BYTES;
         }
         let n_shared = take_number(&mut rest) as usize;
-        let n_own = take_number(&mut rest) as usize;
-        let (own, mut rest) = rest.split_at(n_own);
+        let suffix_len = take_number(&mut rest) as usize;
+        let (suffix, mut rest) = rest.split_at(suffix_len);
         self.key.truncate(n_shared);
-        self.key.extend_from_slice(own);
+        self.key.extend_from_slice(suffix);
         let mut number = || take_number(&mut rest).cast_signed();
         self.row = Row {
             revision: Revision { main: number(), sub: number() },
@@ -150,6 +151,7 @@ impl Sorter {
         self.runs
     }
 
+    /// Sorts the current batch, encodes it as a run of prefix-compressed blocks, and starts a new batch.
     fn close(&mut self) {
         let batch = &self.bytes[..];
         sort(&mut self.sort_entries, batch);
@@ -212,7 +214,7 @@ pub(crate) fn put_number(bytes: &mut Vec<u8>, mut number: u64) {
     bytes.push(number as u8);
 }
 
-/// Does no validation, because a run never leaves memory.
+/// Reads a varint. Does no validation, because a run never leaves memory.
 #[inline]
 fn take_number(bytes: &mut &[u8]) -> u64 {
     let (mut number, mut shift) = (0, 0);

@@ -51,11 +51,11 @@ impl Slot {
     pub(super) fn compact(&mut self, at: i64, removed: impl FnMut(super::RowRef)) -> bool {
         // A live pair survives every compaction.
         let Slot::History(history) = self else { return true };
-        let is_left = history.compact(at, removed);
+        let has_rows = history.compact(at, removed);
         if let Some(pair) = pair(history) {
             *self = pair;
         }
-        is_left
+        has_rows
     }
 }
 

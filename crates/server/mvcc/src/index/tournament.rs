@@ -1,5 +1,5 @@
-//! Merges many runs with a loser tree and offset-value codes (Graefe, *Implementing Sorting in Database Systems*,
-//! 2006).
+//! Merges the sorted runs from which the index is built at startup. Uses a loser tree with offset-value codes
+//! (Graefe, *Implementing Sorting in Database Systems*, 2006).
 //!
 //! Each node stores the run that lost there, and where its key first differs from the winner's. The winning run's next
 //! row is compared only with the runs that lost to the previous row. The run's encoding already says where these two
@@ -16,12 +16,12 @@ struct Entrant(u128);
 
 impl Entrant {
     /// Marks an exhausted run. It sorts after every real code, because no digit has all bits set.
-    const ENDED: Entrant = Entrant(u128::MAX);
+    const EXHAUSTED: Entrant = Entrant(u128::MAX);
 
     fn new(run: usize, key: &[u8], n_shared: usize) -> Entrant {
-        let alike = n_shared - n_shared % DIGIT_BYTES;
-        let (early, digit) = (!offset(alike), digit(&key[alike..]));
-        Entrant(u128::from(early) << 96 | u128::from(digit) << 32 | run as u128)
+        let digit_offset = n_shared - n_shared % DIGIT_BYTES;
+        let (inverted_offset, digit) = (!offset(digit_offset), digit(&key[digit_offset..]));
+        Entrant(u128::from(inverted_offset) << 96 | u128::from(digit) << 32 | run as u128)
     }
 
     fn run(self) -> usize {
@@ -29,7 +29,7 @@ impl Entrant {
     }
 
     fn is_tied(self, other: Entrant) -> bool {
-        self.0 >> 32 == other.0 >> 32 && self != Entrant::ENDED
+        self.0 >> 32 == other.0 >> 32 && self != Entrant::EXHAUSTED
     }
 }
 
@@ -44,15 +44,19 @@ pub(super) struct Tournament {
 impl Tournament {
     /// Each reader must be positioned on its first row.
     pub(super) fn new(readers: Vec<Reader>) -> Tournament {
-        let mut losers = vec![Entrant::ENDED; readers.len()];
+        let mut losers = vec![Entrant::EXHAUSTED; readers.len()];
         let mut winners = losers.clone();
         let runs = readers.iter().enumerate();
         winners.extend(runs.map(|(run, reader)| Entrant::new(run, &reader.key, 0)));
         for node in (1..readers.len()).rev() {
             (winners[node], losers[node]) =
-                play(&readers, winners[2 * node], winners[2 * node + 1]);
+                play_match(&readers, winners[2 * node], winners[2 * node + 1]);
         }
-        Tournament { readers, losers, winner: winners.get(1).copied().unwrap_or(Entrant::ENDED) }
+        Tournament {
+            readers,
+            losers,
+            winner: winners.get(1).copied().unwrap_or(Entrant::EXHAUSTED),
+        }
     }
 
     /// The reader with the smallest row, by key and then by revision.
@@ -65,24 +69,25 @@ impl Tournament {
         let run = self.winner.run();
         let reader = &mut self.readers[run];
         let mut winner =
-            reader.advance().map_or(Entrant::ENDED, |n| Entrant::new(run, &reader.key, n));
+            reader.advance().map_or(Entrant::EXHAUSTED, |n| Entrant::new(run, &reader.key, n));
         let mut node = self.losers.len() + run;
         while node > 1 {
             node /= 2;
-            (winner, self.losers[node]) = play(&self.readers, winner, self.losers[node]);
+            (winner, self.losers[node]) = play_match(&self.readers, winner, self.losers[node]);
         }
         self.winner = winner;
     }
 }
 
 /// Returns the winner, and the loser with its code relative to the winner.
-fn play(readers: &[Reader], a: Entrant, b: Entrant) -> (Entrant, Entrant) {
+fn play_match(readers: &[Reader], a: Entrant, b: Entrant) -> (Entrant, Entrant) {
     match a.is_tied(b) {
         true => break_tie(readers, a, b),
         false => (Entrant(a.0.min(b.0)), Entrant(a.0.max(b.0))),
     }
 }
 
+/// Decides a match between equal codes by comparing the full keys, and then the revisions.
 #[cold]
 fn break_tie(readers: &[Reader], a: Entrant, b: Entrant) -> (Entrant, Entrant) {
     let of = |entrant: Entrant| &readers[entrant.run()];

@@ -94,6 +94,8 @@ impl Hub {
             }
         }
         watcher.next = reached + 1;
+        // If only a few revisions remain, send them under the hub's lock, so that a fast writer cannot outrun the
+        // watcher forever. Otherwise the watcher takes another turn.
         let final_max = self.limits.final_catch_up_revisions_max;
         if state.served - reached > final_max as i64 {
             return self.enqueue_behind([key]);

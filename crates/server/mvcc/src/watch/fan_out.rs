@@ -41,7 +41,8 @@ impl Hub {
         state.hits = hits;
     }
 
-    /// Sends one group of watchers its matching events.
+    /// Sends the matching events to one group: all synced watchers of the same range. A watcher whose queue is full
+    /// becomes unsynced.
     fn deliver(
         &self,
         state: &mut State,
@@ -52,29 +53,31 @@ impl Hub {
         let Some(first) = state.watchers.get(&hits[0].group) else { return };
         let range = first.interest.range.clone();
         let watchers: Vec<WatcherKey> = state.synced.of(&range).collect();
-        let make = |interest: &Interest, hits| self.messages(interest, batch, hits, store);
+        let build = |interest: &Interest, hits| self.messages(interest, batch, hits, store);
         let mut shared: Vec<(Form, Vec<Message>)> = Vec::new();
         for key in watchers {
             let Some(watcher) = state.watchers.get_mut(&key) else { continue };
+            // Watchers with the same filters and `prev_kv` option share their messages. A watcher whose start
+            // revision excludes some of the hits needs dedicated messages.
             let skipped =
                 hits.partition_point(|hit| batch[hit.revision].revision() < watcher.start);
-            let own;
+            let dedicated;
             let messages = if skipped > 0 {
-                own = make(&watcher.interest, &hits[skipped..]);
-                &own
+                dedicated = build(&watcher.interest, &hits[skipped..]);
+                &dedicated
             } else {
                 let form = watcher.interest.form();
                 let known = shared.iter().position(|(of, _)| *of == form);
-                let place = known.unwrap_or_else(|| {
-                    shared.push((form, make(&watcher.interest, hits)));
+                let index = known.unwrap_or_else(|| {
+                    shared.push((form, build(&watcher.interest, hits)));
                     shared.len() - 1
                 });
-                &shared[place].1
+                &shared[index].1
             };
-            let refused = messages
+            let first_unsent = messages
                 .iter()
                 .find(|message| !watcher.send(key, message.events.clone(), message.last_revision));
-            if let Some(message) = refused {
+            if let Some(message) = first_unsent {
                 watcher.is_synced = false;
                 watcher.next = message.first_revision;
                 state.synced.remove(&range, key);

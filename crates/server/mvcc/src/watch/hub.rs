@@ -21,6 +21,7 @@ use tokio::sync::Semaphore;
 /// Threads of the blocking pool that may wait for the hub's lock at a time.
 const LOCK_WAITERS_MAX: usize = 4;
 
+/// The watchers and their progress, guarded by the hub's main lock.
 #[derive(Debug)]
 pub(super) struct State {
     /// The revision up to which all synced watchers have their events queued.
@@ -286,6 +287,7 @@ impl Hub {
         Self::send_progress_if_due(state, stream, queue);
     }
 
+    /// Answers a progress request if the stream has watchers and all are caught up. Otherwise marks it as deferred.
     fn send_progress_if_due(state: &mut State, stream: StreamKey, queue: &Queue) {
         let Some(ids) = state.streams.get_mut(&stream) else { return };
         let is_current = |key| {
@@ -322,13 +324,13 @@ impl Hub {
         loop {
             {
                 let mut recent = self.recent.lock();
-                while recent.head() <= served && !is_over(store, stop) {
+                while recent.head() <= served && !should_stop(store, stop) {
                     self.published.wait(&mut recent);
                 }
             }
             let mut state = self.state.lock();
             // Checked under the lock, because the hub may have been attached to a newer store.
-            if is_over(store, stop) {
+            if should_stop(store, stop) {
                 return;
             }
             self.serve_some(&mut state, store);
@@ -338,10 +340,10 @@ impl Hub {
 
     /// Catches up unsynced watchers until `stop` is set or the store is retired. Needs a dedicated thread.
     pub(super) fn run_catch_up(&self, store: &Store, stop: &AtomicBool) {
-        while !is_over(store, stop) {
+        while !should_stop(store, stop) {
             if !self.catch_up_one(store) {
                 let mut behind = self.behind.lock();
-                if behind.is_empty() && !is_over(store, stop) {
+                if behind.is_empty() && !should_stop(store, stop) {
                     self.has_behind.wait(&mut behind);
                 }
             }
@@ -377,6 +379,6 @@ impl Hub {
     }
 }
 
-fn is_over(store: &Store, stop: &AtomicBool) -> bool {
+fn should_stop(store: &Store, stop: &AtomicBool) -> bool {
     stop.load(Ordering::SeqCst) || store.is_retired()
 }

@@ -92,9 +92,9 @@ impl Queue {
         // The last message may overshoot the shared budget.
         let part = self.budgets.memory.take_up_to(delivery.bytes());
         let has_room = !state.is_full(&self.limits)
-            && (delivery.bytes() == 0 || part.is_some() || self.make_room(&mut state));
+            && (delivery.bytes() == 0 || part.is_some() || self.take_overflow_slot(&mut state));
         if !has_room {
-            self.starve(&mut state, watcher);
+            self.mark_starved(&mut state, watcher);
             return false;
         }
         self.counters.pending_events.add(delivery.n_events() as i64);
@@ -117,7 +117,7 @@ impl Queue {
     /// Tries to take an overflow slot when the shared memory budget is exhausted. Only a connection that has drained
     /// its queue and is polling gets a slot, and at most one. If every connection got one, many clients that do not
     /// read could exhaust memory.
-    fn make_room(&self, state: &mut QueueState) -> bool {
+    fn take_overflow_slot(&self, state: &mut QueueState) -> bool {
         if state.is_polling && state.extra.is_none() {
             state.extra = self.budgets.extra.try_take(1);
             return state.extra.is_some();
@@ -126,7 +126,7 @@ impl Queue {
     }
 
     /// Records that `watcher` is waiting for room. Wakes a polling connection, so that it polls again.
-    fn starve(&self, state: &mut QueueState, watcher: Option<WatcherKey>) {
+    fn mark_starved(&self, state: &mut QueueState, watcher: Option<WatcherKey>) {
         state.starved.extend(watcher);
         if state.is_polling {
             self.ready.notify_one();
@@ -140,7 +140,7 @@ impl Queue {
         let has_room = !state.is_full(&self.limits)
             && (!self.budgets.memory.is_exhausted() || may_have_extra());
         if !has_room {
-            self.starve(&mut state, Some(watcher));
+            self.mark_starved(&mut state, Some(watcher));
         }
         has_room
     }

@@ -18,7 +18,7 @@ pub(super) struct RangeSet {
     sorted: Vec<Node>,
     unsorted: Vec<KeyRange>,
     /// Number of ranges that no longer have watchers.
-    n_dead: usize,
+    n_unwatched: usize,
 }
 
 #[derive(Debug)]
@@ -33,7 +33,7 @@ impl RangeSet {
         if let Some(watchers) = self.watchers.get_mut(range) {
             // A range without watchers is still in place and can be reused.
             if watchers.is_empty() {
-                self.n_dead -= 1;
+                self.n_unwatched -= 1;
             }
             watchers.insert(watcher);
             return;
@@ -46,7 +46,7 @@ impl RangeSet {
     pub(super) fn remove(&mut self, range: &KeyRange, watcher: WatcherKey) {
         let Some(watchers) = self.watchers.get_mut(range) else { return };
         if watchers.remove(&watcher) && watchers.is_empty() {
-            self.n_dead += 1;
+            self.n_unwatched += 1;
             self.rebuild_if_needed();
         }
     }
@@ -71,8 +71,9 @@ impl RangeSet {
         }
         let middle = from + (to - from) / 2;
         let node = &self.sorted[middle];
-        let is_over = self.sorted[node.farthest].range.end().is_some_and(|end| end.as_ref() <= key);
-        if is_over {
+        let all_end_before_key =
+            self.sorted[node.farthest].range.end().is_some_and(|end| end.as_ref() <= key);
+        if all_end_before_key {
             return;
         }
         self.search(from, middle, key, visit);
@@ -87,18 +88,20 @@ impl RangeSet {
     /// Rebuilds the tree if enough has changed since the last rebuild.
     fn rebuild_if_needed(&mut self) {
         let n_changed_max = UNSORTED_MAX + self.sorted.len() / 16;
-        if self.unsorted.len() + self.n_dead <= n_changed_max {
+        if self.unsorted.len() + self.n_unwatched <= n_changed_max {
             return;
         }
         self.watchers.retain(|_, watchers| !watchers.is_empty());
         self.unsorted.clear();
-        self.n_dead = 0;
+        self.n_unwatched = 0;
         let mut ranges: Vec<KeyRange> = self.watchers.keys().cloned().collect();
         ranges.sort_unstable_by(|a, b| a.start().cmp(b.start()));
         self.sorted = ranges.into_iter().map(|range| Node { range, farthest: 0 }).collect();
         self.update_farthest(0, self.sorted.len());
     }
 
+    /// Computes `farthest` for each node of the subtree at positions `from` to `to`, and returns the value for its
+    /// root.
     fn update_farthest(&mut self, from: usize, to: usize) -> Option<usize> {
         if from == to {
             return None;

@@ -9,6 +9,7 @@ use std::collections::BTreeSet;
 /// The active alarms.
 #[derive(Debug, Default)]
 pub struct AlarmStore {
+    /// (alarm type, member ID) of each active alarm.
     raised: RwLock<BTreeSet<(i32, u64)>>,
 }
 
@@ -41,9 +42,9 @@ impl AlarmStore {
     /// Alarms of one type, or all for `AlarmType::None`.
     pub fn list(&self, kind: AlarmType) -> Vec<AlarmMember> {
         let raised = self.raised.read();
-        let expected =
+        let matching =
             raised.iter().filter(|(alarm, _)| kind == AlarmType::None || *alarm == kind as i32);
-        expected
+        matching
             .map(|(alarm, member_id)| AlarmMember { member_id: *member_id, alarm: *alarm })
             .collect()
     }

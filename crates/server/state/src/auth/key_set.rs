@@ -13,6 +13,7 @@ struct Interval {
 }
 
 impl Interval {
+    /// Whether the interval's end is at or after `key`, so that an interval starting at `key` leaves no gap.
     fn reaches(&self, key: &[u8]) -> bool {
         self.end.as_deref().is_none_or(|end| end >= key)
     }

@@ -12,7 +12,7 @@ pub(super) const ENABLED_ROW: &[u8] = b"authEnabled";
 pub(super) const REVISION_ROW: &[u8] = b"authRevision";
 /// Value of the `authEnabled` row while authentication is enabled.
 pub(super) const ENABLED: &[u8] = &[1];
-/// Its value while authentication is disabled.
+/// Value of the `authEnabled` row while authentication is disabled.
 pub(super) const DISABLED: &[u8] = &[0];
 
 /// Collects rows in any order.

@@ -113,6 +113,7 @@ fn check_started(voters: &[&Member], added: usize) -> Result<(), EtcdError> {
     Ok(())
 }
 
+/// Rejects an addition unless enough voters are started and connected for the quorum of the larger cluster.
 fn check_add(
     voters: &[&Member],
     is_learner: bool,
@@ -128,6 +129,7 @@ fn check_add(
     if alive < quorum(voters.len() + 1) { Err(EtcdError::UnhealthyCluster) } else { Ok(()) }
 }
 
+/// Rejects the removal of a voter unless enough of the remaining voters are started and connected for a quorum.
 fn check_remove(
     voters: &[&Member],
     leaving: &Member,

@@ -307,6 +307,8 @@ impl Lessor {
         ids.iter().filter_map(mark).collect()
     }
 
+    /// Gives a lease its full TTL plus `extension`, if this member tracks deadlines. A lease whose revocation was
+    /// proposed in this term stays expired.
     fn start_deadline(&self, table: &mut Table, id: i64, extension: Duration) {
         let (Some(term), Some(lease)) = (table.term, table.leases.get(&id)) else { return };
         let deadline = match lease.in_flight == Some(InFlight::Revocation(term)) {
