@@ -212,7 +212,7 @@ pub fn generate(dir: &Path) -> std::io::Result<()> {
 
 impl Flags {
     /// Fills in the profile's value for every flag that was not given on the command line.
-    pub fn take(&mut self, profile: &Profile, is_typed: impl Fn(&str) -> bool) {
+    pub fn apply_profile(&mut self, profile: &Profile, is_typed: impl Fn(&str) -> bool) {
         fn take<T: Clone>(flag: &mut Option<T>, value: &Option<T>, is_typed: bool) {
             if !is_typed {
                 flag.clone_from(value);

@@ -51,9 +51,11 @@ pub async fn run(
                     Effect::Quit => return Ok(ExitCode::SUCCESS),
                     // Until the file is open, the only query is the one that opens it.
                     Effect::Forget(_) if app.world.past.is_none() => return Ok(ExitCode::SUCCESS),
-                    Effect::Forget(ticket) => worker.forget(ticket),
-                    Effect::AskPast { ticket, query, .. } => worker.ask(ticket, query, Vec::new()),
-                    Effect::Render { ticket, job } => render(ticket, job, answer.clone()),
+                    Effect::Forget(query_id) => worker.forget(query_id),
+                    Effect::AskPast { query_id, query, .. } => {
+                        worker.ask(query_id, query, Vec::new())
+                    }
+                    Effect::Render { query_id, job } => render(query_id, job, answer.clone()),
                     effect => waiting.extend(perform_local(effect, screen)?.map(Message::Notice)),
                 }
             }

@@ -277,6 +277,7 @@ impl Start {
         })
     }
 
+    /// Builds a session from the flags, the profile called `name` if there is one, and the credentials from `:login`.
     async fn connect(
         &self,
         file: &FileConfig,
@@ -286,7 +287,7 @@ impl Start {
         let mut flags = self.flags.clone();
         let profile = name.and_then(|name| file.profiles.get(name));
         if let Some(profile) = profile {
-            flags.take(profile, |flag| self.is_typed(flag));
+            flags.apply_profile(profile, |flag| self.is_typed(flag));
         }
         let password = std::env::var("ETCDCTL_PASSWORD").ok();
         let mut config = flags.config(password, self.is_typed("user"))?;

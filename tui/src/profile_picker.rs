@@ -15,7 +15,7 @@ use crate::terminal::Screen;
 use crate::widgets::{Cell, Column, List, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
-    [Column::words("CLUSTER", 24, 0), Column::growing("ENDPOINTS", 24), Column::words("", 10, 1)];
+    [Column::text("CLUSTER", 24, 0), Column::growing("ENDPOINTS", 24), Column::text("", 10, 1)];
 
 /// Lets the operator pick a profile, or returns `None` to quit. `status_message` is the error from the previous choice.
 pub async fn choose(

@@ -48,7 +48,7 @@ pub enum PlayError {
 pub struct Player {
     replay: Replay,
     /// The timestamps of all snapshots.
-    moments: Vec<Timestamp>,
+    snapshot_times: Vec<Timestamp>,
     at: usize,
     replies: HashMap<String, Vec<(Timestamp, Reply)>>,
 }
@@ -58,12 +58,12 @@ impl Player {
     pub fn open(path: &Path, world: &mut World) -> Result<Self, PlayError> {
         let file = std::fs::read(path).map_err(ReplayError::from)?;
         let mut replay = Replay::new(file)?;
-        let mut moments = Vec::new();
+        let mut snapshot_times = Vec::new();
         let mut replies: HashMap<String, Vec<(Timestamp, Reply)>> = HashMap::new();
         for played in replay.by_ref() {
             match played {
                 Played::Snapshot(snapshot) => {
-                    moments.push(snapshot.at);
+                    snapshot_times.push(snapshot.at);
                     if snapshot.round > 0 {
                         world.timeline.note(&snapshot);
                     }
@@ -81,25 +81,25 @@ impl Player {
                 Played::Note { .. } => {}
             }
         }
-        let (Some(first), Some(last)) = (moments.first(), moments.last()) else {
+        let (Some(first), Some(last)) = (snapshot_times.first(), snapshot_times.last()) else {
             return Err(PlayError::Empty);
         };
         world.playing = Some(Playing { span: (*first, *last), is_running: false, speed: 1 });
         world.settings.endpoints.clone_from(&replay.header().access.endpoints);
-        let at = moments.len() - 1;
-        Ok(Self { replay, moments, at, replies })
+        let at = snapshot_times.len() - 1;
+        Ok(Self { replay, snapshot_times, at, replies })
     }
 
     /// Seeks to the last snapshot at or before `at`.
     pub fn seek(&mut self, at: Timestamp) -> Option<Arc<ClusterSnapshot>> {
-        let after = self.moments.partition_point(|moment| *moment <= at);
+        let after = self.snapshot_times.partition_point(|moment| *moment <= at);
         self.at = after.saturating_sub(1);
         self.snapshot()
     }
 
     /// The snapshot at the current position.
     pub fn snapshot(&mut self) -> Option<Arc<ClusterSnapshot>> {
-        let wanted = *self.moments.get(self.at)?;
+        let wanted = *self.snapshot_times.get(self.at)?;
         // Start over a minute earlier, because rates and percentiles need history.
         self.replay.seek(wanted.saturating_sub(SignedDuration::from_secs(70)).unwrap_or(wanted));
         let mut found = None;
@@ -114,8 +114,9 @@ impl Player {
         found
     }
 
+    /// The last recorded reply to a query up to the current position, or else the first one after it.
     fn reply(&self, question: &Query) -> Response {
-        let at = self.moments.get(self.at).copied().unwrap_or_default();
+        let at = self.snapshot_times.get(self.at).copied().unwrap_or_default();
         let key = serde_json::to_value(question).map(|key| key.to_string()).unwrap_or_default();
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);
         let read = replies.iter().rev().find(|(read, _)| *read <= at).or(replies.first());
@@ -164,12 +165,12 @@ pub async fn run(
                     Effect::Report { path, text } => {
                         waiting.push(Message::Notice(files::write_new(&path, text.as_bytes())));
                     }
-                    Effect::Ask { ticket, question, .. } => {
-                        waiting.push(Message::Answer { ticket, reply: player.reply(&question) });
+                    Effect::Ask { query_id, question, .. } => {
+                        waiting.push(Message::Answer { query_id, reply: player.reply(&question) });
                     }
                     Effect::Seek(at) => waiting.extend(player.seek(at).map(Message::Snapshot)),
-                    Effect::AskPast { ticket, .. } => {
-                        waiting.push(Message::Answer { ticket, reply: Err(NOT_RECORDED.into()) });
+                    Effect::AskPast { query_id, .. } => {
+                        waiting.push(Message::Answer { query_id, reply: Err(NOT_RECORDED.into()) });
                     }
                     effect => waiting.extend(perform_local(effect, screen)?.map(Message::Notice)),
                 }

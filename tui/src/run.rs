@@ -126,7 +126,7 @@ pub async fn run(
             () = tokio::time::sleep_until((drawn + DRAWING_PAUSE).into()), if is_stale => None,
         };
         // Keys redraw immediately. Other updates can arrive by the thousand, so they are batched.
-        let is_by_hand = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
+        let is_user_input = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
         let mut waiting: VecDeque<Message> = message.into_iter().collect();
         // Poll with this task's waker. Any other waker would receive the wakeup for the next key instead.
         while let Poll::Ready(Some(event)) = futures::poll!(input.next()) {
@@ -152,7 +152,7 @@ pub async fn run(
             effect_runner.run_external(external, &mut app)?;
             input = EventStream::new();
         }
-        is_stale = !is_by_hand && drawn.elapsed() < DRAWING_PAUSE;
+        is_stale = !is_user_input && drawn.elapsed() < DRAWING_PAUSE;
         if !is_stale {
             effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
             drawn = Instant::now();
@@ -275,17 +275,19 @@ impl<'a> EffectRunner<'a> {
             Effect::Report { path, text } => {
                 self.status_message = Some(report(&path, &text, self.collector.recorder()));
             }
-            Effect::Ask { ticket, question, endpoints } => {
-                self.queries.ask(ticket, question, &endpoints);
+            Effect::Ask { query_id, question, endpoints } => {
+                self.queries.ask(query_id, question, &endpoints);
             }
-            Effect::AskPast { ticket, query, endpoints } => self.past.ask(ticket, query, endpoints),
-            Effect::Render { ticket, job } => render(ticket, job, self.answers.clone()),
-            Effect::Forget(ticket) => {
-                self.queries.forget(ticket);
-                self.past.forget(ticket);
+            Effect::AskPast { query_id, query, endpoints } => {
+                self.past.ask(query_id, query, endpoints)
             }
-            Effect::Restore { id, plan, ticket } => {
-                self.runner.restore(id, *plan, self.past.take_writes(ticket), world);
+            Effect::Render { query_id, job } => render(query_id, job, self.answers.clone()),
+            Effect::Forget(query_id) => {
+                self.queries.forget(query_id);
+                self.past.forget(query_id);
+            }
+            Effect::Restore { id, plan, query_id } => {
+                self.runner.restore(id, *plan, self.past.take_writes(query_id), world);
             }
             Effect::Begin { id, plan } => self.runner.begin(id, *plan, world),
             Effect::Stop => self.runner.stop(),
@@ -306,7 +308,7 @@ pub(crate) fn perform_local(effect: Effect, screen: &mut Screen) -> io::Result<O
     match effect {
         Effect::Suspend => screen.suspend()?,
         Effect::Redraw => screen.redraw()?,
-        Effect::SetMouse(is_ours) => screen.set_mouse(is_ours)?,
+        Effect::SetMouse(is_enabled) => screen.set_mouse(is_enabled)?,
         Effect::Copy(text) => screen.copy(&text)?,
         Effect::Write { path, content } => return Ok(Some(files::write_new(&path, &content))),
         _ => {}

@@ -67,9 +67,9 @@ impl Screen {
     }
 
     /// Enables or disables mouse capture.
-    pub fn set_mouse(&mut self, is_ours: bool) -> io::Result<()> {
-        self.has_mouse = is_ours;
-        if is_ours {
+    pub fn set_mouse(&mut self, is_enabled: bool) -> io::Result<()> {
+        self.has_mouse = is_enabled;
+        if is_enabled {
             execute!(io::stdout(), EnableMouseCapture)
         } else {
             execute!(io::stdout(), DisableMouseCapture)

@@ -1,4 +1,4 @@
-//! What a plan is made from: an operation on the cluster, or a restore of keys.
+//! The operator's request, from which a plan is built: an operation on the cluster, or a restore of keys.
 
 use quorate_cluster::plan::{Operation, Plan, plan};
 

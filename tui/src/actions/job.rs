@@ -58,7 +58,7 @@ pub struct Job {
 
 impl Job {
     /// Applies a progress report from the runner.
-    pub fn note(&mut self, now: Timestamp, progress: &Progress) {
+    pub fn apply_progress(&mut self, now: Timestamp, progress: &Progress) {
         let (step, state) = match progress {
             Progress::Begun { step } => (*step, StepState::Running(now, String::new())),
             Progress::Doing { step, text } => {
@@ -94,7 +94,7 @@ impl Job {
     }
 
     /// The action that undoes this one, once it has succeeded.
-    pub fn back(&self) -> Option<(Operation, Replaced)> {
+    pub fn undo_operation(&self) -> Option<(Operation, Replaced)> {
         let is_done = matches!(self.ended, Some((_, JobOutcome::Done)));
         let undo = self.undo.as_ref().filter(|_| is_done)?;
         Some((undo.act()?, undo.now()))
@@ -102,7 +102,7 @@ impl Job {
 
     /// A restore can be undone even if it stopped halfway.
     pub fn can_undo(&self) -> bool {
-        self.back().is_some() || (self.ended.is_some() && self.undo_file.is_some())
+        self.undo_operation().is_some() || (self.ended.is_some() && self.undo_file.is_some())
     }
 
     /// The revision of the replaced value, if known.

@@ -32,7 +32,7 @@ pub enum Message {
     Snapshot(Arc<ClusterSnapshot>),
     /// The reply to a query, or the error.
     Answer {
-        ticket: u64,
+        query_id: u64,
         reply: Response,
     },
     /// Progress of a running action.
@@ -63,8 +63,10 @@ pub enum Request {
     Go(Location),
     /// Open a main screen in place of the current one.
     SwitchTab(Location),
+    /// Close the current screen.
     Leave,
     OpenOverlay(Box<dyn Overlay>),
+    /// Close the top overlay.
     Close,
     /// Set the filter of the screen's list.
     Filter(String),
@@ -127,14 +129,14 @@ pub enum Effect {
     /// Run a query against the cluster.
     Ask {
         /// The query's unique ID. It is returned with the reply, so that outdated replies can be recognised.
-        ticket: u64,
+        query_id: u64,
         question: Query,
         /// The endpoints to try, best first.
         endpoints: Vec<String>,
     },
     /// Render a large value in the background.
     Render {
-        ticket: u64,
+        query_id: u64,
         job: Box<RenderJob>,
     },
     /// Execute a confirmed plan.
@@ -144,7 +146,7 @@ pub enum Effect {
     },
     /// Run a query about backups or an earlier state.
     AskPast {
-        ticket: u64,
+        query_id: u64,
         query: PastQuery,
         endpoints: Vec<String>,
     },
@@ -152,13 +154,13 @@ pub enum Effect {
     Restore {
         id: u64,
         plan: Box<Plan>,
-        /// The ticket of the query that planned the writes.
-        ticket: u64,
+        /// The ID of the query that planned the writes.
+        query_id: u64,
     },
     /// Stop the running action after its current step.
     Stop,
     /// Delete the journals of interrupted actions.
     ForgetActs(Vec<PathBuf>),
-    /// Cancel a query, and release the file or plan that it made.
+    /// Cancel the query with this ID, and release the file or plan that it made.
     Forget(u64),
 }

@@ -11,13 +11,13 @@ pub fn go(app: &mut App, location: &Location) -> Vec<Request> {
         // Otherwise Esc on a live screen would return to a screen of the earlier state.
         requests.extend(leave_past(app));
     }
-    let is_it = |screen: &dyn Screen| screen.location().is_same_screen(location);
-    if let Some(at) = app.stack.iter().position(|screen| is_it(screen.as_ref())) {
+    let is_target = |screen: &dyn Screen| screen.location().is_same_screen(location);
+    if let Some(at) = app.stack.iter().position(|screen| is_target(screen.as_ref())) {
         while app.stack.len() > at + 1 {
             requests.extend(leave(app));
         }
     } else {
-        let screen = match app.parked.iter().position(|screen| is_it(screen.as_ref())) {
+        let screen = match app.parked.iter().position(|screen| is_target(screen.as_ref())) {
             Some(at) => app.parked.remove(at),
             None => screens::create(location),
         };
@@ -40,6 +40,7 @@ pub fn switch_tab(app: &mut App, location: &Location) -> Vec<Request> {
     requests
 }
 
+/// Closes the top screen, unless it is the only one. The screen is parked, so that it can reopen with its state.
 pub fn leave(app: &mut App) -> Vec<Request> {
     if app.stack.len() < 2 {
         return Vec::new();
@@ -69,7 +70,7 @@ pub fn set_past(app: &mut App, past: Option<PastState>) -> Vec<Request> {
     let mut requests = leave_past(app);
     app.parked.retain(|screen| screen.location().origin() == Origin::Live);
     let closed = std::mem::replace(&mut app.world.past, past);
-    requests.extend(closed.map(|closed| Request::Do(Effect::Forget(closed.ticket))));
+    requests.extend(closed.map(|closed| Request::Do(Effect::Forget(closed.query_id))));
     if app.world.past.is_some() {
         requests.push(Request::Go(Location::PastKeys(Vec::new())));
     }

@@ -40,8 +40,8 @@ pub trait Screen: Debug + Send {
     /// Handles a bound key.
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request>;
 
-    /// Handles a query reply. The ticket may belong to another screen.
-    fn on_reply(&mut self, _ticket: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
+    /// Handles a query reply. Every open screen gets every reply, so it must check `query_id`.
+    fn on_reply(&mut self, _query_id: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 
@@ -113,7 +113,7 @@ pub trait Overlay: Debug + Send {
         Vec::new()
     }
 
-    fn on_reply(&mut self, _ticket: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
+    fn on_reply(&mut self, _query_id: u64, _reply: &Response, _world: &mut World) -> Vec<Request> {
         Vec::new()
     }
 

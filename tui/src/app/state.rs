@@ -15,9 +15,9 @@ pub struct App {
     /// A message shown until the next key press.
     pub notice: Option<String>,
     /// Whether the last key was Ctrl-C while an action was running.
-    pub(super) is_asked_to_leave: bool,
+    pub(super) is_quit_pending: bool,
     /// Whether the last key was an Esc that would have left the cluster.
-    pub(super) is_asked_to_choose: bool,
+    pub(super) is_picker_pending: bool,
 }
 
 impl App {
@@ -33,8 +33,8 @@ impl App {
             parked: Vec::new(),
             overlays: Vec::new(),
             notice: None,
-            is_asked_to_leave: false,
-            is_asked_to_choose: false,
+            is_quit_pending: false,
+            is_picker_pending: false,
         }
     }
 

@@ -62,7 +62,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             Vec::new()
         }
         Message::Snapshot(cluster) => {
-            app.world.take(cluster);
+            app.world.apply_snapshot(cluster);
             let world = &mut app.world;
             let mut requests: Vec<Request> =
                 app.stack.iter_mut().flat_map(|screen| screen.on_snapshot(world)).collect();
@@ -71,12 +71,12 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             requests.extend(app.overlays.iter_mut().flat_map(|overlay| overlay.on_snapshot(world)));
             requests
         }
-        Message::Answer { ticket, reply } => {
+        Message::Answer { query_id, reply } => {
             let world = &mut app.world;
             let (screens, overlays) = (app.stack.iter_mut(), app.overlays.iter_mut());
             let mut requests =
-                Vec::from_iter(screens.flat_map(|screen| screen.on_reply(ticket, &reply, world)));
-            requests.extend(overlays.flat_map(|overlay| overlay.on_reply(ticket, &reply, world)));
+                Vec::from_iter(screens.flat_map(|screen| screen.on_reply(query_id, &reply, world)));
+            requests.extend(overlays.flat_map(|overlay| overlay.on_reply(query_id, &reply, world)));
             requests
         }
         Message::Operation { id, progress } => note_progress(app, id, &progress),
@@ -120,10 +120,11 @@ fn click(app: &mut App, x: u16, y: u16) -> Vec<Request> {
     }
 }
 
+/// Records an action's progress. Once the action has ended, shows its outcome and refreshes the data.
 fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
     let world = &mut app.world;
     let Some(job) = world.jobs.get_mut(id) else { return Vec::new() };
-    job.note(world.now, progress);
+    job.apply_progress(world.now, progress);
     let outcome = match &job.ended {
         None => return Vec::new(),
         Some((_, JobOutcome::Done)) => "done",
@@ -151,7 +152,7 @@ fn begin(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
     }
     let id = world.jobs.add(&plan, intent.label(), world.now);
     let mut requests = vec![Request::Do(match intent {
-        Intent::Restore(restore) => Effect::Restore { id, plan, ticket: restore.ticket },
+        Intent::Restore(restore) => Effect::Restore { id, plan, query_id: restore.query_id },
         Intent::Operation(operation) => {
             let undo = Undo::of(operation, world.replaced.take());
             if let Some(job) = world.jobs.get_mut(id) {
@@ -173,18 +174,19 @@ fn quit(app: &App) -> Vec<Request> {
     }
 }
 
+/// Routes a key press: Ctrl-C first, then the top overlay if there is one, and otherwise the key bindings.
 fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
     app.world.last_key = app.world.now;
     app.notice = None;
     if key.modifiers.contains(KeyModifiers::CONTROL) && key.code == KeyCode::Char('c') {
         // A second Ctrl-C quits even if an action is running.
-        let is_second = app.world.jobs.running().is_none() || app.is_asked_to_leave;
-        app.is_asked_to_leave = true;
-        return if is_second { vec![Request::Do(Effect::Quit)] } else { quit(app) };
+        let should_quit = app.world.jobs.running().is_none() || app.is_quit_pending;
+        app.is_quit_pending = true;
+        return if should_quit { vec![Request::Do(Effect::Quit)] } else { quit(app) };
     }
-    app.is_asked_to_leave = false;
+    app.is_quit_pending = false;
     let action = app.world.keymap.action(key);
-    app.is_asked_to_choose &= action == Some(Action::Back);
+    app.is_picker_pending &= action == Some(Action::Back);
     if screens::is_too_small(app.world.size)
         && !app.overlays.is_empty()
         && action != Some(Action::Back)
@@ -205,6 +207,7 @@ fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
     action.map_or_else(Vec::new, |action| act(app, action))
 }
 
+/// Performs a bound key's action. Global actions are handled here, and the current screen gets the others.
 fn act(app: &mut App, action: Action) -> Vec<Request> {
     if action == Action::Quit {
         return quit(app);
@@ -223,9 +226,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
         Action::Screen(digit) => Vec::from_iter(Location::of_digit(digit).map(Request::SwitchTab)),
         Action::Back => back(app),
         Action::Filter => match screen.list() {
-            Some(list) => {
-                vec![Request::open(FilterField::new(list.filter.text()))]
-            }
+            Some(list) => vec![Request::open(FilterField::new(list.filter.text()))],
             None => Vec::new(),
         },
         Action::Menu if !can_restore && screen.list().is_some_and(|list| list.has_marks()) => {
@@ -237,7 +238,7 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
             None => vec![Request::ShowMessage("no actions for this row".into())],
         },
         Action::Freeze => {
-            world.freeze();
+            world.toggle_pause();
             Vec::new()
         }
         Action::Refresh => {
@@ -315,7 +316,7 @@ fn past(app: &App, action: Action) -> Option<Vec<Request>> {
 /// instead of seeking in the replay.
 fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
     let now = app.world.now;
-    let is_free = !matches!(app.screen().location(), Location::Key(_) | Location::Version { .. });
+    let can_seek = !matches!(app.screen().location(), Location::Key(_) | Location::Version { .. });
     let playing = app.world.playing.as_mut()?;
     let second = jiff::SignedDuration::from_secs(playing.speed);
     let to = match action {
@@ -332,12 +333,12 @@ fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
             return Some(Vec::new());
         }
         Action::Refresh => return Some(vec![Request::Do(Effect::Redraw)]),
-        Action::Earlier if is_free => now.checked_sub(second).ok()?,
-        Action::Later if is_free => now.checked_add(second).ok()?,
-        Action::NextPoint if is_free => {
+        Action::Earlier if can_seek => now.checked_sub(second).ok()?,
+        Action::Later if can_seek => now.checked_add(second).ok()?,
+        Action::NextPoint if can_seek => {
             app.world.timeline.events().find(|event| event.at > now)?.at
         }
-        Action::PreviousPoint if is_free => {
+        Action::PreviousPoint if can_seek => {
             app.world.timeline.events().rev().find(|event| event.at < now)?.at
         }
         _ => return None,
@@ -356,7 +357,7 @@ fn back(app: &mut App) -> Vec<Request> {
         vec![Request::Leave]
     } else if app.world.settings.has_profiles && app.world.jobs.running().is_none() {
         // Require a second Esc, because it is easy to press one too many.
-        if std::mem::replace(&mut app.is_asked_to_choose, true) {
+        if std::mem::replace(&mut app.is_picker_pending, true) {
             return vec![Request::Do(Effect::Choose)];
         }
         let text = "press Esc again to leave this cluster; this discards the undo history";

@@ -91,7 +91,7 @@ pub struct World {
     pub note: Option<String>,
     /// The palette history, newest last.
     pub commands: Vec<String>,
-    n_tickets: u64,
+    n_queries: u64,
 }
 
 impl World {
@@ -124,20 +124,20 @@ impl World {
             is_leaving: false,
             note: None,
             commands: Vec::new(),
-            n_tickets: 0,
+            n_queries: 0,
             settings,
         }
     }
 
     /// Applies a new snapshot. While paused, the display keeps the old one.
-    pub fn take(&mut self, cluster: Arc<ClusterSnapshot>) {
+    pub fn apply_snapshot(&mut self, cluster: Arc<ClusterSnapshot>) {
         if self.playing.is_some() {
             // The timeline already covers the whole recording.
             self.report = evaluate(&cluster, &self.settings.thresholds);
             (self.cluster, self.taken) = (cluster, self.now);
             return;
         }
-        // There is nothing to evaluate before the first round.
+        // There is nothing to evaluate before the first poll.
         if cluster.round > 0 {
             self.timeline.note(&cluster);
             if self.frozen.is_none() {
@@ -156,7 +156,7 @@ impl World {
     }
 
     /// Pauses the display, or resumes it with the latest snapshot.
-    pub fn freeze(&mut self) {
+    pub fn toggle_pause(&mut self) {
         match self.frozen.take() {
             Some((_, newest)) => {
                 self.update_findings(&newest);
@@ -256,10 +256,10 @@ impl World {
         }
     }
 
-    /// Allocates a ticket: a unique ID that matches a query with its replies.
-    pub fn ticket(&mut self) -> u64 {
-        self.n_tickets += 1;
-        self.n_tickets
+    /// Allocates the unique ID that matches a query with its replies.
+    pub fn next_query_id(&mut self) -> u64 {
+        self.n_queries += 1;
+        self.n_queries
     }
 
     /// The time since `read`, or zero if nothing was read.
@@ -282,37 +282,37 @@ impl World {
         }
     }
 
-    /// Builds a query request and returns the ticket that its reply will carry.
+    /// Builds a query request and returns the query ID that its reply will carry.
     pub fn ask(&mut self, question: Query) -> (u64, Request) {
         self.read(Origin::Live, question)
     }
 
     /// Like [`World::ask`], for the cluster or the earlier state.
     pub fn read(&mut self, origin: Origin, query: Query) -> (u64, Request) {
-        let ticket = self.ticket();
-        (ticket, self.request(origin, ticket, query))
+        let query_id = self.next_query_id();
+        (query_id, self.request(origin, query_id, query))
     }
 
-    /// Like [`World::read`], with a ticket that the caller already has.
-    pub fn request(&self, origin: Origin, ticket: u64, query: Query) -> Request {
+    /// Like [`World::read`], with a query ID that the caller already has.
+    pub fn request(&self, origin: Origin, query_id: u64, query: Query) -> Request {
         let endpoints = self.readers();
         Request::Do(match origin {
-            Origin::Live => Effect::Ask { ticket, question: query, endpoints },
+            Origin::Live => Effect::Ask { query_id, question: query, endpoints },
             Origin::Past => {
-                let query = PastQuery::Read { state: self.past_ticket(), query };
-                Effect::AskPast { ticket, query, endpoints }
+                let query = PastQuery::Read { state: self.past_state_id(), query };
+                Effect::AskPast { query_id, query, endpoints }
             }
         })
     }
 
     pub fn ask_past(&mut self, query: PastQuery) -> (u64, Request) {
-        let (ticket, endpoints) = (self.ticket(), self.readers());
-        (ticket, Request::Do(Effect::AskPast { ticket, query, endpoints }))
+        let (query_id, endpoints) = (self.next_query_id(), self.readers());
+        (query_id, Request::Do(Effect::AskPast { query_id, query, endpoints }))
     }
 
     /// Identifies the earlier state in a query. If none is open, this is 0, which makes the query fail.
-    pub fn past_ticket(&self) -> u64 {
-        self.past.as_ref().map_or(0, |past| past.ticket)
+    pub fn past_state_id(&self) -> u64 {
+        self.past.as_ref().map_or(0, |past| past.query_id)
     }
 
     /// False while only a file is browsed.

@@ -8,6 +8,7 @@ use crate::style::printable;
 
 #[derive(Debug, Default)]
 pub struct Arguments {
+    /// The positional arguments.
     pub words: Vec<Vec<u8>>,
     /// A switch has an empty value.
     flags: BTreeMap<&'static str, String>,

@@ -6,7 +6,7 @@ use quorate_cluster::model::{AlarmKind, Measure, MemberId};
 use quorate_cluster::plan::Operation;
 
 use super::shell::{quoted, split};
-use super::table::{Argument, FILE_COMMANDS, WORDS};
+use super::table::{Argument, COMMANDS, FILE_COMMANDS};
 use super::{flags, past};
 use crate::actions::Interrupted;
 use crate::app::{Effect, Location, Mode, Request, Screen, World};
@@ -39,7 +39,7 @@ pub struct Completion {
 /// The completions for a line, in table order.
 pub fn complete(line: &str, world: &World) -> Vec<Completion> {
     let Some((name, rest)) = line.split_once(' ') else {
-        let fitting = WORDS.iter().filter(|word| {
+        let fitting = COMMANDS.iter().filter(|word| {
             word.name.starts_with(line)
                 && (world.has_cluster() || FILE_COMMANDS.contains(&word.name))
         });
@@ -53,7 +53,7 @@ pub fn complete(line: &str, world: &World) -> Vec<Completion> {
             })
             .collect();
     };
-    let Some(word) = WORDS.iter().find(|word| word.name == name) else { return Vec::new() };
+    let Some(word) = COMMANDS.iter().find(|word| word.name == name) else { return Vec::new() };
     let (before, begun) = rest.rsplit_once(' ').unwrap_or(("", rest));
     let gap = if before.is_empty() { "" } else { " " };
     candidates(word.argument, world)
@@ -82,8 +82,8 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
         Argument::Theme => {
             ThemeName::ALL.iter().map(|name| (name.label().to_owned(), String::new())).collect()
         }
-        Argument::Word => {
-            WORDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
+        Argument::CommandName => {
+            COMMANDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
         }
         Argument::Other => Vec::new(),
     }
@@ -94,21 +94,21 @@ pub fn run(line: &str, screen: &dyn Screen, world: &mut World) -> Vec<Request> {
     let requests = split(line.trim_start_matches(':')).and_then(|words| match &words[..] {
         [] => Ok(Vec::new()),
         [name, arguments @ ..] => {
-            with_keys(&String::from_utf8_lossy(name), arguments, screen, world)
+            run_key_command(&String::from_utf8_lossy(name), arguments, screen, world)
         }
     });
     requests.unwrap_or_else(|reason| vec![Request::ShowMessage(reason)])
 }
 
-/// Runs the commands that take keys and values, which may be any bytes. All other commands take text.
-fn with_keys(
+/// Runs the commands that take keys and values, which may be any bytes. Passes all others on to `run_text_command`.
+fn run_key_command(
     name: &str,
     arguments: &[Vec<u8>],
     screen: &dyn Screen,
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
     let (origin, is_known) =
-        (screen.location().origin(), WORDS.iter().any(|word| word.name == name));
+        (screen.location().origin(), COMMANDS.iter().any(|word| word.name == name));
     let location = match name {
         _ if is_known && !world.has_cluster() && !FILE_COMMANDS.contains(&name) => {
             return Err(past::NEEDS_CLUSTER.into());
@@ -129,18 +129,22 @@ fn with_keys(
         }
         "watch" => Location::Watch(arguments.join(&b' ')),
         "put" | "edit" | "del" => return change_key(name, arguments, world),
-        "put-back" if !arguments.is_empty() => return version_back(arguments, world),
+        "put-back" if !arguments.is_empty() => return restore_version(arguments, world),
         _ => {
             let texts: Result<Vec<_>, _> =
                 arguments.iter().cloned().map(String::from_utf8).collect();
             let texts = texts.map_err(|_| format!("an argument of {name} is not valid UTF-8"))?;
-            return find(name, &texts, world);
+            return run_text_command(name, &texts, world);
         }
     };
     Ok(vec![Request::Go(location)])
 }
 
-fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Request>, String> {
+fn run_text_command(
+    name: &str,
+    arguments: &[String],
+    world: &mut World,
+) -> Result<Vec<Request>, String> {
     let first = arguments.first().map(String::as_str);
     let location = match name {
         "members" => match first {
@@ -178,16 +182,16 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             return Ok(KeyChangeDialog::ask(KeyChange::Revoke { lease }, world));
         }
         "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
-            return Ok(vec![PlanDialog::open(act(name, arguments, world)?, world)]);
+            return Ok(vec![PlanDialog::open(maintenance_action(name, arguments, world)?, world)]);
         }
-        name if name.starts_with("member-") && WORDS.iter().any(|word| word.name == name) => {
+        name if name.starts_with("member-") && COMMANDS.iter().any(|word| word.name == name) => {
             return Ok(vec![PlanDialog::open(member_action(name, arguments, world)?, world)]);
         }
         "login" => {
             let user = first.ok_or("login needs a user name, for example: login root")?.to_owned();
             return Ok(vec![Request::open(PasswordField::new(user))]);
         }
-        "put-back" => return last_change_back(world),
+        "put-back" => return undo_last_change(world),
         "act" if first == Some("forget") => return dismiss_interrupted(world),
         "act" => return last_action(world),
         "report" => {
@@ -197,7 +201,7 @@ fn find(name: &str, arguments: &[String], world: &mut World) -> Result<Vec<Reque
             return Ok(vec![Request::Do(Effect::Report { path, text })]);
         }
         "theme" => return theme(first, world),
-        "write" => return Ok(write(world)),
+        "write" => return Ok(toggle_write_mode(world)),
         "help" => return help(first),
         "compare" => return Ok(compare_data()),
         "quit" | "q" => return Ok(vec![Request::Press(Action::Quit)]),
@@ -216,7 +220,7 @@ fn last_action(world: &World) -> Result<Vec<Request>, String> {
     Ok(vec![Request::open(Running::new(id))])
 }
 
-fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
+fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
     let id = world.jobs.last_undoable();
     if let Some(later) = world.jobs.last_deletion_of_many()
         && id.is_none_or(|id| id < later.id)
@@ -229,7 +233,7 @@ fn last_change_back(world: &mut World) -> Result<Vec<Request>, String> {
 }
 
 /// Restores a key to its value at a revision.
-fn version_back(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>, String> {
+fn restore_version(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>, String> {
     let wrong = || "put-back needs a key and a revision, for example: put-back /a/b 1234";
     let [key, revision] = arguments else { return Err(wrong().into()) };
     let revision = flags::revision(&String::from_utf8_lossy(revision));
@@ -239,7 +243,7 @@ fn version_back(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>
 }
 
 /// Parses the single member argument of a command.
-fn only(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
+fn single_member(name: &str, arguments: &[String], world: &World) -> Result<MemberId, String> {
     match arguments {
         [] => Err(format!("{name} needs a member, for example: {name} {}", example(world))),
         [member] => world.find_member(member),
@@ -247,7 +251,11 @@ fn only(name: &str, arguments: &[String], world: &World) -> Result<MemberId, Str
     }
 }
 
-fn act(name: &str, arguments: &[String], world: &World) -> Result<Operation, String> {
+fn maintenance_action(
+    name: &str,
+    arguments: &[String],
+    world: &World,
+) -> Result<Operation, String> {
     let members =
         || arguments.iter().map(|member| world.find_member(member)).collect::<Result<_, _>>();
     Ok(match name {
@@ -268,7 +276,7 @@ fn act(name: &str, arguments: &[String], world: &World) -> Result<Operation, Str
                 _ => Operation::Disarm { member },
             }
         }
-        "move-leader" => Operation::MoveLeader { to: only(name, arguments, world)? },
+        "move-leader" => Operation::MoveLeader { to: single_member(name, arguments, world)? },
         _ => {
             let (file, member) = match arguments {
                 [file] => (file, None),
@@ -286,10 +294,14 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Oper
         all.map(|url| url.trim().trim_start_matches("--peer-urls=").to_owned()).collect()
     };
     Ok(match (name, arguments) {
-        ("member-promote", _) => Operation::Promote { member: only(name, arguments, world)? },
-        ("member-remove", _) => Operation::Remove { member: only(name, arguments, world)? },
+        ("member-promote", _) => {
+            Operation::Promote { member: single_member(name, arguments, world)? }
+        }
+        ("member-remove", _) => {
+            Operation::Remove { member: single_member(name, arguments, world)? }
+        }
         ("member-repair", _) => {
-            let member = only(name, arguments, world)?;
+            let member = single_member(name, arguments, world)?;
             Operation::RepairMember { member, name: None, peer_urls: Vec::new() }
         }
         ("member-add", [name, peer_urls @ ..]) if !peer_urls.is_empty() => {
@@ -394,7 +406,7 @@ fn compare_data() -> Vec<Request> {
 }
 
 fn unknown(name: &str) -> String {
-    let begun = WORDS.iter().find(|word| {
+    let begun = COMMANDS.iter().find(|word| {
         name.len() >= 2 && (word.name.starts_with(name) || name.starts_with(word.name))
     });
     match begun {
@@ -409,7 +421,7 @@ fn theme(word: Option<&str>, world: &mut World) -> Result<Vec<Request>, String> 
     Ok(vec![Request::Do(Effect::Redraw)])
 }
 
-fn write(world: &mut World) -> Vec<Request> {
+fn toggle_write_mode(world: &mut World) -> Vec<Request> {
     if world.mode == Mode::ReadOnly && world.settings.is_protected {
         return vec![Request::open(AllowWrite::default())];
     }
@@ -423,6 +435,6 @@ fn write(world: &mut World) -> Vec<Request> {
 
 fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
     let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
-    let word = WORDS.iter().find(|word| word.name == name).ok_or_else(|| unknown(name))?;
+    let word = COMMANDS.iter().find(|word| word.name == name).ok_or_else(|| unknown(name))?;
     Ok(vec![Request::ShowMessage(format!("{} {}: {}", word.name, word.arguments, word.help))])
 }

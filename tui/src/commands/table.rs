@@ -6,80 +6,88 @@ pub(super) enum Argument {
     Member,
     Measure,
     Theme,
-    Word,
+    CommandName,
     /// No argument, or one without completions.
     Other,
 }
 
-pub(super) struct Word {
+pub(super) struct Command {
     pub(super) name: &'static str,
+    /// The argument synopsis.
     pub(super) arguments: &'static str,
     pub(super) help: &'static str,
+    /// The confirmation that the command needs: `y`, `typed` (the cluster's name), or empty for none.
     pub(super) asks: &'static str,
     pub(super) argument: Argument,
 }
 
-const fn word(
+const fn command(
     name: &'static str,
     arguments: &'static str,
     help: &'static str,
     asks: &'static str,
     argument: Argument,
-) -> Word {
-    Word { name, arguments, help, asks, argument }
+) -> Command {
+    Command { name, arguments, help, asks, argument }
 }
 
 /// The commands that work while only a file is browsed.
 pub(super) const FILE_COMMANDS: [&str; 6] = ["keys", "key", "theme", "help", "quit", "q"];
 
-pub(super) const WORDS: &[Word] = &[
-    word("members", "[MEMBER]", "member list, or one member", "", Argument::Member),
-    word("findings", "[NUMBER]", "problems, causes and fixes", "", Argument::Other),
-    word("charts", "[METRIC]", "metrics over time", "", Argument::Measure),
-    word("load", "[MEMBER]", "requests, traffic, top clients", "", Argument::Member),
-    word("keys", "[PREFIX]", "browse keys and space usage", "", Argument::Other),
-    word("key", "KEY", "value, history and diff", "", Argument::Other),
-    word("watch", "[PREFIX]", "live key changes", "", Argument::Other),
-    word("leases", "", "leases by remaining TTL", "", Argument::Other),
-    word("auth", "", "users, roles, permissions", "", Argument::Other),
-    word("alarms", "", "active alarms", "", Argument::Other),
-    word("events", "", "event timeline", "", Argument::Other),
-    word("backups", "[STORE]", "timelines, windows, drills", "", Argument::Other),
-    word("open", "TIME", "browse an earlier state", "", Argument::Other),
-    word("past", "[PREFIX]", "return to the earlier state", "", Argument::Other),
-    word("diff", "[PREFIX]", "what has changed since then", "", Argument::Other),
-    word("close", "", "close the earlier state", "", Argument::Other),
-    word("compare", "", "compare hashes; pauses etcd", "", Argument::Other),
-    word("defrag", "[MEMBER...]", "defragment, one at a time", "y", Argument::Member),
-    word("compact", "[REVISION]", "discard old revisions", "y", Argument::Other),
-    word("disarm", "[MEMBER]", "clear alarms, freeing space", "y", Argument::Member),
-    word("move-leader", "MEMBER", "transfer leadership", "y", Argument::Member),
-    word("member-add", "NAME PEER_URL...", "add a learner and promote it", "y", Argument::Other),
-    word("member-promote", "MEMBER", "promote a learner", "y", Argument::Member),
-    word("member-remove", "MEMBER", "remove a member permanently", "typed", Argument::Member),
-    word("member-replace", "MEMBER [NAME URL]", "replace a dead member", "typed", Argument::Member),
-    word("member-repair", "MEMBER", "replace a divergent member", "typed", Argument::Member),
-    word(
+pub(super) const COMMANDS: &[Command] = &[
+    command("members", "[MEMBER]", "member list, or one member", "", Argument::Member),
+    command("findings", "[NUMBER]", "problems, causes and fixes", "", Argument::Other),
+    command("charts", "[METRIC]", "metrics over time", "", Argument::Measure),
+    command("load", "[MEMBER]", "requests, traffic, top clients", "", Argument::Member),
+    command("keys", "[PREFIX]", "browse keys and space usage", "", Argument::Other),
+    command("key", "KEY", "value, history and diff", "", Argument::Other),
+    command("watch", "[PREFIX]", "live key changes", "", Argument::Other),
+    command("leases", "", "leases by remaining TTL", "", Argument::Other),
+    command("auth", "", "users, roles, permissions", "", Argument::Other),
+    command("alarms", "", "active alarms", "", Argument::Other),
+    command("events", "", "event timeline", "", Argument::Other),
+    command("backups", "[STORE]", "timelines, windows, drills", "", Argument::Other),
+    command("open", "TIME", "browse an earlier state", "", Argument::Other),
+    command("past", "[PREFIX]", "return to the earlier state", "", Argument::Other),
+    command("diff", "[PREFIX]", "what has changed since then", "", Argument::Other),
+    command("close", "", "close the earlier state", "", Argument::Other),
+    command("compare", "", "compare hashes; pauses etcd", "", Argument::Other),
+    command("defrag", "[MEMBER...]", "defragment, one at a time", "y", Argument::Member),
+    command("compact", "[REVISION]", "discard old revisions", "y", Argument::Other),
+    command("disarm", "[MEMBER]", "clear alarms, freeing space", "y", Argument::Member),
+    command("move-leader", "MEMBER", "transfer leadership", "y", Argument::Member),
+    command("member-add", "NAME PEER_URL...", "add a learner and promote it", "y", Argument::Other),
+    command("member-promote", "MEMBER", "promote a learner", "y", Argument::Member),
+    command("member-remove", "MEMBER", "remove a member permanently", "typed", Argument::Member),
+    command(
+        "member-replace",
+        "MEMBER [NAME URL]",
+        "replace a dead member",
+        "typed",
+        Argument::Member,
+    ),
+    command("member-repair", "MEMBER", "replace a divergent member", "typed", Argument::Member),
+    command(
         "member-update",
         "MEMBER PEER_URL...",
         "change a member's peer URLs",
         "y",
         Argument::Member,
     ),
-    word("snapshot", "FILE [MEMBER]", "save a verified snapshot", "y", Argument::Other),
-    word("backup", "", "take a backup now", "y", Argument::Other),
-    word("recover", "[FLAG...]", "recover from quorum loss", "typed", Argument::Other),
-    word("put", "KEY VALUE", "write a key", "y", Argument::Other),
-    word("edit", "KEY", "edit a value in $EDITOR", "y", Argument::Other),
-    word("revoke", "LEASE", "revoke a lease and its keys", "typed", Argument::Other),
-    word("del", "KEY [--prefix]", "delete a key or a prefix", "typed", Argument::Other),
-    word("put-back", "[KEY REVISION]", "undo, or restore a revision", "y", Argument::Other),
-    word("restore-keys", "[PREFIX...]", "restore from the earlier state", "y", Argument::Other),
-    word("act", "[forget]", "last action; dismiss old ones", "", Argument::Other),
-    word("report", "[FILE]", "save an incident report", "", Argument::Other),
-    word("login", "USER", "log in with a password", "", Argument::Other),
-    word("theme", "NAME", "change the colour theme", "", Argument::Theme),
-    word("write", "", "toggle write mode", "", Argument::Other),
-    word("help", "[COMMAND]", "key bindings, or one command", "", Argument::Word),
-    word("quit", "", "exit the dashboard", "", Argument::Other),
+    command("snapshot", "FILE [MEMBER]", "save a verified snapshot", "y", Argument::Other),
+    command("backup", "", "take a backup now", "y", Argument::Other),
+    command("recover", "[FLAG...]", "recover from quorum loss", "typed", Argument::Other),
+    command("put", "KEY VALUE", "write a key", "y", Argument::Other),
+    command("edit", "KEY", "edit a value in $EDITOR", "y", Argument::Other),
+    command("revoke", "LEASE", "revoke a lease and its keys", "typed", Argument::Other),
+    command("del", "KEY [--prefix]", "delete a key or a prefix", "typed", Argument::Other),
+    command("put-back", "[KEY REVISION]", "undo, or restore a revision", "y", Argument::Other),
+    command("restore-keys", "[PREFIX...]", "restore from the earlier state", "y", Argument::Other),
+    command("act", "[forget]", "last action; dismiss old ones", "", Argument::Other),
+    command("report", "[FILE]", "save an incident report", "", Argument::Other),
+    command("login", "USER", "log in with a password", "", Argument::Other),
+    command("theme", "NAME", "change the colour theme", "", Argument::Theme),
+    command("write", "", "toggle write mode", "", Argument::Other),
+    command("help", "[COMMAND]", "key bindings, or one command", "", Argument::CommandName),
+    command("quit", "", "exit the dashboard", "", Argument::Other),
 ];

@@ -35,7 +35,7 @@ const EVERYWHERE: [Action; 14] = [
 pub struct Help {
     title: String,
     /// The keys of the screen underneath.
-    own: Vec<Action>,
+    screen_actions: Vec<Action>,
     scroll: Scroll,
 }
 
@@ -43,7 +43,7 @@ impl Help {
     pub fn new(screen: &dyn Screen, world: &World) -> Self {
         Self {
             title: format!("help: {}", screen.breadcrumb(world)),
-            own: screen.hints(world).into_iter().map(|(action, _)| action).collect(),
+            screen_actions: screen.hints(world).into_iter().map(|(action, _)| action).collect(),
             scroll: Scroll::default(),
         }
     }
@@ -51,7 +51,7 @@ impl Help {
     fn lines(&self, world: &World) -> Vec<Line<'static>> {
         let look = &world.look;
         let (keymap, theme) = (&world.keymap, &look.theme);
-        let is_here = |action: Action| self.own.contains(&action);
+        let is_here = |action: Action| self.screen_actions.contains(&action);
         let row = |action: Action| {
             let binding = keymap.bindings().iter().find(|binding| binding.action == action)?;
             Some(entry(&keymap.label(action, true), theme.key, binding.help, look))

@@ -47,7 +47,8 @@ pub enum KeyChange {
 #[derive(Debug)]
 pub struct KeyChangeDialog {
     change: KeyChange,
-    ticket: u64,
+    /// The latest query. Replies with any other ID are ignored.
+    query_id: u64,
     /// Whether the key's old lease is still active. Only queried when restoring a deleted key.
     is_lease_alive: Option<bool>,
     error: Option<String>,
@@ -68,8 +69,8 @@ impl KeyChangeDialog {
             KeyChange::Delete { key, .. } => Query::Count { prefix: key.clone() },
             KeyChange::Revoke { lease } => Query::Lease { id: *lease },
         };
-        let (ticket, request) = world.ask(question);
-        let dialog = Self { change, ticket, is_lease_alive: None, error: None };
+        let (query_id, request) = world.ask(question);
+        let dialog = Self { change, query_id, is_lease_alive: None, error: None };
         vec![Request::open(dialog), request]
     }
 
@@ -101,8 +102,8 @@ impl KeyChangeDialog {
         Some(match reply {
             Ok(Reply::Value(Found::Value(value))) => {
                 *was = Some(value.clone());
-                let (ticket, request) = world.ask(Query::Value { key: key.clone(), revision: 0 });
-                self.ticket = ticket;
+                let (query_id, request) = world.ask(Query::Value { key: key.clone(), revision: 0 });
+                self.query_id = query_id;
                 Ok(vec![request])
             }
             Ok(Reply::Value(Found::Compacted)) => {
@@ -120,8 +121,8 @@ impl KeyChangeDialog {
         if !is_gone || was.lease == 0 || self.is_lease_alive.is_some() {
             return None;
         }
-        let (ticket, request) = world.ask(Query::Lease { id: was.lease });
-        (self.ticket, self.is_lease_alive) = (ticket, Some(false));
+        let (query_id, request) = world.ask(Query::Lease { id: was.lease });
+        (self.query_id, self.is_lease_alive) = (query_id, Some(false));
         Some(request)
     }
 
@@ -139,6 +140,7 @@ impl KeyChangeDialog {
         }))
     }
 
+    /// The operation to plan, given the reply with the current state. The error says why there is nothing to do.
     fn act(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
             (KeyChange::Put { key, value }, Reply::Value(found)) => {
@@ -176,7 +178,7 @@ impl KeyChangeDialog {
 
 impl Overlay for KeyChangeDialog {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
-        let close = vec![Request::Do(Effect::Forget(self.ticket)), Request::Close];
+        let close = vec![Request::Do(Effect::Forget(self.query_id)), Request::Close];
         if world.keymap.action(key) == Some(Action::Palette) {
             // Cancel the change. Otherwise its plan dialog could open while the operator types a command, and would
             // receive the keystrokes.
@@ -187,8 +189,8 @@ impl Overlay for KeyChangeDialog {
         Some(if matches!(key.code, KeyCode::Esc | KeyCode::Enter) { close } else { Vec::new() })
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if ticket != self.ticket {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if query_id != self.query_id {
             return Vec::new();
         }
         match self.read_past(reply, world) {

@@ -1,4 +1,4 @@
-//! The action menu for a row. Unavailable actions stay listed, with the reason.
+//! The menu of actions for the selected row. Unavailable actions stay listed, with the reason.
 
 use crossterm::event::KeyEvent;
 use ratatui::buffer::Buffer;
@@ -16,7 +16,7 @@ const WIDTH: u16 = 76;
 #[derive(Debug, Clone)]
 pub struct MenuEntry {
     pub text: String,
-    /// The confirmation that it needs: `y`, `typed`, or empty.
+    /// The confirmation that the command needs: `y`, `typed` (the cluster's name), or empty for none.
     pub asks: &'static str,
     /// The palette command to run, or why the entry is unavailable.
     pub line: Result<String, String>,

@@ -20,32 +20,33 @@ pub struct Palette {
     input: Input,
     /// The completion that Tab accepts.
     at: usize,
-    /// Whether it was selected with the arrow keys.
+    /// Whether that completion was selected with the arrow keys.
     is_chosen: bool,
     /// The position in the history, counted from the end.
-    back: usize,
+    history_depth: usize,
 }
 
 impl Palette {
     pub fn new(text: &str) -> Self {
-        Self { input: Input::new(text), at: 0, is_chosen: false, back: 0 }
+        Self { input: Input::new(text), at: 0, is_chosen: false, history_depth: 0 }
     }
 
-    fn take(&mut self, completion: &Completion) {
+    fn accept(&mut self, completion: &Completion) {
         self.input.set(completion.line.clone());
-        (self.at, self.is_chosen, self.back) = (0, false, 0);
+        (self.at, self.is_chosen, self.history_depth) = (0, false, 0);
     }
 
-    fn choose(&mut self, world: &World, is_up: bool) {
+    fn move_selection(&mut self, world: &World, is_up: bool) {
         let commands = &world.commands;
         // On an empty line, or one recalled from the history, the arrow keys browse the history.
-        if self.input.text().is_empty() || self.back > 0 {
-            self.back = if is_up {
-                (self.back + 1).min(commands.len())
+        if self.input.text().is_empty() || self.history_depth > 0 {
+            self.history_depth = if is_up {
+                (self.history_depth + 1).min(commands.len())
             } else {
-                self.back.saturating_sub(1)
+                self.history_depth.saturating_sub(1)
             };
-            let line = commands.len().checked_sub(self.back).and_then(|at| commands.get(at));
+            let line =
+                commands.len().checked_sub(self.history_depth).and_then(|at| commands.get(at));
             self.input.set(line.cloned().unwrap_or_default());
             return;
         }
@@ -61,7 +62,7 @@ impl Overlay for Palette {
             KeyCode::Enter => {
                 let chosen = commands::complete(self.input.text(), world).into_iter().nth(self.at);
                 if let Some(chosen) = chosen.filter(|_| self.is_chosen) {
-                    self.take(&chosen);
+                    self.accept(&chosen);
                     // The command takes arguments, so let the operator add them.
                     if chosen.line.ends_with(' ') {
                         return Some(Vec::new());
@@ -75,17 +76,17 @@ impl Overlay for Palette {
                 return Some(vec![Request::Close, Request::Run(line)]);
             }
             KeyCode::Esc => return Some(vec![Request::Close]),
-            KeyCode::Up => self.choose(world, true),
-            KeyCode::Down => self.choose(world, false),
+            KeyCode::Up => self.move_selection(world, true),
+            KeyCode::Down => self.move_selection(world, false),
             KeyCode::Tab => {
                 let completions = commands::complete(self.input.text(), world);
                 if let Some(completion) = completions.get(self.at) {
-                    self.take(completion);
+                    self.accept(completion);
                 }
             }
             _ => {
                 if self.input.press(key) {
-                    (self.at, self.is_chosen, self.back) = (0, false, 0);
+                    (self.at, self.is_chosen, self.history_depth) = (0, false, 0);
                 }
             }
         }
@@ -126,7 +127,7 @@ impl Overlay for Palette {
         let mut area = Area::new(buffer, rect, symbols);
         area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
         for (at, completion) in completions.iter().enumerate().skip(first).take(n_shown) {
-            let is_chosen = at == self.at && self.back == 0;
+            let is_chosen = at == self.at && self.history_depth == 0;
             if is_chosen {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }

@@ -42,11 +42,12 @@ pub struct PlanDialog {
     plan: Plan,
     /// Whether the plan writes a hidden value. Finding out decodes the value, so it is done once.
     is_value_hidden: bool,
+    /// When a new snapshot last changed the plan enough to need another review.
     changed: Option<Timestamp>,
     input: Input,
     scroll: Scroll,
     /// Whether these exact steps have been drawn. Only a plan that was displayed can be confirmed.
-    is_drawn: Cell<bool>,
+    was_displayed: Cell<bool>,
 }
 
 impl PlanDialog {
@@ -67,12 +68,12 @@ impl PlanDialog {
             changed: None,
             input: Input::default(),
             scroll: Scroll::default(),
-            is_drawn: Cell::new(false),
+            was_displayed: Cell::new(false),
         }
     }
 
-    /// Why it cannot be confirmed now.
-    fn refusal(&self, world: &World) -> Option<String> {
+    /// Why the plan cannot be confirmed now.
+    fn why_unconfirmable(&self, world: &World) -> Option<String> {
         if let Some(check) = self.plan.blocking() {
             return Some(format!("BLOCKED: {}", check.found));
         }
@@ -99,15 +100,15 @@ impl PlanDialog {
             (KeyCode::Char(letter), Confirmation::Typed) => world.name().contains(letter),
             _ => false,
         };
-        let is_unseen = self.changed.is_some() && !self.is_drawn.get();
+        let is_unseen = self.changed.is_some() && !self.was_displayed.get();
         confirms && (is_unseen || self.has_just_changed(world))
     }
 
     fn confirm(&mut self, world: &mut World) -> Vec<Request> {
-        if !self.is_drawn.get() {
+        if !self.was_displayed.get() {
             return Vec::new();
         }
-        if let Some(reason) = self.refusal(world) {
+        if let Some(reason) = self.why_unconfirmable(world) {
             return vec![Request::ShowMessage(reason)];
         }
         vec![Request::Begin(Box::new(self.intent.clone()), Box::new(self.plan.clone()))]
@@ -212,7 +213,7 @@ impl PlanDialog {
     }
 
     fn footer(&self, world: &World) -> Vec<Span<'static>> {
-        let Some(reason) = self.refusal(world) else {
+        let Some(reason) = self.why_unconfirmable(world) else {
             let is_typed = self.plan.confirmation == Confirmation::Typed;
             return confirmation(is_typed.then_some(&self.input), world);
         };
@@ -226,7 +227,7 @@ impl Overlay for PlanDialog {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
         let is_plain = !key.modifiers.contains(KeyModifiers::CONTROL);
         if is_plain && self.confirms_outdated_plan(key, world) {
-            let reason = self.refusal(world).unwrap_or_else(|| JUST_CHANGED.to_owned());
+            let reason = self.why_unconfirmable(world).unwrap_or_else(|| JUST_CHANGED.to_owned());
             return Some(vec![Request::ShowMessage(reason)]);
         }
         match (key.code, self.plan.confirmation) {
@@ -245,10 +246,10 @@ impl Overlay for PlanDialog {
             }
             (KeyCode::Char(letter), Confirmation::Typed) if self.copies(letter, key, world) => {}
             (KeyCode::Char(_) | KeyCode::Backspace, Confirmation::Typed)
-                if self.refusal(world).is_none() =>
+                if self.why_unconfirmable(world).is_none() =>
             {
                 // Keys pressed before the plan was drawn were meant for something else.
-                if self.is_drawn.get() {
+                if self.was_displayed.get() {
                     self.input.press(key);
                 }
                 return Some(Vec::new());
@@ -269,6 +270,7 @@ impl Overlay for PlanDialog {
         }
     }
 
+    /// Plans again. If the steps, the confirmation or the checks need another review, confirmation starts over.
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let mut plan = self.replanned(world);
         let is_same = plan.steps.len() == self.plan.steps.len()
@@ -283,7 +285,7 @@ impl Overlay for PlanDialog {
             || has_new_failure(&self.plan.checks, &plan.checks)
         {
             self.changed = Some(world.now);
-            self.is_drawn.set(false);
+            self.was_displayed.set(false);
             self.input = Input::default();
         }
         self.plan = plan;
@@ -292,7 +294,7 @@ impl Overlay for PlanDialog {
 
     fn on_close(&mut self) -> Vec<Request> {
         match &self.intent {
-            Intent::Restore(restore) => vec![Request::Do(Effect::Forget(restore.ticket))],
+            Intent::Restore(restore) => vec![Request::Do(Effect::Forget(restore.query_id))],
             Intent::Operation(_) => Vec::new(),
         }
     }
@@ -306,7 +308,7 @@ impl Overlay for PlanDialog {
         let mut hints = vec![("Esc".into(), "cancel")];
         let is_free = self.input.text().is_empty() && !world.name().starts_with(&copy);
         if self.plan.confirmation == Confirmation::Simple
-            || self.refusal(world).is_some()
+            || self.why_unconfirmable(world).is_some()
             || is_free
         {
             hints.push((copy, "copy commands"));
@@ -325,7 +327,7 @@ impl Overlay for PlanDialog {
         let title = clip(&format!("Plan: {}", self.plan.title), room, symbols.cut) + &cluster;
         let dialog = Dialog::new(&title, &lines, WIDTH).scrolled(&self.scroll);
         dialog.footer(self.footer(world)).draw(&world.look, buffer);
-        self.is_drawn.set(true);
+        self.was_displayed.set(true);
     }
 }
 
@@ -339,8 +341,8 @@ fn abridged(command: &str) -> String {
     }
 }
 
-/// Whether two steps are equivalent, ignoring the current revision and the timestamp in a file name, which change every
-/// round.
+/// Whether two steps are equivalent, ignoring the current revision and the timestamp in a file name, which change with
+/// every poll.
 fn is_same(one: &Step, other: &Step) -> bool {
     match (one, other) {
         (Step::Compact { .. }, Step::Compact { .. })

@@ -25,7 +25,7 @@ const BAR_CELLS: usize = 16;
 pub struct ProgressDialog {
     title: String,
     /// `None` once the result has been handed on.
-    ticket: Option<u64>,
+    query_id: Option<u64>,
     /// The restore that is being planned.
     restore: Option<Restore>,
     began: Timestamp,
@@ -63,10 +63,10 @@ impl ProgressDialog {
             PastQuery::Plan { restore, .. } => Some(Restore::clone(restore)),
             _ => None,
         };
-        let (ticket, request) = world.ask_past(query);
+        let (query_id, request) = world.ask_past(query);
         let dialog = Self {
             title,
-            ticket: Some(ticket),
+            query_id: Some(query_id),
             restore,
             began: world.now,
             state: Ok(Activity::new("starting")),
@@ -109,20 +109,21 @@ impl Overlay for ProgressDialog {
         }
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket != Some(ticket) {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if self.query_id != Some(query_id) {
             return Vec::new();
         }
         match (reply, &self.restore) {
             (Ok(Reply::Past(PastReply::Busy(activity))), _) => self.state = Ok(activity.clone()),
             (Ok(Reply::Past(PastReply::Opened(past))), _) => {
-                self.ticket = None;
+                self.query_id = None;
                 return vec![Request::Close, Request::SetPast(Some(past.clone()))];
             }
             (Ok(Reply::Past(PastReply::Planned(impact))), Some(restore)) => {
                 let (restore, impact) = (restore.clone(), *impact.clone());
-                let intent = Intent::Restore(Box::new(PreparedRestore { ticket, restore, impact }));
-                self.ticket = None;
+                let intent =
+                    Intent::Restore(Box::new(PreparedRestore { query_id, restore, impact }));
+                self.query_id = None;
                 let plan = Request::open(PlanDialog::of(intent, world));
                 return vec![Request::Close, plan];
             }
@@ -137,7 +138,7 @@ impl Overlay for ProgressDialog {
     }
 
     fn on_close(&mut self) -> Vec<Request> {
-        Vec::from_iter(self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))))
+        Vec::from_iter(self.query_id.take().map(|query_id| Request::Do(Effect::Forget(query_id))))
     }
 
     fn hints(&self, _world: &World) -> Vec<(String, &'static str)> {

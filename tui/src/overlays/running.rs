@@ -68,7 +68,7 @@ pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     if let Some(file) = world.jobs.get(id)?.undo_file.clone() {
         return Some(ProgressDialog::plan(Restore::Undo(file), None, Safeguards::default(), world));
     }
-    let (act, replaced) = world.jobs.get(id)?.back()?;
+    let (act, replaced) = world.jobs.get(id)?.undo_operation()?;
     if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &act
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
     {

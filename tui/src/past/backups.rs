@@ -1,4 +1,5 @@
-//! The output of `quorate-backup-agent list`, as the backups screen needs it.
+//! The parts of the JSON output of `quorate-backup-agent list` that the backups screen needs, and the alerts derived
+//! from them.
 
 use std::cmp::Reverse;
 

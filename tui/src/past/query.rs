@@ -11,7 +11,7 @@ use super::{Agent, Backups, Impact, PastState, Restore};
 use crate::query::Query;
 use crate::style::{bytes, count, several};
 
-/// A query about backups or an earlier state. Each `state` field identifies a [`PastState`] by the ticket (unique ID)
+/// A query about backups or an earlier state. Each `state` field identifies a [`PastState`] by the ID
 /// of the query that opened it.
 #[derive(Debug, Clone, PartialEq)]
 pub enum PastQuery {

@@ -19,8 +19,8 @@ const FEW_KEYS: usize = 2;
 /// A restore that a worker has planned and is ready to execute.
 #[derive(Debug, Clone)]
 pub struct PreparedRestore {
-    /// The ticket under which the worker keeps the planned writes.
-    pub ticket: u64,
+    /// The query ID under which the worker keeps the planned writes.
+    pub query_id: u64,
     pub restore: Restore,
     pub impact: Impact,
 }

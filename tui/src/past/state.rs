@@ -37,8 +37,8 @@ impl Origin {
 /// A point in time, a backup or a file that is open for reading.
 #[derive(Debug, Clone, PartialEq)]
 pub struct PastState {
-    /// The ticket of the query that opened it. The worker keeps the file open until `Effect::Forget` releases it.
-    pub ticket: u64,
+    /// The ID of the query that opened it. The worker keeps the file open until `Effect::Forget` releases it.
+    pub query_id: u64,
     pub source: Source,
     pub revision: i64,
     /// Why it may lack data that the operator expects.

@@ -15,7 +15,7 @@ use crate::style::{Align, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 3] =
-    [Column::words("ALARM", 10, 0), Column::growing("MEMBER", 16), Column::words("ID", 16, 1)];
+    [Column::text("ALARM", 10, 0), Column::growing("MEMBER", 16), Column::text("ID", 16, 1)];
 
 #[derive(Debug, Default)]
 pub struct Alarms {

@@ -12,28 +12,30 @@ use crate::style::{Align, printable};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
 /// The tabs of the screen.
-const PARTS: [&str; 3] = ["permissions", "users", "roles"];
+const TABS: [&str; 3] = ["permissions", "users", "roles"];
 const EXPORT_TITLES: [&str; 3] = ["who-may-what", "users", "roles"];
 
 const ROOT_ACCESS: &str = "read, write, admin";
 
 const PERMISSION_COLUMNS: [Column; 4] = [
-    Column::words("USER", 16, 0),
-    Column::words("ROLE", 14, 1),
+    Column::text("USER", 16, 0),
+    Column::text("ROLE", 14, 1),
     Column::growing("KEYS", 18),
-    Column::words("MAY", 20, 0),
+    Column::text("MAY", 20, 0),
 ];
-const USERS: [Column; 2] = [Column::words("USER", 24, 0), Column::growing("ROLES", 24)];
-const ROLES: [Column; 3] =
-    [Column::words("ROLE", 24, 0), Column::growing("KEYS", 24), Column::words("MAY", 20, 0)];
+const USER_COLUMNS: [Column; 2] = [Column::text("USER", 24, 0), Column::growing("ROLES", 24)];
+const ROLE_COLUMNS: [Column; 3] =
+    [Column::text("ROLE", 24, 0), Column::growing("KEYS", 24), Column::text("MAY", 20, 0)];
 
 #[derive(Debug, Default)]
 pub struct Access {
     auth: Option<Auth>,
     read_at: Option<jiff::Timestamp>,
-    ticket: Option<u64>,
+    /// The query in flight. Replies with any other ID are ignored.
+    query_id: Option<u64>,
     error: Option<String>,
-    part: usize,
+    /// The index of the current tab in `TABS` and in `lists`.
+    tab: usize,
     lists: [List; 3],
 }
 
@@ -63,23 +65,23 @@ fn access(grant: &Grant, style: Style) -> Cell {
 }
 
 impl Access {
-    fn read(&mut self, world: &mut World) -> Vec<Request> {
-        if self.ticket.is_some() {
+    fn reload(&mut self, world: &mut World) -> Vec<Request> {
+        if self.query_id.is_some() {
             return Vec::new();
         }
-        let (ticket, request) = world.ask(Query::Auth);
-        self.ticket = Some(ticket);
+        let (query_id, request) = world.ask(Query::Auth);
+        self.query_id = Some(query_id);
         vec![request]
     }
 
     fn columns(&self) -> &'static [Column] {
-        [&PERMISSION_COLUMNS[..], &USERS[..], &ROLES[..]][self.part]
+        [&PERMISSION_COLUMNS[..], &USER_COLUMNS[..], &ROLE_COLUMNS[..]][self.tab]
     }
 
     fn rows(&self, world: &World) -> Vec<Row> {
         let Some(auth) = &self.auth else { return Vec::new() };
         let user = |user: &User| row(&[&user.name, &user.roles.join(", ")], None, world);
-        match self.part {
+        match self.tab {
             0 => permission_rows(auth, world),
             1 => auth.users.iter().map(user).collect(),
             _ => role_rows(auth, world),
@@ -148,7 +150,7 @@ impl Screen for Access {
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
         let hints = vec![
-            (Action::NextPart, PARTS[(self.part + 1) % PARTS.len()]),
+            (Action::NextPart, TABS[(self.tab + 1) % TABS.len()]),
             (Action::Filter, "filter"),
             (Action::Refresh, "refresh"),
             (Action::Back, "back"),
@@ -157,23 +159,23 @@ impl Screen for Access {
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
-        self.read(world)
+        self.reload(world)
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
-            Action::NextPart => self.part = (self.part + 1) % PARTS.len(),
-            Action::PreviousPart => self.part = (self.part + PARTS.len() - 1) % PARTS.len(),
-            Action::Refresh => return self.read(world),
+            Action::NextPart => self.tab = (self.tab + 1) % TABS.len(),
+            Action::PreviousPart => self.tab = (self.tab + TABS.len() - 1) % TABS.len(),
+            Action::Refresh => return self.reload(world),
             action => {
-                self.lists[self.part].handle_action(action, &self.rows(world));
+                self.lists[self.tab].handle_action(action, &self.rows(world));
             }
         }
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket.take_if(|own| *own == ticket).is_some() {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if self.query_id.take_if(|own| *own == query_id).is_some() {
             match reply {
                 Ok(Reply::Auth(auth)) => {
                     (self.auth, self.error) = (Some(auth.clone()), None);
@@ -187,21 +189,21 @@ impl Screen for Access {
     }
 
     fn list(&mut self) -> Option<&mut List> {
-        Some(&mut self.lists[self.part])
+        Some(&mut self.lists[self.tab])
     }
 
     fn listing(&self, world: &World) -> Listing {
-        let list = &self.lists[self.part];
-        Listing::of(EXPORT_TITLES[self.part], self.columns(), &self.rows(world), list)
+        let list = &self.lists[self.tab];
+        Listing::of(EXPORT_TITLES[self.tab], self.columns(), &self.rows(world), list)
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
         let mut area = Panel::new("ACCESS CONTROL", look).around(look, buffer, rect);
         let mut spans = Vec::new();
-        for (at, part) in PARTS.iter().enumerate() {
-            let style = if at == self.part { theme.strong } else { theme.quiet };
-            spans.push(Span::styled(format!("{}   ", part.to_uppercase()), style));
+        for (at, tab) in TABS.iter().enumerate() {
+            let style = if at == self.tab { theme.strong } else { theme.quiet };
+            spans.push(Span::styled(format!("{}   ", tab.to_uppercase()), style));
         }
         let is_on = match (&self.error, self.auth.as_ref().map(|auth| auth.is_on)) {
             (Some(error), _) => world.not_read(error, self.read_at),
@@ -221,7 +223,7 @@ impl Screen for Access {
             }
             return;
         }
-        draw_table(self.columns(), &rows, &self.lists[self.part], true, look, &mut area, 0);
+        draw_table(self.columns(), &rows, &self.lists[self.tab], true, look, &mut area, 0);
     }
 }
 

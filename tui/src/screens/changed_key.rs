@@ -28,7 +28,8 @@ pub struct ChangedKey {
 #[derive(Debug, Default)]
 enum Side {
     #[default]
-    Unread,
+    NotRequested,
+    /// Waiting for the reply to the query with this ID.
     Reading(u64),
     Failed(String),
     /// `None` if the key does not exist.
@@ -36,20 +37,20 @@ enum Side {
 }
 
 impl ChangedKey {
-    fn stop(&mut self) -> Vec<Request> {
+    fn cancel_reads(&mut self) -> Vec<Request> {
         let cancel = |side| match side {
-            Side::Reading(ticket) => Some(Request::Do(Effect::Forget(ticket))),
+            Side::Reading(query_id) => Some(Request::Do(Effect::Forget(query_id))),
             _ => None,
         };
         std::mem::take(&mut self.sides).into_iter().filter_map(cancel).collect()
     }
 
-    fn read(&mut self, world: &mut World) -> Vec<Request> {
-        let mut requests = self.stop();
+    fn reload(&mut self, world: &mut World) -> Vec<Request> {
+        let mut requests = self.cancel_reads();
         for (side, origin) in self.sides.iter_mut().zip([Origin::Past, Origin::Live]) {
-            let (ticket, request) =
+            let (query_id, request) =
                 world.read(origin, Query::Value { key: self.key.clone(), revision: 0 });
-            *side = Side::Reading(ticket);
+            *side = Side::Reading(query_id);
             requests.push(request);
         }
         requests
@@ -59,7 +60,7 @@ impl ChangedKey {
 fn describe(side: &Side, world: &World) -> Span<'static> {
     let (dot, theme) = (world.look.symbols.dot, &world.look.theme);
     match side {
-        Side::Unread | Side::Reading(_) => Span::styled("loading", theme.quiet),
+        Side::NotRequested | Side::Reading(_) => Span::styled("loading", theme.quiet),
         Side::Failed(error) => Span::styled(format!("read failed: {error}"), theme.warning),
         Side::Read(None) => Span::styled("the key does not exist", theme.text),
         Side::Read(Some(value)) => {
@@ -95,23 +96,23 @@ impl Screen for ChangedKey {
         if let Location::ChangedKey(key) = location {
             (self.key, self.pane) = (key.clone(), ValuePane::default());
         }
-        self.read(world)
+        self.reload(world)
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
-            Action::Refresh => return self.read(world),
+            Action::Refresh => return self.reload(world),
             Action::Copy => return crate::export::copy_key(&self.key),
             action => self.pane.handle_action(action),
         }
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, _world: &mut World) -> Vec<Request> {
-        self.pane.on_reply(ticket, reply);
+    fn on_reply(&mut self, query_id: u64, reply: &Response, _world: &mut World) -> Vec<Request> {
+        self.pane.on_reply(query_id, reply);
         for side in &mut self.sides {
             match reply {
-                _ if !matches!(side, Side::Reading(own) if *own == ticket) => {}
+                _ if !matches!(side, Side::Reading(own) if *own == query_id) => {}
                 Ok(Reply::Value(Found::Value(value))) => {
                     *side = Side::Read(Some(Arc::new(value.clone())))
                 }
@@ -136,7 +137,7 @@ impl Screen for ChangedKey {
     /// Does not keep values in memory after the screen is closed.
     fn leave(&mut self) -> Vec<Request> {
         self.pane = ValuePane::default();
-        self.stop()
+        self.cancel_reads()
     }
 
     fn chosen_keys(&self, _world: &World) -> Result<KeySelection, String> {

@@ -1,4 +1,5 @@
-//! Creates the screen for a location. Screens that were open before are reused instead, with their filter and sort order.
+//! Creates a new screen for a location. Navigation calls this only if it has no earlier instance of that screen to
+//! reuse, with its filter and sort order.
 
 use super::alarms::Alarms;
 use super::auth::Access;

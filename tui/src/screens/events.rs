@@ -13,7 +13,7 @@ use crate::style::{Align, wrap_line};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table, place_columns};
 
 const COLUMNS: [Column; 3] =
-    [Column::words("TIME", 9, 0), Column::words("FROM", 8, 1), Column::growing("EVENT", 30)];
+    [Column::text("TIME", 9, 0), Column::text("FROM", 8, 1), Column::growing("EVENT", 30)];
 
 #[derive(Debug, Default)]
 pub struct Events {

@@ -24,7 +24,7 @@ use crate::widgets::{
 /// From this width on, the list and the details are side by side.
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
 
-const COLUMNS: [Column; 2] = [Column::growing("FINDING", 30), Column::figures("SINCE", 5, 1)];
+const COLUMNS: [Column; 2] = [Column::growing("FINDING", 30), Column::numeric("SINCE", 5, 1)];
 
 #[derive(Debug, Default)]
 pub struct Findings {
@@ -34,7 +34,7 @@ pub struct Findings {
     /// The selected remedy or link.
     item: Scroll,
     /// How many lines the details are scrolled above the selected item. Drawing clamps this at the start of the text.
-    lift: std::cell::Cell<usize>,
+    lines_up: std::cell::Cell<usize>,
     /// The displayed finding. Once resolved, it stays until another is selected.
     open: Option<Finding>,
 }
@@ -82,7 +82,7 @@ impl Findings {
     }
 
     /// Tracks the selected finding, so that it can be shown as resolved.
-    fn note(&mut self, world: &World) {
+    fn track_selection(&mut self, world: &World) {
         let now = |id: &str| world.report.findings.iter().find(|finding| identity(finding) == id);
         let selected = self.list.row(&self.rows(world)).map(|row| row.id.clone());
         if let Some(open) = self.open.as_ref().map(identity)
@@ -160,23 +160,23 @@ impl Findings {
 
     /// Moves through the items. Above the first one, it scrolls the text instead.
     fn move_in_detail(&mut self, action: Action) {
-        let lift = self.lift.get();
+        let lines_up = self.lines_up.get();
         match action {
-            Action::Up if self.item.at == 0 => self.lift.set(lift.saturating_add(1)),
-            Action::Down if (1..usize::MAX).contains(&lift) => self.lift.set(lift - 1),
+            Action::Up if self.item.at == 0 => self.lines_up.set(lines_up.saturating_add(1)),
+            Action::Down if (1..usize::MAX).contains(&lines_up) => self.lines_up.set(lines_up - 1),
             action => {
                 let n_items = self.items().len();
                 if self.item.handle_action(action, n_items) {
-                    self.lift.set(0);
+                    self.lines_up.set(0);
                 }
             }
         }
     }
 
-    /// Starts at the top of the details.
+    /// Scrolls the details to the top, and selects the first item.
     fn rewind(&mut self) {
         self.item = Scroll::default();
-        self.lift.set(usize::MAX);
+        self.lines_up.set(usize::MAX);
     }
 
     fn draw_list(&self, rows: &[Row], world: &World, buffer: &mut Buffer, rect: Rect) {
@@ -194,9 +194,9 @@ impl Findings {
         // Keep the selected item visible, including its continuation lines.
         let end = starts.get(self.item.at + 1).copied().unwrap_or(lines.len());
         let lowest = end.saturating_sub(room).min(starts.get(self.item.at).copied().unwrap_or(end));
-        self.lift.set(self.lift.get().min(lowest));
+        self.lines_up.set(self.lines_up.get().min(lowest));
         let first =
-            if self.is_in_detail || self.open.is_none() { lowest - self.lift.get() } else { 0 };
+            if self.is_in_detail || self.open.is_none() { lowest - self.lines_up.get() } else { 0 };
         let title = if self.open.is_some() { "DETAILS" } else { "CHECKS" };
         let mut panel = Panel::new(title, look).focused(self.is_in_detail, look);
         if lines.len() > room {
@@ -217,7 +217,7 @@ impl Findings {
     }
 
     /// Handles Enter on a remedy or link.
-    fn take(&self, world: &World) -> Vec<Request> {
+    fn open_item(&self, world: &World) -> Vec<Request> {
         match self.items().get(self.item.at) {
             Some(Item::Remedy(remedy)) => match &remedy.act {
                 Some(act) => {
@@ -340,14 +340,14 @@ impl Screen for Findings {
         }
         self.open = None;
         self.rewind();
-        self.note(world);
+        self.track_selection(world);
         Vec::new()
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match action {
             Action::NextPart | Action::PreviousPart => self.is_in_detail = !self.is_in_detail,
-            Action::Open if self.is_in_detail => return self.take(world),
+            Action::Open if self.is_in_detail => return self.open_item(world),
             Action::Open => self.is_in_detail = !self.items().is_empty(),
             Action::Copy if self.is_in_detail => {
                 if let Some(Item::Remedy(remedy)) = self.items().get(self.item.at) {
@@ -361,7 +361,7 @@ impl Screen for Findings {
                 let rows = self.rows(world);
                 if self.list.handle_action(action, &rows) {
                     self.rewind();
-                    self.note(world);
+                    self.track_selection(world);
                 }
             }
         }
@@ -369,7 +369,7 @@ impl Screen for Findings {
     }
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
-        self.note(world);
+        self.track_selection(world);
         Vec::new()
     }
 

@@ -26,7 +26,7 @@ use crate::widgets::{Panel, Scroll, split_left};
 const SIDE_BY_SIDE_WIDTH: u16 = 100;
 const HISTORY_WIDTH: u16 = 46;
 /// A value older than this shows its age, since it may have changed.
-const OLD: Duration = Duration::from_secs(5);
+const SHOW_AGE_AFTER: Duration = Duration::from_secs(5);
 /// The maximum number of versions loaded.
 const VERSIONS_MAX: usize = 50;
 
@@ -38,10 +38,12 @@ pub struct KeyScreen {
     versions: Vec<Arc<KeyValue>>,
     /// Why there are no older versions, such as creation or compaction.
     end: Option<&'static str>,
+    /// The index of the displayed version in `versions`.
     at: usize,
-    is_difference: bool,
+    shows_diff: bool,
     pane: ValuePane,
-    ticket: Option<u64>,
+    /// The query in flight. Replies with any other ID are ignored.
+    query_id: Option<u64>,
     error: Option<String>,
     /// The key does not exist, and was not found in the remaining history.
     is_gone: bool,
@@ -49,9 +51,9 @@ pub struct KeyScreen {
     /// `versions` is the deleted value.
     deleted: Option<(i64, bool)>,
     /// When the newest version was read.
-    read: Option<Timestamp>,
+    read_at: Option<Timestamp>,
     /// The revision that the screen was opened at. 0 means the current one.
-    began_at: i64,
+    opened_revision: i64,
 }
 
 impl KeyScreen {
@@ -60,24 +62,28 @@ impl KeyScreen {
     }
 
     fn read(&mut self, revision: i64, world: &mut World) -> Vec<Request> {
-        let mut requests = self.stop();
+        let mut requests = self.cancel_read();
         self.error = None;
-        let (ticket, request) =
+        let (query_id, request) =
             world.read(self.origin, Query::Value { key: self.key.clone(), revision });
-        self.ticket = Some(ticket);
+        self.query_id = Some(query_id);
         requests.push(request);
         requests
     }
 
     /// Searches the history for a deleted key's last value.
     fn read_deleted(&mut self, world: &mut World) -> Vec<Request> {
-        let (ticket, request) = world.read(self.origin, Query::Deleted { key: self.key.clone() });
-        self.ticket = Some(ticket);
+        let (query_id, request) = world.read(self.origin, Query::Deleted { key: self.key.clone() });
+        self.query_id = Some(query_id);
         vec![request]
     }
 
-    fn stop(&mut self) -> Vec<Request> {
-        self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))).into_iter().collect()
+    fn cancel_read(&mut self) -> Vec<Request> {
+        self.query_id
+            .take()
+            .map(|query_id| Request::Do(Effect::Forget(query_id)))
+            .into_iter()
+            .collect()
     }
 
     /// Moves to the next older version, reading it if it is not loaded yet.
@@ -88,7 +94,7 @@ impl KeyScreen {
             return Vec::new();
         }
         match self.versions.last() {
-            Some(oldest) if self.end.is_none() && self.ticket.is_none() => {
+            Some(oldest) if self.end.is_none() && self.query_id.is_none() => {
                 let before = oldest.mod_revision - 1;
                 self.read(before, world)
             }
@@ -105,6 +111,7 @@ impl KeyScreen {
         Some(replaced_at - 1)
     }
 
+    /// The line below the key: the displayed version's type, size, lease and view, and whether it may be outdated.
     fn summary(&self, world: &World) -> String {
         let Some(value) = self.versions.get(self.at) else { return String::new() };
         let dot = world.look.symbols.dot;
@@ -112,10 +119,10 @@ impl KeyScreen {
         let kind = kind.map(|kind| format!("{}, {} {dot} ", kind.kind, kind.version));
         let kind = kind.or_else(|| Some(format!("{} {dot} ", Encrypted::of(&value.value)?)));
         let lease = value.lease_text();
-        let age = world.age(self.read);
-        let local = match (value.is_local, self.began_at) {
+        let age = world.age(self.read_at);
+        let local = match (value.is_local, self.opened_revision) {
             (true, _) => ", local read, may be stale".to_owned(),
-            (false, 0) if self.origin == Origin::Live && self.at == 0 && age >= OLD => {
+            (false, 0) if self.origin == Origin::Live && self.at == 0 && age >= SHOW_AGE_AFTER => {
                 format!(", read {} ago", short_age(age))
             }
             (false, 0) => String::new(),
@@ -156,7 +163,7 @@ impl KeyScreen {
             }
             area.skip();
         }
-        let text = match (self.ticket, self.end) {
+        let text = match (self.query_id, self.end) {
             (Some(_), _) => "loading".to_owned(),
             (None, Some(end)) => format!("{} {end}", symbols.unknown),
             (None, None) => {
@@ -182,7 +189,7 @@ impl Screen for KeyScreen {
     }
 
     fn hints(&self, world: &World) -> Vec<Hint> {
-        let part = if self.is_difference { "value" } else { "diff" };
+        let part = if self.shows_diff { "value" } else { "diff" };
         let hints = vec![
             (Action::Earlier, "earlier"),
             (Action::Later, "later"),
@@ -203,13 +210,13 @@ impl Screen for KeyScreen {
     }
 
     fn open(&mut self, location: &Location, world: &mut World) -> Vec<Request> {
-        let mut requests = self.stop();
+        let mut requests = self.cancel_read();
         let (key, revision) = match location {
             Location::Key(key) | Location::PastKey(key) => (key, 0),
             Location::Version { key, revision } => (key, *revision),
             _ => return requests,
         };
-        *self = Self { key: key.clone(), began_at: revision, ..Self::new(self.origin) };
+        *self = Self { key: key.clone(), opened_revision: revision, ..Self::new(self.origin) };
         requests.extend(self.read(revision, world));
         requests
     }
@@ -222,16 +229,16 @@ impl Screen for KeyScreen {
                 self.pane.scroll = Scroll::default();
             }
             Action::NextPart | Action::PreviousPart => {
-                self.is_difference = !self.is_difference;
+                self.shows_diff = !self.shows_diff;
                 self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
-                if self.is_difference && self.at + 1 == self.versions.len() && self.end.is_none() {
+                if self.shows_diff && self.at + 1 == self.versions.len() && self.end.is_none() {
                     return self.earlier(world);
                 }
             }
             Action::Refresh => {
                 (self.versions, self.at, self.end, self.is_gone) = (Vec::new(), 0, None, false);
-                (self.began_at, self.deleted) = (0, None);
+                (self.opened_revision, self.deleted) = (0, None);
                 return self.read(0, world);
             }
             Action::Copy => return crate::export::copy_key(&self.key),
@@ -246,17 +253,17 @@ impl Screen for KeyScreen {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        self.pane.on_reply(ticket, reply);
-        if self.ticket != Some(ticket) || matches!(reply, Ok(Reply::Past(PastReply::Busy(_)))) {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        self.pane.on_reply(query_id, reply);
+        if self.query_id != Some(query_id) || matches!(reply, Ok(Reply::Past(PastReply::Busy(_)))) {
             return Vec::new();
         }
-        self.ticket = None;
+        self.query_id = None;
         match reply {
             Ok(Reply::Value(Found::Value(value))) => {
                 let is_first = self.versions.is_empty();
                 if is_first {
-                    self.read = Some(world.now);
+                    self.read_at = Some(world.now);
                 }
                 if value.version == 1 {
                     self.end = Some("start of history");
@@ -265,7 +272,7 @@ impl Screen for KeyScreen {
                 if self.versions.len() >= VERSIONS_MAX {
                     self.end = Some("version limit reached");
                 }
-                if !is_first && !self.is_difference {
+                if !is_first && !self.shows_diff {
                     self.at = self.versions.len() - 1;
                 }
             }
@@ -274,7 +281,7 @@ impl Screen for KeyScreen {
             }
             Ok(Reply::Deleted(None)) => self.is_gone = true,
             Ok(Reply::Deleted(Some(Deleted { value, at, is_last }))) => {
-                self.read = Some(world.now);
+                self.read_at = Some(world.now);
                 if value.version == 1 {
                     self.end = Some("start of history");
                 }
@@ -287,14 +294,14 @@ impl Screen for KeyScreen {
             Err(error) => self.error = Some(error.clone()),
         }
         // The diff was requested before the first version had arrived.
-        if self.is_difference && self.versions.len() == 1 && self.error.is_none() {
+        if self.shows_diff && self.versions.len() == 1 && self.error.is_none() {
             return self.earlier(world);
         }
         Vec::new()
     }
 
     fn prepare(&mut self, world: &mut World) -> Vec<Request> {
-        let old = self.versions.get(self.at + 1).filter(|_| self.is_difference);
+        let old = self.versions.get(self.at + 1).filter(|_| self.shows_diff);
         let content = self.versions.get(self.at).map(|new| match old {
             Some(_) => Content::Diff { old, new: Some(new) },
             None => Content::Value(new),
@@ -304,13 +311,13 @@ impl Screen for KeyScreen {
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {
-        std::mem::take(&mut self.is_difference)
+        std::mem::take(&mut self.shows_diff)
     }
 
     fn leave(&mut self) -> Vec<Request> {
         // Do not keep values in memory after the screen is closed.
         (self.versions, self.pane) = Default::default();
-        self.stop()
+        self.cancel_read()
     }
 
     fn chosen_keys(&self, _world: &World) -> Result<KeySelection, String> {
@@ -332,7 +339,7 @@ impl Screen for KeyScreen {
             MenuEntry::new("delete the key", asks, format!("del {word}")).unless(gone()),
         ];
         // The current version has nothing to restore.
-        let is_past = self.at > 0 || self.began_at != 0 || !is_present;
+        let is_past = self.at > 0 || self.opened_revision != 0 || !is_present;
         if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
             let revision = count(shown.mod_revision.unsigned_abs());
             let text = format!("restore this value (revision {revision})");
@@ -392,7 +399,7 @@ impl Screen for KeyScreen {
             let value = self.versions.get(at);
             value.map_or_else(String::new, |value| count(value.mod_revision.unsigned_abs()))
         };
-        let heading = match (self.is_difference, self.versions.get(self.at + 1)) {
+        let heading = match (self.shows_diff, self.versions.get(self.at + 1)) {
             (true, Some(_)) => {
                 format!("DIFF  {} {} {}", of(self.at + 1), symbols.advice, of(self.at))
             }

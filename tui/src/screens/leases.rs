@@ -11,14 +11,15 @@ use crate::query::{Lease, Leases, Query, Reply, Response};
 use crate::style::{Align, count, printable, several, short_age};
 use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 
-/// Reload only every this many rounds, because each lease takes a separate request.
-const ROUNDS_BETWEEN: u64 = 10;
+/// The cluster is polled once per refresh interval. Leases are reloaded only once in this many polls, because each
+/// lease takes a separate request.
+const POLLS_PER_RELOAD: u64 = 10;
 
 const COLUMNS: [Column; 5] = [
-    Column::words("LEASE", 16, 0),
-    Column::figures("LEFT", 6, 0),
-    Column::figures("OF", 7, 3),
-    Column::figures("KEYS", 6, 1),
+    Column::text("LEASE", 16, 0),
+    Column::numeric("LEFT", 6, 0),
+    Column::numeric("OF", 7, 3),
+    Column::numeric("KEYS", 6, 1),
     Column::growing("FIRST KEY", 20),
 ];
 const KEY_COLUMNS: [Column; 1] = [Column::growing("KEY", 20)];
@@ -27,8 +28,10 @@ const KEY_COLUMNS: [Column; 1] = [Column::growing("KEY", 20)];
 pub struct LeaseScreen {
     leases: Option<Leases>,
     read_at: Option<jiff::Timestamp>,
-    round: u64,
-    ticket: Option<u64>,
+    /// The number of the poll at which the latest reload started.
+    reload_round: u64,
+    /// The query in flight. Replies with any other ID are ignored.
+    query_id: Option<u64>,
     error: Option<String>,
     list: List,
     /// The lease whose keys are shown.
@@ -37,17 +40,18 @@ pub struct LeaseScreen {
 }
 
 impl LeaseScreen {
-    fn read(&mut self, world: &mut World) -> Vec<Request> {
-        if self.ticket.is_some() {
+    /// Requests the leases, unless a request is already in flight.
+    fn reload(&mut self, world: &mut World) -> Vec<Request> {
+        if self.query_id.is_some() {
             return Vec::new();
         }
-        let (ticket, request) = world.ask(Query::Leases);
-        (self.ticket, self.round) = (Some(ticket), world.cluster.round);
+        let (query_id, request) = world.ask(Query::Leases);
+        (self.query_id, self.reload_round) = (Some(query_id), world.cluster.round);
         vec![request]
     }
 
     /// The remaining TTL in seconds, counting down between reloads.
-    fn left(&self, lease: &Lease, world: &World) -> i64 {
+    fn remaining_ttl(&self, lease: &Lease, world: &World) -> i64 {
         let since = self.read_at.map_or(0, |at| world.now.duration_since(at).as_secs());
         (lease.left - since).max(0)
     }
@@ -63,7 +67,7 @@ impl LeaseScreen {
             let key = first.map_or_else(|| symbols.unknown.to_owned(), |key| printable(key));
             let cells = vec![
                 Cell::text(format!("{:x}", lease.id), theme.text),
-                time(self.left(lease, world)),
+                time(self.remaining_ttl(lease, world)),
                 time(lease.granted),
                 Cell::count(lease.keys.len() as u64, theme.text),
                 Cell::text(key, theme.quiet),
@@ -117,12 +121,12 @@ impl Screen for LeaseScreen {
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
-        self.read(world)
+        self.reload(world)
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
         match (action, self.open) {
-            (Action::Refresh, _) => return self.read(world),
+            (Action::Refresh, _) => return self.reload(world),
             (Action::Open, None) => {
                 let rows = self.rows(world);
                 let id = self.list.row(&rows).and_then(|row| i64::from_str_radix(&row.id, 16).ok());
@@ -142,8 +146,8 @@ impl Screen for LeaseScreen {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket.take_if(|own| *own == ticket).is_some() {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if self.query_id.take_if(|own| *own == query_id).is_some() {
             match reply {
                 Ok(Reply::Leases(leases)) => {
                     (self.leases, self.error) = (Some(leases.clone()), None);
@@ -157,8 +161,8 @@ impl Screen for LeaseScreen {
     }
 
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
-        let is_due = world.cluster.round >= self.round + ROUNDS_BETWEEN;
-        if is_due && world.frozen.is_none() { self.read(world) } else { Vec::new() }
+        let is_due = world.cluster.round >= self.reload_round + POLLS_PER_RELOAD;
+        if is_due && world.frozen.is_none() { self.reload(world) } else { Vec::new() }
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {

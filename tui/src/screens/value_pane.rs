@@ -31,7 +31,7 @@ pub struct ValuePane {
     is_secret: bool,
     /// The rendering that the screen needs now.
     wanted: Option<RenderJob>,
-    /// At most one job runs at a time, however fast keys are pressed.
+    /// The background job and its query ID. At most one job runs at a time, however fast keys are pressed.
     running: Option<(u64, RenderJob)>,
     done: Option<(RenderJob, Arc<Rendered>)>,
 }
@@ -70,9 +70,9 @@ impl ValuePane {
             let rendered = Arc::new(job.run());
             self.finish(job, rendered);
         } else if self.running.is_none() {
-            let ticket = world.ticket();
-            self.running = Some((ticket, job.clone()));
-            return vec![Request::Do(Effect::Render { ticket, job: Box::new(job) })];
+            let query_id = world.next_query_id();
+            self.running = Some((query_id, job.clone()));
+            return vec![Request::Do(Effect::Render { query_id, job: Box::new(job) })];
         }
         Vec::new()
     }
@@ -82,9 +82,9 @@ impl ValuePane {
         self.done = Some((job, rendered));
     }
 
-    pub fn on_reply(&mut self, ticket: u64, reply: &Response) {
+    pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
         if let Ok(Reply::Rendered(rendered)) = reply
-            && let Some((_, job)) = self.running.take_if(|(own, _)| *own == ticket)
+            && let Some((_, job)) = self.running.take_if(|(own, _)| *own == query_id)
         {
             self.finish(job, Arc::clone(rendered));
         }

@@ -18,11 +18,11 @@ const CHANGES_MAX: usize = 2000;
 
 /// On a narrow terminal, the numbers give way to the key.
 const COLUMNS: [Column; 5] = [
-    Column::figures("REVISION", 8, 1),
-    Column::words("WHAT", 6, 0),
+    Column::numeric("REVISION", 8, 1),
+    Column::text("WHAT", 6, 0),
     Column::keys("KEY", 44),
-    Column::figures("SIZE", 7, 2),
-    Column::figures("VERSION", 10, 3),
+    Column::numeric("SIZE", 7, 2),
+    Column::numeric("VERSION", 10, 3),
 ];
 
 #[derive(Debug, Clone)]
@@ -35,12 +35,13 @@ enum Event {
 #[derive(Debug, Default)]
 pub struct Watch {
     prefix: Vec<u8>,
-    ticket: Option<u64>,
+    /// The running watch. Replies with any other ID are ignored.
+    query_id: Option<u64>,
     is_running: bool,
     /// Newest first.
     events: VecDeque<Event>,
     /// Events received while the display was paused.
-    behind: VecDeque<Event>,
+    while_paused: VecDeque<Event>,
     n_seen: u64,
     /// The revision to resume from when the screen is reopened. 0 before the first update.
     next: i64,
@@ -51,20 +52,20 @@ pub struct Watch {
 impl Watch {
     fn start(&mut self, from: i64, world: &mut World) -> Vec<Request> {
         let mut requests = self.leave();
-        let (ticket, request) = world.ask(Query::Watch { prefix: self.prefix.clone(), from });
-        (self.ticket, self.error, self.is_running) = (Some(ticket), None, false);
+        let (query_id, request) = world.ask(Query::Watch { prefix: self.prefix.clone(), from });
+        (self.query_id, self.error, self.is_running) = (Some(query_id), None, false);
         requests.push(request);
         requests
     }
 
     fn push(&mut self, event: Event, is_frozen: bool) {
-        let events = if is_frozen { &mut self.behind } else { &mut self.events };
+        let events = if is_frozen { &mut self.while_paused } else { &mut self.events };
         events.push_front(event);
         events.truncate(CHANGES_MAX);
     }
 
     fn catch_up(&mut self) {
-        while let Some(event) = self.behind.pop_back() {
+        while let Some(event) = self.while_paused.pop_back() {
             self.events.push_front(event);
         }
         self.events.truncate(CHANGES_MAX);
@@ -79,7 +80,7 @@ impl Watch {
                     (false, 1) => ("new", theme.added),
                     (false, _) => ("change", theme.text),
                 };
-                let figure = |number: u64, text: String| match change.is_delete {
+                let number_cell = |number: u64, text: String| match change.is_delete {
                     true => Cell::text(symbols.unknown, theme.quiet),
                     false => Cell::number(number as f64, text, theme.quiet),
                 };
@@ -92,8 +93,8 @@ impl Watch {
                         Cell::count(revision, theme.quiet),
                         Cell::text(word, style),
                         Cell::text(printable(&change.key), theme.text),
-                        figure(change.size, bytes(change.size)),
-                        figure(version, count(version)),
+                        number_cell(change.size, bytes(change.size)),
+                        number_cell(version, count(version)),
                     ],
                 }
             }
@@ -158,7 +159,7 @@ impl Screen for Watch {
             return requests.into_iter().chain(self.start(0, world)).collect();
         }
         // Resume, to include the changes made while the screen was closed.
-        if self.ticket.is_some() { Vec::new() } else { self.start(self.next, world) }
+        if self.query_id.is_some() { Vec::new() } else { self.start(self.next, world) }
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
@@ -188,8 +189,8 @@ impl Screen for Watch {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket != Some(ticket) {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if self.query_id != Some(query_id) {
             return Vec::new();
         }
         let is_frozen = world.frozen.is_some();
@@ -212,7 +213,7 @@ impl Screen for Watch {
                 self.push(Event::Missed(*from), is_frozen)
             }
             Ok(_) => {}
-            Err(error) => (self.error, self.ticket) = (Some(error.clone()), None),
+            Err(error) => (self.error, self.query_id) = (Some(error.clone()), None),
         }
         Vec::new()
     }
@@ -225,7 +226,11 @@ impl Screen for Watch {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))).into_iter().collect()
+        self.query_id
+            .take()
+            .map(|query_id| Request::Do(Effect::Forget(query_id)))
+            .into_iter()
+            .collect()
     }
 
     fn list(&mut self) -> Option<&mut List> {
@@ -257,23 +262,23 @@ impl Screen for Watch {
                 world.keymap.label(Action::Refresh, false)
             ),
             (None, false) => "   disconnected: resumes when a member responds".into(),
-            (None, true) if self.behind.is_empty() => {
+            (None, true) if self.while_paused.is_empty() => {
                 format!("   {} seen", several(self.n_seen, "change"))
             }
             (None, true) => format!(
                 "   {} seen, {} while paused",
                 several(self.n_seen, "change"),
-                count(self.behind.len() as u64)
+                count(self.while_paused.len() as u64)
             ),
         };
-        let is_blind = self.error.is_some() || !self.is_running;
-        let style = if is_blind { theme.warning } else { theme.quiet };
+        let is_disconnected = self.error.is_some() || !self.is_running;
+        let style = if is_disconnected { theme.warning } else { theme.quiet };
         let spans = vec![Span::styled(name, theme.strong), Span::styled(state, style)];
         area.message(1, &Line::from(spans));
         let rows = self.rows(world);
         if rows.is_empty() {
             area.skip();
-            let text = match is_blind {
+            let text = match is_disconnected {
                 true => "waiting for the watch to connect",
                 false => "no changes since this screen was opened",
             };

@@ -33,12 +33,12 @@ pub fn measure_unit(measure: Measure) -> Unit {
     }
 }
 
-pub fn measure_text(measure: Measure, figure: f64) -> String {
+pub fn measure_text(measure: Measure, value: f64) -> String {
     match measure_unit(measure) {
-        Unit::Bytes => bytes(figure as u64),
-        Unit::PerSecond => format!("{}/s", rate(figure)),
-        Unit::Count => count(figure as u64),
-        Unit::Seconds => milliseconds(Duration::try_from_secs_f64(figure).unwrap_or_default()),
+        Unit::Bytes => bytes(value as u64),
+        Unit::PerSecond => format!("{}/s", rate(value)),
+        Unit::Count => count(value as u64),
+        Unit::Seconds => milliseconds(Duration::try_from_secs_f64(value).unwrap_or_default()),
     }
 }
 

@@ -5,7 +5,7 @@ use std::ops::Range;
 use super::Token;
 use crate::style::wrapped_ranges;
 
-/// It has three allocations whatever its size, so it is also quick to drop.
+/// The text, split into coloured runs and rows. It has three allocations whatever its size, so it is quick to drop.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Document {
     text: String,

@@ -80,8 +80,8 @@ impl Filter {
             Rule::Invalid(_) => true,
             Rule::Expression(expression) => expression.is_match(text),
             Rule::Words(words) => words.iter().all(|word| match word {
-                Word::With(part) => holds(text, part),
-                Word::Without(part) => !holds(text, part),
+                Word::With(part) => contains_smart_case(text, part),
+                Word::Without(part) => !contains_smart_case(text, part),
                 Word::Fuzzy(letters) => is_in_order(text, letters),
             }),
         }
@@ -99,7 +99,7 @@ fn word(text: &str) -> Option<Word> {
 }
 
 /// Smart case: the match is case-sensitive only if the word has a capital letter.
-fn holds(text: &str, part: &str) -> bool {
+fn contains_smart_case(text: &str, part: &str) -> bool {
     if part.chars().any(char::is_uppercase) {
         text.contains(part)
     } else {

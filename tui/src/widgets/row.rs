@@ -73,7 +73,7 @@ pub struct Column {
 
 impl Column {
     /// A left-aligned text column.
-    pub const fn words(heading: &'static str, width: usize, rank: u8) -> Self {
+    pub const fn text(heading: &'static str, width: usize, rank: u8) -> Self {
         Self {
             heading,
             width,
@@ -85,13 +85,13 @@ impl Column {
     }
 
     /// A right-aligned numeric column.
-    pub const fn figures(heading: &'static str, width: usize, rank: u8) -> Self {
-        Self { align: Align::Right, ..Self::words(heading, width, rank) }
+    pub const fn numeric(heading: &'static str, width: usize, rank: u8) -> Self {
+        Self { align: Align::Right, ..Self::text(heading, width, rank) }
     }
 
     /// A text column that expands into the remaining space.
     pub const fn growing(heading: &'static str, width: usize) -> Self {
-        Self { is_growing: true, ..Self::words(heading, width, 0) }
+        Self { is_growing: true, ..Self::text(heading, width, 0) }
     }
 
     /// A growing column of whole keys.

@@ -8,6 +8,7 @@ use crate::keymap::Action;
 /// The position, and the viewport last drawn around it.
 #[derive(Debug, Clone, Default)]
 pub struct Scroll {
+    /// The selected line of a list, or the first visible line of a text.
     pub at: usize,
     /// The first visible line, updated during drawing.
     top: Cell<usize>,

@@ -111,8 +111,8 @@ mod tests {
     fn narrow_tables_drop_whole_columns() {
         let columns = [
             Column::growing("KEY", 10),
-            Column::figures("SIZE", 8, 1),
-            Column::figures("AGE", 8, 2),
+            Column::numeric("SIZE", 8, 1),
+            Column::numeric("AGE", 8, 2),
         ];
         let kept = |width| place_columns(&columns, width).iter().map(|p| p.0).collect::<Vec<_>>();
         assert_eq!(kept(60), [0, 1, 2]);

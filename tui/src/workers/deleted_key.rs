@@ -9,7 +9,7 @@ use quorate_client::proto::mvccpb;
 use quorate_client::{Client, ClientError, WatchOptions};
 
 use super::Source;
-use super::query_worker::held;
+use super::query_worker::to_key_value;
 use super::source::ReadError;
 use crate::query::{Deleted, Found, KeyValue};
 
@@ -33,8 +33,8 @@ pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<De
     let now = source.range(request).await?.header.map_or(0, |header| header.revision);
     let from = (now - FULL_SCAN_REVISIONS).max(1);
     let member = source.best().await?;
-    let whole = newest(&member, key, from, now);
-    match tokio::time::timeout(FULL_SCAN_TIMEOUT, whole).await {
+    let full_scan = scan_history(&member, key, from, now);
+    match tokio::time::timeout(FULL_SCAN_TIMEOUT, full_scan).await {
         Ok(Ok(Some(found))) => Ok(Some(found)),
         Ok(Ok(None)) => sample_history(source, key, from).await,
         Ok(Err(_)) | Err(_) => sample_history(source, key, now).await,
@@ -42,7 +42,7 @@ pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<De
 }
 
 /// Finds the last deletion between two revisions by replaying all of the key's events.
-async fn newest(
+async fn scan_history(
     member: &Client,
     key: &[u8],
     from: i64,
@@ -56,8 +56,9 @@ async fn newest(
         ..WatchOptions::default()
     };
     let mut watcher = member.watch().start(options.clone());
-    let (mut last, mut n_calm) = (None, 0);
-    while n_calm < 2 {
+    let (mut last, mut n_caught_up) = (None, 0);
+    // Stop after two progress notifications at or past `to`, with no event between them.
+    while n_caught_up < 2 {
         let message = match watcher.next().await {
             Some(Ok(message)) => message,
             Some(Err(ClientError::Compacted { compact_revision })) => {
@@ -70,10 +71,10 @@ async fn newest(
         };
         let is_caught_up = message.header.is_some_and(|header| header.revision >= to);
         if !message.events.is_empty() {
-            n_calm = 0;
+            n_caught_up = 0;
             last = message.events.into_iter().next_back();
         } else if is_caught_up && !message.created {
-            n_calm += 1;
+            n_caught_up += 1;
         }
         tokio::time::sleep(PROGRESS_DELAY).await;
         if let Some(progress) = watcher.progress() {
@@ -82,7 +83,7 @@ async fn newest(
     }
     let deletion = last.filter(|event| event.r#type() == mvccpb::event::EventType::Delete);
     let pair = deletion.and_then(|event| Some((event.kv?.mod_revision, event.prev_kv?)));
-    Ok(pair.map(|(at, was)| Deleted { value: held(was, false), at, is_last: true }))
+    Ok(pair.map(|(at, was)| Deleted { value: to_key_value(was, false), at, is_last: true }))
 }
 
 /// Samples the history before a revision for a version of the key.
@@ -95,7 +96,9 @@ async fn sample_history(
     let (mut floor, mut gone, mut step) = (0, before, 1);
     while gone - step > floor {
         match key_state_at(source, key, gone - step).await? {
-            Found::Value(value) => return boundary(source, key, value, gone - step, gone).await,
+            Found::Value(value) => {
+                return find_deletion(source, key, value, gone - step, gone).await;
+            }
             Found::Nothing => (gone, step) = (gone - step, step * 2),
             Found::Compacted => floor = gone - step,
         }
@@ -103,22 +106,24 @@ async fn sample_history(
             break;
         }
     }
+    // Bisect for the oldest readable revision, in case the key exists there or on the way.
     let mut lowest = gone;
     while lowest - floor > 1 {
         let middle = floor + (lowest - floor) / 2;
         match key_state_at(source, key, middle).await? {
-            Found::Value(value) => return boundary(source, key, value, middle, lowest).await,
+            Found::Value(value) => return find_deletion(source, key, value, middle, lowest).await,
             Found::Nothing => lowest = middle,
             Found::Compacted => floor = middle,
         }
     }
+    // Finally, sample the readable history at even intervals.
     let mut above = before;
     for n in 1..SAMPLES {
         let at = before - (before - lowest) * n / SAMPLES;
         if at < above
             && let Found::Value(value) = key_state_at(source, key, at).await?
         {
-            return boundary(source, key, value, at, above).await;
+            return find_deletion(source, key, value, at, above).await;
         }
         above = at;
     }
@@ -126,17 +131,17 @@ async fn sample_history(
 }
 
 /// Bisects between a revision that has the key and a later one that does not, to find the deletion and last value.
-async fn boundary(
+async fn find_deletion(
     source: &mut Source,
     key: &[u8],
     mut value: KeyValue,
-    mut there: i64,
+    mut present: i64,
     mut gone: i64,
 ) -> Result<Option<Deleted>, ReadError> {
-    while gone - there > 1 {
-        let middle = there + (gone - there) / 2;
+    while gone - present > 1 {
+        let middle = present + (gone - present) / 2;
         match key_state_at(source, key, middle).await? {
-            Found::Value(later) => (value, there) = (later, middle),
+            Found::Value(later) => (value, present) = (later, middle),
             Found::Nothing => gone = middle,
             // A compaction just ran, so keep what was found so far.
             Found::Compacted => break,
@@ -151,7 +156,7 @@ async fn key_state_at(source: &mut Source, key: &[u8], revision: i64) -> Result<
     let request = pb::RangeRequest { key, revision, serializable: true, ..Default::default() };
     match source.range(request).await {
         Ok(answer) => Ok(match answer.kvs.into_iter().next() {
-            Some(kv) => Found::Value(held(kv, false)),
+            Some(kv) => Found::Value(to_key_value(kv, false)),
             None => Found::Nothing,
         }),
         Err(ReadError::Compacted) => Ok(Found::Compacted),

@@ -17,7 +17,7 @@ const ENTRIES_MAX: usize = 200;
 /// The page sizes for runs of plain keys and for branches.
 const KEYS_MANY: i64 = 200;
 const KEYS_FEW: i64 = 4;
-/// Anything unread after this long becomes a gap, which the screen requests again if it is visible.
+/// Any range not yet read after this long becomes a gap, which the screen requests again if it is visible.
 const TIME_MAX: Duration = Duration::from_millis(700);
 /// The maximum search depth, in bytes beyond the prefix. etcd itself only limits keys by the request size.
 const DEPTH_MAX: usize = 512;
@@ -115,6 +115,8 @@ impl Reader<'_> {
         Ok((n_keys, answer.kvs.into_iter().map(row).collect()))
     }
 
+    /// Lists the children of `prefix` from `from` on. It skips over each branch with one read, and ends with a gap if
+    /// it runs out of time or entries.
     async fn forward(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
         let begun = Instant::now();
         let mut entries = Vec::new();
@@ -140,10 +142,10 @@ impl Reader<'_> {
                 n_left = n_after;
                 after
             } else {
-                let n_beside =
+                let n_direct =
                     keys.iter().take_while(|row| branch_of(prefix, &row.key).is_none()).count();
-                let mut rest = keys.split_off(n_beside);
-                n_left = n_left.saturating_sub(n_beside as u64);
+                let mut rest = keys.split_off(n_direct);
+                n_left = n_left.saturating_sub(n_direct as u64);
                 let last = keys.last().map(|row| row.key.clone()).unwrap_or_default();
                 entries.extend(keys.into_iter().map(Entry::Key));
                 if rest.is_empty() && n_left > 0 {
@@ -185,14 +187,17 @@ impl Reader<'_> {
                 base.push(next);
                 continue;
             }
-            let last = self.turning_point(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
+            // `last` is the highest next byte of any candidate. If more than a page of keys start there, descend into
+            // it. Otherwise find `few`, the lowest byte from which at most a page of keys remain.
+            let last =
+                self.last_byte_where(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
             let n_last = self.count_from(&base, last).await?;
             let under = if n_last > wanted {
                 last
             } else {
                 let is_more = |n_keys| n_keys > wanted;
                 let few = match is_more(n_lowest) {
-                    true => self.turning_point(&base, (lowest, last), is_more).await? + 1,
+                    true => self.last_byte_where(&base, (lowest, last), is_more).await? + 1,
                     false => lowest,
                 };
                 let n_few = self.count_from(&base, few).await?;
@@ -213,7 +218,7 @@ impl Reader<'_> {
 
     /// Binary search for the last byte value whose key count satisfies `holds`. `holds` must be true at `low` and false
     /// at `high`.
-    async fn turning_point(
+    async fn last_byte_where(
         &mut self,
         base: &[u8],
         (mut low, mut high): (u16, u16),
@@ -230,6 +235,7 @@ impl Reader<'_> {
         Ok(low)
     }
 
+    /// The number of keys from `base` plus `byte` to the end of the range. `byte` may be 256.
     async fn count_from(&mut self, base: &[u8], byte: u16) -> Result<u64, ReadError> {
         if byte > 255 {
             // Count from just past all keys that start with the base.

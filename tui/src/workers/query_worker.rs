@@ -21,7 +21,7 @@ use crate::query::{Deleted, Found, KeyValue, Query, Reply, Response, WatchUpdate
 use crate::replay::NOTE;
 
 /// How long a linearizable read may take before falling back to a serializable one.
-const MAJORITY_LIMIT: Duration = Duration::from_millis(1500);
+const LINEARIZABLE_TIMEOUT: Duration = Duration::from_millis(1500);
 
 /// Dropping the worker cancels all its tasks.
 pub struct QueryWorker {
@@ -38,12 +38,12 @@ impl QueryWorker {
     }
 
     /// Starts a query. Does not block.
-    pub fn ask(&mut self, ticket: u64, question: Query, endpoints: &[String]) {
-        let replier = Replier { ticket, answers: self.answers.clone() };
+    pub fn ask(&mut self, query_id: u64, question: Query, endpoints: &[String]) {
+        let replier = Replier { query_id, answers: self.answers.clone() };
         let recorder = self.recorder.clone();
         let mut source = Source::new(&self.client, endpoints);
         let config = Config { endpoints: endpoints.to_vec(), ..self.client.config().clone() };
-        self.tasks.spawn(ticket, async move {
+        self.tasks.spawn(query_id, async move {
             let reply = match question {
                 Query::Watch { prefix, from } => {
                     // A dedicated client lets the watch fail over to any member.
@@ -66,8 +66,8 @@ impl QueryWorker {
     }
 
     /// Cancels a query.
-    pub fn forget(&mut self, ticket: u64) {
-        self.tasks.cancel(ticket);
+    pub fn forget(&mut self, query_id: u64) {
+        self.tasks.cancel(query_id);
     }
 }
 
@@ -135,8 +135,9 @@ async fn value(source: &mut Source, key: Vec<u8>, revision: i64) -> Result<Found
     let mut request = pb::RangeRequest { key: key.into(), revision, ..Default::default() };
     // History is immutable, so any member can serve it.
     request.serializable = revision != 0;
-    let by_majority = tokio::time::timeout(MAJORITY_LIMIT, source.range(request.clone())).await;
-    let (answer, is_local) = match by_majority {
+    let first_attempt =
+        tokio::time::timeout(LINEARIZABLE_TIMEOUT, source.range(request.clone())).await;
+    let (answer, is_local) = match first_attempt {
         Ok(Ok(answer)) => (answer, false),
         Ok(Err(ReadError::Compacted)) => return Ok(Found::Compacted),
         Ok(Err(_)) | Err(_) => {
@@ -147,11 +148,15 @@ async fn value(source: &mut Source, key: Vec<u8>, revision: i64) -> Result<Found
             }
         }
     };
-    Ok(answer.kvs.into_iter().next().map_or(Found::Nothing, |kv| Found::Value(held(kv, is_local))))
+    Ok(answer
+        .kvs
+        .into_iter()
+        .next()
+        .map_or(Found::Nothing, |kv| Found::Value(to_key_value(kv, is_local))))
 }
 
 /// Converts a key-value pair to the UI's type.
-pub(super) fn held(kv: mvccpb::KeyValue, is_local: bool) -> KeyValue {
+pub(super) fn to_key_value(kv: mvccpb::KeyValue, is_local: bool) -> KeyValue {
     KeyValue {
         key: kv.key.to_vec(),
         size: kv.value.len() as u64,

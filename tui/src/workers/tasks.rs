@@ -18,18 +18,18 @@ pub const REPORT_EVERY: Duration = Duration::from_millis(200);
 #[derive(Default)]
 pub struct Tasks {
     all: JoinSet<()>,
-    by_ticket: HashMap<u64, AbortHandle>,
+    by_query_id: HashMap<u64, AbortHandle>,
 }
 
 impl Tasks {
-    pub fn spawn(&mut self, ticket: u64, task: impl Future<Output = ()> + Send + 'static) {
+    pub fn spawn(&mut self, query_id: u64, task: impl Future<Output = ()> + Send + 'static) {
         while self.all.try_join_next().is_some() {}
-        self.by_ticket.retain(|_, task| !task.is_finished());
-        self.by_ticket.insert(ticket, self.all.spawn(task));
+        self.by_query_id.retain(|_, task| !task.is_finished());
+        self.by_query_id.insert(query_id, self.all.spawn(task));
     }
 
-    pub fn cancel(&mut self, ticket: u64) {
-        if let Some(task) = self.by_ticket.remove(&ticket) {
+    pub fn cancel(&mut self, query_id: u64) {
+        if let Some(task) = self.by_query_id.remove(&query_id) {
             task.abort();
         }
     }
@@ -38,23 +38,24 @@ impl Tasks {
 /// Sends the replies to one query.
 #[derive(Clone)]
 pub struct Replier {
-    pub ticket: u64,
+    pub query_id: u64,
     pub answers: mpsc::Sender<Message>,
 }
 
 impl Replier {
     /// Waits for room in the queue. Returns `false` if the session has ended.
     pub async fn send(&self, reply: Response) -> bool {
-        self.answers.send(Message::Answer { ticket: self.ticket, reply }).await.is_ok()
+        self.answers.send(Message::Answer { query_id: self.query_id, reply }).await.is_ok()
     }
 
     /// Sends a progress report, or drops it if the queue is full. The next report supersedes it anyway.
     pub fn report(&self, reply: Reply) {
-        let _ = self.answers.try_send(Message::Answer { ticket: self.ticket, reply: Ok(reply) });
+        let _ =
+            self.answers.try_send(Message::Answer { query_id: self.query_id, reply: Ok(reply) });
     }
 }
 
-/// Passes on at most one report per [`REPORT_EVERY`].
+/// Wraps `report` so that it is called at most once per [`REPORT_EVERY`].
 pub fn throttled(report: impl Fn(Unit, u64, u64) + Send + Sync + 'static) -> Progress {
     let reported = Mutex::new(Instant::now());
     Progress::new(move |unit, done, total| {

@@ -33,12 +33,12 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: 
         };
         let mut watcher = client.watch().start(options);
         // A watch that starts in the past may need a long time for its first message.
-        let mut may_leave = next == 0;
+        let mut may_switch = next == 0;
         while let Some(message) =
-            next_message(&mut watcher, replier, &mut is_silent, may_leave).await
+            next_message(&mut watcher, replier, &mut is_silent, may_switch).await
         {
             let is_first = std::mem::take(&mut is_silent);
-            may_leave |= message.as_ref().is_ok_and(|message| !message.created);
+            may_switch |= message.as_ref().is_ok_and(|message| !message.created);
             let reply = match message {
                 Ok(message) if message.events.is_empty() => {
                     if is_first && !replier.send(Ok(Reply::Watch(WatchUpdate::Begun))).await {
@@ -69,7 +69,7 @@ async fn next_message(
     watcher: &mut Watcher,
     replier: &Replier,
     is_silent: &mut bool,
-    may_leave: bool,
+    may_switch: bool,
 ) -> Option<Result<pb::WatchResponse, ClientError>> {
     loop {
         let (progress, since) = (watcher.progress(), Instant::now());
@@ -81,14 +81,15 @@ async fn next_message(
                     () = tokio::time::sleep(PROGRESS_INTERVAL) => {}
                 }
                 // A closed stream accepts no request. The watcher is then already looking for another member.
-                let is_asked = progress.as_ref().is_some_and(|progress| progress.request());
+                let is_progress_requested =
+                    progress.as_ref().is_some_and(|progress| progress.request());
                 if since.elapsed() < IDLE_TIMEOUT {
                     continue;
                 }
                 if !std::mem::replace(is_silent, true) {
                     replier.send(Ok(Reply::Watch(WatchUpdate::Silent))).await;
                 }
-                if is_asked && may_leave {
+                if is_progress_requested && may_switch {
                     break;
                 }
             }

@@ -360,15 +360,15 @@ fn hidden_plan_cannot_be_confirmed() {
 fn a_value_is_exported_whole() {
     let mut app = app_of(samples::healthy());
     let asked = run(&mut app, "key /a");
-    let ticket = asked.iter().find_map(|effect| match effect {
-        Effect::Ask { ticket, .. } => Some(*ticket),
+    let query_id = asked.iter().find_map(|effect| match effect {
+        Effect::Ask { query_id, .. } => Some(*query_id),
         _ => None,
     });
     let value = b"{\"a\": 1,\n \"b\": \"x,y\"}\n".to_vec();
     let found =
         KeyValue { key: b"/a".to_vec(), value: value.clone(), version: 1, ..KeyValue::default() };
     let reply = Ok(Reply::Value(Found::Value(found)));
-    update(&mut app, Message::Answer { ticket: ticket.expect("readable"), reply });
+    update(&mut app, Message::Answer { query_id: query_id.expect("readable"), reply });
     let written = press_action(&mut app, Action::Export);
     let is_whole =
         |effect: &Effect| matches!(effect, Effect::Write { content, .. } if *content == value);

@@ -80,14 +80,15 @@ fn the_watch_screen_gives_its_room_to_keys() {
             .text()
             .contains("1,204,334 change /registry/leases/kube-system/kube-scheduler 512 B")
     );
-    let ticket = session.effects.iter().find_map(|effect| match effect {
-        Effect::Ask { ticket, .. } => Some(*ticket),
+    let query_id = session.effects.iter().find_map(|effect| match effect {
+        Effect::Ask { query_id, .. } => Some(*query_id),
         _ => None,
     });
     let key = "/registry/pods/a-namespace-with-a-long-name/checkout-service-7c9d8f6b5-x2k4p".into();
     let change = Change { revision: 12_345_678_901, key, is_delete: false, size: 1, version: 2 };
     let reply = Ok(Reply::Watch(WatchUpdate::Changes(vec![change])));
-    let text = session.on_reply(Message::Answer { ticket: ticket.expect("a watch"), reply }).text();
+    let text =
+        session.on_reply(Message::Answer { query_id: query_id.expect("a watch"), reply }).text();
     assert!(
         text.contains("12,345,678,901 change /registry/pods/") && text.contains("-x2k4p"),
         "{text}"

@@ -159,10 +159,10 @@ fn sampling_is_rare() {
         for _ in 0..30 {
             session.app.world.now += Duration::from_secs(1);
             for effect in update(&mut session.app, Message::Snapshot(Arc::new(cluster.clone()))) {
-                if let Effect::Ask { ticket, question: Query::WriteSample, .. } = effect {
+                if let Effect::Ask { query_id, question: Query::WriteSample, .. } = effect {
                     update(
                         &mut session.app,
-                        Message::Answer { ticket, reply: Err("failed".into()) },
+                        Message::Answer { query_id, reply: Err("failed".into()) },
                     );
                     count += 1;
                 }

@@ -72,9 +72,9 @@ fn press(session: &mut Session, code: KeyCode) {
     let mut waiting = VecDeque::from([Message::Key(KeyEvent::new(code, KeyModifiers::NONE))]);
     while let Some(message) = waiting.pop_front() {
         for effect in update(&mut session.app, message) {
-            if let Effect::Ask { ticket, question, .. } = effect {
+            if let Effect::Ask { query_id, question, .. } = effect {
                 let reply = Ok(Reply::Folder(answer(&question)));
-                waiting.push_back(Message::Answer { ticket, reply });
+                waiting.push_back(Message::Answer { query_id, reply });
             }
         }
     }

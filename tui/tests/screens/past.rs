@@ -80,21 +80,21 @@ fn impact() -> Impact {
     }
 }
 
-fn state(ticket: u64, agent: Agent, timeline: &str) -> PastState {
+fn state(query_id: u64, agent: Agent, timeline: &str) -> PastState {
     let (backup, timeline) = ("20260314T030007Z-1200000-5be2a913".to_owned(), timeline.to_owned());
     let source = Source::Store { agent, backup, timeline, as_of: minutes_ago(10) };
-    PastState { ticket, source, revision: 1_204_000, warnings: Vec::new() }
+    PastState { query_id, source, revision: 1_204_000, warnings: Vec::new() }
 }
 
-pub fn answer(ticket: u64, query: PastQuery) -> Reply {
+pub fn answer(query_id: u64, query: PastQuery) -> Reply {
     Reply::Past(match query {
         PastQuery::ListBackups(_) => PastReply::Backups(Arc::new(backups())),
         PastQuery::Fetch { agent, .. } => {
-            PastReply::Opened(state(ticket, agent, &format!("{OWN}.2")).into())
+            PastReply::Opened(state(query_id, agent, &format!("{OWN}.2")).into())
         }
         PastQuery::OpenFile(path) => {
             let (source, warnings) = (Source::File(path), Vec::new());
-            PastReply::Opened(PastState { ticket, source, revision: 1_204_000, warnings }.into())
+            PastReply::Opened(PastState { query_id, source, revision: 1_204_000, warnings }.into())
         }
         // The earlier state has the older of the two canned values.
         PastQuery::Read { query: Query::Value { key, revision: 0 }, .. } => {
@@ -297,9 +297,9 @@ fn a_restore_has_the_usual_guards() {
 /// Cancelling a query, a plan or a state makes the worker release it.
 #[test]
 fn abandoned_work_is_released() {
-    let last_ticket = |session: &Session| {
+    let last_query_id = |session: &Session| {
         session.effects.iter().rev().find_map(|effect| match effect {
-            Effect::AskPast { ticket, .. } => Some(*ticket),
+            Effect::AskPast { query_id, .. } => Some(*query_id),
             _ => None,
         })
     };
@@ -310,11 +310,11 @@ fn abandoned_work_is_released() {
         replying(opened(), busy(), "w"),
         opened().press(":restore-keys /app/\n"),
     ] {
-        let forget = Effect::Forget(last_ticket(&session).expect("a query"));
+        let forget = Effect::Forget(last_query_id(&session).expect("a query"));
         assert!(!session.effects.contains(&forget));
         assert!(session.press("\x1b").effects.contains(&forget));
     }
-    let first = Effect::Forget(opened().app.world.past_ticket());
+    let first = Effect::Forget(opened().app.world.past_state_id());
     let second = opened().press("j\nw").press(OPEN);
     assert!(second.effects.contains(&first) && !second.text().contains("configmaps"));
     assert_eq!(opened().press(":close\n").app.screen().location(), Location::Members);

@@ -162,23 +162,23 @@ impl Session {
             for effect in update(&mut self.app, message) {
                 self.effects.push(effect.clone());
                 match effect {
-                    Effect::AskPast { ticket, query, .. } => {
+                    Effect::AskPast { query_id, query, .. } => {
                         let reply = self.past_reply.take().map(Reply::Past);
-                        let reply = reply.unwrap_or_else(|| super::past::answer(ticket, query));
+                        let reply = reply.unwrap_or_else(|| super::past::answer(query_id, query));
                         let reply = self.error.clone().map_or(Ok(reply), Err);
-                        waiting.push_back(Message::Answer { ticket, reply });
+                        waiting.push_back(Message::Answer { query_id, reply });
                     }
-                    Effect::Ask { ticket, question: Query::Value { key, revision }, .. }
+                    Effect::Ask { query_id, question: Query::Value { key, revision }, .. }
                         if !self.values.is_empty() =>
                     {
                         let reply = Ok(Reply::Value(self.version(key, revision)));
-                        waiting.push_back(Message::Answer { ticket, reply });
+                        waiting.push_back(Message::Answer { query_id, reply });
                     }
-                    Effect::Ask { ticket, question, .. } => {
+                    Effect::Ask { query_id, question, .. } => {
                         let replies = answer(&question).into_iter();
                         let replies =
                             replies.map(|reply| self.error.clone().map_or(Ok(reply), Err));
-                        waiting.extend(replies.map(|reply| Message::Answer { ticket, reply }));
+                        waiting.extend(replies.map(|reply| Message::Answer { query_id, reply }));
                     }
                     Effect::Copy(text) => self.copied.push(text),
                     Effect::Write { path, content } => {

@@ -45,9 +45,9 @@ fn yaml_and_json_are_coloured() {
 fn run_jobs(mut session: Session) -> (Session, usize) {
     let mut n_jobs = 0;
     while let Some(effect) = session.effects.pop() {
-        if let Effect::Render { ticket, job } = effect {
+        if let Effect::Render { query_id, job } = effect {
             let reply = Ok(Reply::Rendered(job.run().into()));
-            session = session.on_reply(Message::Answer { ticket, reply });
+            session = session.on_reply(Message::Answer { query_id, reply });
             n_jobs += 1;
         }
     }

@@ -1,4 +1,4 @@
-//! The rows of the backups screen.
+//! Builds the rows of the backups screen's two tables: the store's timelines, and the restore points of one timeline.
 
 use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
 
@@ -8,25 +8,25 @@ use crate::style::{bytes, count, printable};
 use crate::widgets::{Cell, Column, Row};
 
 pub const TIMELINE_COLUMNS: [Column; 5] = [
-    Column::words("TIMELINE", 19, 0),
-    Column::words("STATE", 13, 1),
-    Column::figures("BACKUPS", 7, 3),
-    Column::words("LAST DRILL", 15, 2),
+    Column::text("TIMELINE", 19, 0),
+    Column::text("STATE", 13, 1),
+    Column::numeric("BACKUPS", 7, 3),
+    Column::text("LAST DRILL", 15, 2),
     Column { rank: 4, ..Column::growing("ORIGIN", 24) },
 ];
 
 pub const POINT_COLUMNS: [Column; 8] = [
-    Column::words("TIME", 34, 0),
-    Column::words("TYPE", 6, 1),
-    Column::figures("AGE", 4, 2),
-    Column::figures("KEYS", 9, 4),
-    Column::figures("SIZE", 8, 6),
-    Column::words("NOTE", 10, 3),
-    Column::figures("REVISION", 26, 5),
-    Column::words("BACKUP", 38, 7),
+    Column::text("TIME", 34, 0),
+    Column::text("TYPE", 6, 1),
+    Column::numeric("AGE", 4, 2),
+    Column::numeric("KEYS", 9, 4),
+    Column::numeric("SIZE", 8, 6),
+    Column::text("NOTE", 10, 3),
+    Column::numeric("REVISION", 26, 5),
+    Column::text("BACKUP", 38, 7),
 ];
 
-/// Something that can be opened.
+/// A restore point: a window in which any time can be restored, or a full backup.
 #[derive(Debug, Clone, Copy)]
 pub enum Point<'a> {
     Window(&'a Window),

@@ -1,4 +1,5 @@
-//! State, key handling and drawing of the backups screen.
+//! The backups screen: lists the backup store's timelines, and the restore points of the selected timeline. Enter opens
+//! a restore point for browsing.
 
 use std::sync::Arc;
 
@@ -51,7 +52,7 @@ enum State {
     #[default]
     Closed,
     Listing {
-        ticket: u64,
+        query_id: u64,
         began: Timestamp,
     },
     NoStore(String),
@@ -65,8 +66,8 @@ enum State {
 impl BackupsScreen {
     fn list_store(&mut self, world: &mut World) -> Vec<Request> {
         let mut requests = self.leave();
-        let (ticket, request) = world.ask_past(PastQuery::ListBackups(world.agent.clone()));
-        self.state = State::Listing { ticket, began: world.now };
+        let (query_id, request) = world.ask_past(PastQuery::ListBackups(world.agent.clone()));
+        self.state = State::Listing { query_id, began: world.now };
         requests.push(request);
         requests
     }
@@ -223,8 +224,8 @@ impl Screen for BackupsScreen {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if matches!(self.state, State::Listing { ticket: own, .. } if own == ticket) {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if matches!(self.state, State::Listing { query_id: own, .. } if own == query_id) {
             match reply {
                 Ok(Reply::Past(PastReply::Backups(backups))) => {
                     self.state = State::Listed { backups: Arc::clone(backups), at: world.now };
@@ -241,7 +242,7 @@ impl Screen for BackupsScreen {
 
     fn leave(&mut self) -> Vec<Request> {
         match std::mem::take(&mut self.state) {
-            State::Listing { ticket, .. } => vec![Request::Do(Effect::Forget(ticket))],
+            State::Listing { query_id, .. } => vec![Request::Do(Effect::Forget(query_id))],
             _ => Vec::new(),
         }
     }

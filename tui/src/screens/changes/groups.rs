@@ -1,11 +1,11 @@
-//! Groups the differences under a prefix into one row per branch or key.
+//! Groups the differences between the live keys and an earlier state into one row per child prefix or key.
 
 use std::ops::Range;
 
 use crate::past::{DifferenceKind, KeyDifference, KeySelection};
 use crate::workers::branch_of;
 
-/// A page has at most this many rows, so that drawing stays fast.
+/// At most this many groups are listed for a prefix, so that drawing stays fast.
 const GROUPS_MAX: usize = 1000;
 
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct Group {
 pub enum Item {
     Key(Vec<u8>),
     Prefix(Vec<u8>),
-    /// The groups that do not fit on the page, as ranges of the differences.
+    /// The groups that exceed `GROUPS_MAX`, as index ranges into the differences.
     Rest(Vec<Range<usize>>),
 }
 
@@ -105,7 +105,7 @@ mod tests {
         assert_eq!(groups(&all, b"/c"), []);
     }
 
-    /// Marking every row of a long page must still select every key.
+    /// Marking every row of a long list must still select every key.
     #[test]
     fn the_last_row_stands_for_all_unlisted_keys() {
         let all = differences((0..2500).map(|at| (format!("/a/{at:04}"), DifferenceKind::Deleted)));

@@ -1,4 +1,4 @@
-//! The comparison screen: the keys that were deleted, changed and added since the earlier state, grouped by prefix.
+//! The changes screen: the keys that were deleted, changed and added since the earlier state, grouped by prefix.
 
 mod groups;
 mod screen;

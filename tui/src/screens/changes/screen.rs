@@ -1,4 +1,5 @@
-//! State, key handling and drawing of the comparison screen.
+//! The changes screen: compares the live keys under a prefix with an earlier state (a backup, point in time or file).
+//! The operator drills down into the differences by prefix, and marks the keys to restore.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -19,9 +20,9 @@ use crate::style::{count, prefix_name, printable, several};
 use crate::widgets::{Cell, Column, Filter, List, Listing, Panel, Row, draw_table};
 
 const COLUMNS: [Column; 4] = [
-    Column::figures("DELETED", 9, 1),
-    Column::figures("CHANGED", 9, 2),
-    Column::figures("ADDED", 9, 3),
+    Column::numeric("DELETED", 9, 1),
+    Column::numeric("CHANGED", 9, 2),
+    Column::numeric("ADDED", 9, 3),
     Column::growing("KEY", 18),
 ];
 
@@ -35,7 +36,7 @@ pub struct Changes {
     /// The rows of the innermost open prefix.
     groups: Vec<Group>,
     list: List,
-    /// What each marked row stands for. The row itself may be on another page.
+    /// The keys that each marked row stands for, by row ID. The row itself may be under a prefix that is not shown now.
     marked: BTreeMap<String, KeySelection>,
 }
 
@@ -44,7 +45,7 @@ enum State {
     #[default]
     Closed,
     Comparing {
-        ticket: u64,
+        query_id: u64,
         began: Timestamp,
         activity: Activity,
     },
@@ -58,10 +59,10 @@ enum State {
 impl Changes {
     fn compare(&mut self, world: &mut World) -> Vec<Request> {
         let mut requests = self.leave();
-        let query = PastQuery::Compare { state: world.past_ticket(), prefix: self.root.clone() };
-        let (ticket, request) = world.ask_past(query);
+        let query = PastQuery::Compare { state: world.past_state_id(), prefix: self.root.clone() };
+        let (query_id, request) = world.ask_past(query);
         self.state =
-            State::Comparing { ticket, began: world.now, activity: Activity::new("connecting") };
+            State::Comparing { query_id, began: world.now, activity: Activity::new("connecting") };
         requests.push(request);
         requests
     }
@@ -77,15 +78,16 @@ impl Changes {
     }
 
     /// Shows the innermost open prefix, with `selected` as the selected row.
-    fn turn_page(&mut self, selected: Option<Item>) {
+    fn show_current_prefix(&mut self, selected: Option<Item>) {
         self.regroup();
         (self.list.filter, self.list.scroll.at) = (Filter::default(), 0);
         self.list.selected = selected.map(|item| self.id(&item));
     }
 
+    /// Returns to the parent prefix, and selects the row of the prefix just closed. Returns `false` at the root.
     fn go_up(&mut self) -> bool {
-        let Some(left) = self.opened.pop() else { return false };
-        self.turn_page(Some(Item::Prefix(left)));
+        let Some(closed) = self.opened.pop() else { return false };
+        self.show_current_prefix(Some(Item::Prefix(closed)));
         true
     }
 
@@ -130,6 +132,7 @@ impl Changes {
         }
     }
 
+    /// Brings `marked` in line with the list's marks, while the newly marked rows are still shown.
     fn remember_marks(&mut self) {
         self.marked.retain(|id, _| self.list.marks.contains(id));
         for group in &self.groups {
@@ -199,7 +202,7 @@ impl Screen for Changes {
             }
             (Action::Open | Action::Right, Some(Item::Prefix(prefix))) => {
                 self.opened.push(prefix);
-                self.turn_page(None);
+                self.show_current_prefix(None);
             }
             (Action::Left, _) => {
                 self.go_up();
@@ -218,9 +221,9 @@ impl Screen for Changes {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if let State::Comparing { ticket: own, activity, .. } = &mut self.state
-            && *own == ticket
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if let State::Comparing { query_id: own, activity, .. } = &mut self.state
+            && *own == query_id
         {
             match reply {
                 Ok(Reply::Past(PastReply::Busy(now))) => *activity = now.clone(),
@@ -245,7 +248,7 @@ impl Screen for Changes {
         self.list.marks.clear();
         self.marked.clear();
         match std::mem::take(&mut self.state) {
-            State::Comparing { ticket, .. } => vec![Request::Do(Effect::Forget(ticket))],
+            State::Comparing { query_id, .. } => vec![Request::Do(Effect::Forget(query_id))],
             _ => Vec::new(),
         }
     }

@@ -53,11 +53,13 @@ const VALUE_WIDTH: usize = 12;
 
 #[derive(Debug, Default)]
 pub struct Charts {
+    /// The index of the time range in `SPANS`.
     span: usize,
     /// Whether the operator has chosen the time range.
     is_zoomed: bool,
     /// Steps between the cursor and the present. At 0 there is no cursor.
     cursor: u32,
+    /// The position of the selected chart in `CHARTS`.
     measure: Scroll,
     /// The metric that fills the screen.
     full: Option<Measure>,

@@ -11,7 +11,7 @@ use crate::query::Entry;
 const LINES_KEPT: usize = 600;
 
 /// Eviction starts only when the loaded rows exceed the number to keep by this factor.
-const SLACK: usize = 4;
+const EVICTION_FACTOR: usize = 4;
 
 /// Screen rows not available to the tree.
 const LINES_AROUND: u16 = 10;
@@ -28,7 +28,7 @@ impl Keys {
             return Vec::new();
         }
         // Distance is meaningless in a sorted or filtered list, so nothing is evicted and loading stops at the limit.
-        if self.is_rearranged() && self.root.n_nodes() > SLACK * kept(world) {
+        if self.is_sorted_or_filtered() && self.root.n_nodes() > EVICTION_FACTOR * kept(world) {
             return Vec::new();
         }
         let rows = self.rows(world);
@@ -36,6 +36,7 @@ impl Keys {
         let selected = self.list.at(&shown);
         let room = usize::from(world.size.1.saturating_sub(LINES_AROUND)).max(1);
         let window = self.list.scroll.window_at(selected, shown.len(), room);
+        // The row ID of each visible gap, and whether to read that gap from its end.
         let visible: Vec<(String, bool)> = shown[window.clone()]
             .iter()
             .enumerate()
@@ -58,21 +59,21 @@ impl Keys {
         }
         let mut requests = Vec::new();
         for (from, is_from_end) in gaps {
-            let ticket = world.ticket();
-            if let Some(question) = self.root.question(&from, ticket, is_from_end) {
-                requests.push(world.request(self.origin, ticket, question));
+            let query_id = world.next_query_id();
+            if let Some(question) = self.root.start_read(&from, query_id, is_from_end) {
+                requests.push(world.request(self.origin, query_id, question));
             }
         }
         requests
     }
 
-    fn is_rearranged(&self) -> bool {
+    fn is_sorted_or_filtered(&self) -> bool {
         let order = self.list.order;
         order.column.is_some() || order.is_reversed || !self.list.filter.is_empty()
     }
 
     /// Moves the selection. Paging stops at a gap, which may hold any number of keys.
-    pub(super) fn go(&mut self, action: Action, world: &World) {
+    pub(super) fn move_selection(&mut self, action: Action, world: &World) {
         let rows = self.rows(world);
         let before = self.list.at(&self.list.shown(&rows));
         self.wants_last = action == Action::Last;
@@ -95,15 +96,15 @@ impl Keys {
     /// Inserts a reply into the tree, keeping the selected row in place. Returns `false` if no gap was waiting for it.
     pub(super) fn fill(
         &mut self,
-        ticket: u64,
+        query_id: u64,
         answer: Result<Vec<Entry>, String>,
         world: &World,
     ) -> bool {
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
         let (n_before, before) = (shown.len(), self.list.at(&shown));
-        let from_end = self.root.read_from_end(ticket);
-        if !self.root.fill(ticket, answer) {
+        let from_end = self.root.read_from_end(query_id);
+        if !self.root.fill(query_id, answer) {
             return false;
         }
         let rows = self.rows(world);
@@ -131,11 +132,11 @@ impl Keys {
     /// Bounds memory by evicting rows far from the selection.
     pub(super) fn evict_distant_rows(&mut self, world: &World) {
         let kept = kept(world);
-        if self.root.n_nodes() <= SLACK * kept || self.is_rearranged() {
+        if self.root.n_nodes() <= EVICTION_FACTOR * kept || self.is_sorted_or_filtered() {
             return;
         }
         let before = self.list.at(&self.list.shown(&self.rows(world)));
-        self.root.forget_outside(&(before.saturating_sub(kept)..before + kept));
+        self.root.evict_outside(&(before.saturating_sub(kept)..before + kept));
         let rows = self.rows(world);
         let selected = self.list.selected.as_ref();
         if let Some(now) = rows.iter().position(|row| Some(&row.id) == selected) {

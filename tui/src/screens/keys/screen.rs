@@ -1,4 +1,5 @@
-//! State, key handling and drawing of the keys screen.
+//! The keys screen: browses the keys of the live cluster or of an earlier state as a tree, with a second pane that
+//! shows the space used by each prefix.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -23,13 +24,13 @@ use crate::widgets::{Cell, Column, List, Listing, Panel, Row, draw_table};
 const SIDE_BY_SIDE_WIDTH: u16 = 130;
 
 /// A tree older than this shows its age.
-const OLD: Duration = Duration::from_secs(10);
+const SHOW_AGE_AFTER: Duration = Duration::from_secs(10);
 
 const COLUMNS: [Column; 4] = [
     Column::growing("KEY", 20),
-    Column::figures("KEYS", 10, 1),
-    Column::figures("VERSION", 10, 3),
-    Column::figures("REVISION", 12, 2),
+    Column::numeric("KEYS", 10, 1),
+    Column::numeric("VERSION", 10, 3),
+    Column::numeric("REVISION", 12, 2),
 ];
 
 #[derive(Debug)]
@@ -40,13 +41,14 @@ pub struct Keys {
     /// What each marked row stands for. The row itself may be collapsed or evicted.
     marked: BTreeMap<String, KeySelection>,
     space: Space,
+    /// Whether the space pane has the focus, instead of the tree.
     is_in_space: bool,
     /// Keep the last row selected while more rows load.
     pub(super) wants_last: bool,
     /// Whether the selection is moving up, in which case gaps are read from their end.
     pub(super) is_going_up: bool,
     /// When the first rows were read.
-    read: Option<Timestamp>,
+    read_at: Option<Timestamp>,
 }
 
 impl Keys {
@@ -60,7 +62,7 @@ impl Keys {
             is_in_space: false,
             wants_last: false,
             is_going_up: false,
-            read: None,
+            read_at: None,
         }
     }
 
@@ -107,10 +109,10 @@ impl Keys {
                 }
             }
             (Action::Mark | Action::MarkAll, _) => {
-                self.go(action, world);
+                self.move_selection(action, world);
                 self.remember_marks();
             }
-            (action, _) => self.go(action, world),
+            (action, _) => self.move_selection(action, world),
         }
         self.load_visible_gaps(world)
     }
@@ -187,8 +189,12 @@ impl Keys {
             false => "",
         };
         // The rows do not refresh automatically, so show their age.
-        let age = world.age(self.read.filter(|_| is_live));
-        let age = if age < OLD { String::new() } else { format!("   read {} ago", short_age(age)) };
+        let age = world.age(self.read_at.filter(|_| is_live));
+        let age = if age < SHOW_AGE_AFTER {
+            String::new()
+        } else {
+            format!("   read {} ago", short_age(age))
+        };
         let spans = vec![
             Span::styled(name, theme.strong),
             Span::styled(n_keys + &age, theme.quiet),
@@ -236,12 +242,12 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
         Node::Key(row) => {
             let name = below(&row.key);
             let name = if name.is_empty() { "(the prefix itself)".to_owned() } else { name };
-            let figure = |number: i64| Cell::count(number.unsigned_abs(), theme.quiet);
+            let count_cell = |number: i64| Cell::count(number.unsigned_abs(), theme.quiet);
             vec![
                 Cell::text(format!("{indent}  {name}"), theme.text),
                 empty(),
-                figure(row.version),
-                figure(row.mod_revision),
+                count_cell(row.version),
+                count_cell(row.mod_revision),
             ]
         }
         Node::Gap(gap) => {
@@ -313,7 +319,7 @@ impl Screen for Keys {
                 Vec::new()
             }
             Action::Refresh if !self.is_in_space => {
-                (self.root, self.read) = (Folder::new(self.root.prefix.clone(), None), None);
+                (self.root, self.read_at) = (Folder::new(self.root.prefix.clone(), None), None);
                 self.load_visible_gaps(world)
             }
             Action::Copy if !self.is_in_space && self.list.has_marks() => {
@@ -335,17 +341,17 @@ impl Screen for Keys {
         }
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        self.space.on_reply(ticket, reply);
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        self.space.on_reply(query_id, reply);
         let answer = match reply {
             Ok(Reply::Folder(entries)) => Ok(entries.clone()),
             Ok(_) => return self.space.stop_when_due(world.now),
             Err(error) => Err(error.clone()),
         };
-        if !self.fill(ticket, answer, world) {
+        if !self.fill(query_id, answer, world) {
             return Vec::new();
         }
-        self.read.get_or_insert(world.now);
+        self.read_at.get_or_insert(world.now);
         self.evict_distant_rows(world);
         self.load_visible_gaps(world)
     }

@@ -16,7 +16,8 @@ use crate::widgets::{List, Row};
 /// How long writes are counted.
 const WATCH_SPAN: Duration = Duration::from_secs(10);
 
-/// What a row stands for. Every item can be opened as a page, except a single key and the row for the remaining keys.
+/// What a row stands for. Opening a prefix or one of the two rankings replaces the pane's rows with a new page, as
+/// opening a directory does in `ncdu`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub enum Item {
     Prefix(Vec<u8>),
@@ -36,7 +37,9 @@ pub struct Space {
     pages: Vec<(Item, List)>,
     pub(super) scan: Option<Scan>,
     pub(super) error: Option<String>,
+    /// The number of writes that the watch has seen, by key.
     pub(super) writes: BTreeMap<Vec<u8>, u64>,
+    /// The query ID and start time of the watch that counts writes.
     watching: Option<(u64, Timestamp)>,
     /// For how long writes were counted, once that has ended.
     pub(super) counted: Option<Duration>,
@@ -47,7 +50,7 @@ pub struct Space {
 /// A running scan, with its progress in keys, or in bytes of a file.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct Scan {
-    ticket: u64,
+    query_id: u64,
     pub done: u64,
     pub total: u64,
 }
@@ -104,20 +107,20 @@ impl Space {
 
     fn measure(&mut self, prefix: Vec<u8>, world: &mut World) -> Vec<Request> {
         let mut requests = self.stop();
-        let (ticket, scan) = world.read(self.origin, Query::Usage { prefix: prefix.clone() });
-        *self = Self { scan: Some(Scan { ticket, done: 0, total: 0 }), ..Self::new(self.origin) };
+        let (query_id, scan) = world.read(self.origin, Query::Usage { prefix: prefix.clone() });
+        *self = Self { scan: Some(Scan { query_id, done: 0, total: 0 }), ..Self::new(self.origin) };
         requests.push(scan);
         if self.origin == Origin::Live {
-            let (ticket, watch) = world.ask(Query::Watch { prefix, from: 0 });
-            self.watching = Some((ticket, world.now));
+            let (query_id, watch) = world.ask(Query::Watch { prefix, from: 0 });
+            self.watching = Some((query_id, world.now));
             requests.push(watch);
         }
         requests
     }
 
     fn abandon(&mut self) {
-        self.abandoned.extend(self.scan.take().map(|scan| scan.ticket));
-        self.abandoned.extend(self.watching.take().map(|(ticket, _)| ticket));
+        self.abandoned.extend(self.scan.take().map(|scan| scan.query_id));
+        self.abandoned.extend(self.watching.take().map(|(query_id, _)| query_id));
     }
 
     /// Cancels the running queries.
@@ -127,22 +130,22 @@ impl Space {
     }
 
     fn cancellations(&mut self) -> Vec<Request> {
-        self.abandoned.drain(..).map(|ticket| Request::Do(Effect::Forget(ticket))).collect()
+        self.abandoned.drain(..).map(|query_id| Request::Do(Effect::Forget(query_id))).collect()
     }
 
-    pub fn on_reply(&mut self, ticket: u64, reply: &Response) {
-        if self.scan.is_some_and(|scan| scan.ticket == ticket) {
+    pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
+        if self.scan.is_some_and(|scan| scan.query_id == query_id) {
             self.scan = None;
             match reply {
                 Ok(Reply::Scanning { done, total }) => {
-                    self.scan = Some(Scan { ticket, done: *done, total: *total });
+                    self.scan = Some(Scan { query_id, done: *done, total: *total });
                 }
                 Ok(Reply::Usage(usage)) => self.usage = Some(Usage::clone(usage)),
                 Ok(_) => {}
                 Err(error) => self.error = Some(error.clone()),
             }
         }
-        if self.watching.is_some_and(|(own, _)| own == ticket) {
+        if self.watching.is_some_and(|(own, _)| own == query_id) {
             match reply {
                 Ok(Reply::Watch(WatchUpdate::Changes(changes))) => {
                     for change in changes {
@@ -158,12 +161,12 @@ impl Space {
 
     /// Stops counting writes once the time is up, and cancels abandoned queries.
     pub fn stop_when_due(&mut self, now: Timestamp) -> Vec<Request> {
-        if let Some((ticket, since)) = self.watching
+        if let Some((query_id, since)) = self.watching
             && now.duration_since(since).unsigned_abs() >= WATCH_SPAN
         {
             self.counted = Some(now.duration_since(since).unsigned_abs());
             self.watching = None;
-            self.abandoned.push(ticket);
+            self.abandoned.push(query_id);
         }
         self.cancellations()
     }

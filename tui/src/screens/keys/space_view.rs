@@ -1,4 +1,4 @@
-//! The rows of the space pane, and its drawing.
+//! Builds and draws the rows of the space pane: the size, key count and write rate of each prefix or key.
 
 use quorate_keyspace::usage::{Breakdown, Node, Part, Usage};
 use ratatui::buffer::Buffer;
@@ -19,11 +19,11 @@ const BAR_CELLS: usize = 10;
 
 const SIZE_COLUMNS: [Column; 6] = [
     Column::growing("PREFIX", 18),
-    Column::figures("KEYS", 9, 3),
-    Column::figures("SIZE", 9, 1),
-    Column::figures("SHARE", 6, 2),
-    Column::figures("WRITES", 7, 1),
-    Column::words("GRAPH", BAR_CELLS, 4),
+    Column::numeric("KEYS", 9, 3),
+    Column::numeric("SIZE", 9, 1),
+    Column::numeric("SHARE", 6, 2),
+    Column::numeric("WRITES", 7, 1),
+    Column::text("GRAPH", BAR_CELLS, 4),
 ];
 
 /// The index of the write rate in [`SIZE_COLUMNS`]. A file has none.
@@ -33,10 +33,10 @@ const FILE_SIZE_COLUMNS: [Column; 5] =
     [SIZE_COLUMNS[0], SIZE_COLUMNS[1], SIZE_COLUMNS[2], SIZE_COLUMNS[3], SIZE_COLUMNS[5]];
 
 const FILE_VERSION_COLUMNS: [Column; 2] =
-    [VERSION_COLUMNS[0], Column::figures("VERSIONS STORED", 23, 1)];
+    [VERSION_COLUMNS[0], Column::numeric("VERSIONS STORED", 23, 1)];
 
 const VERSION_COLUMNS: [Column; 2] =
-    [Column::growing("KEY", 18), Column::figures("WRITES SINCE CREATION", 23, 1)];
+    [Column::growing("KEY", 18), Column::numeric("WRITES SINCE CREATION", 23, 1)];
 
 /// One row of sizes.
 struct Share {

@@ -25,7 +25,7 @@ pub struct Gap {
     /// Unknown until the first reply.
     pub n_keys: Option<u64>,
     /// The query in flight.
-    ticket: Option<u64>,
+    query_id: Option<u64>,
     /// Whether that query reads from the end of the gap.
     is_from_end: bool,
     /// Why it could not be read.
@@ -111,15 +111,15 @@ impl Folder {
     }
 
     /// The first gap that matches, and its parent's prefix.
-    fn gap(&mut self, is_it: &dyn Fn(&Gap) -> bool) -> Option<(&[u8], &mut Gap)> {
+    fn gap(&mut self, is_match: &dyn Fn(&Gap) -> bool) -> Option<(&[u8], &mut Gap)> {
         let at = self.nodes.iter().position(|node| match node {
-            Node::Gap(gap) => is_it(gap),
-            Node::Folder(folder) => folder.has_gap(is_it),
+            Node::Gap(gap) => is_match(gap),
+            Node::Folder(folder) => folder.has_gap(is_match),
             Node::Key(_) => false,
         })?;
         match &mut self.nodes[at] {
             Node::Gap(gap) => Some((&self.prefix, gap)),
-            Node::Folder(folder) => folder.gap(is_it),
+            Node::Folder(folder) => folder.gap(is_match),
             Node::Key(_) => None,
         }
     }
@@ -129,26 +129,27 @@ impl Folder {
         self.has_gap(&|gap| gap.error.is_some())
     }
 
-    fn has_gap(&self, is_it: &dyn Fn(&Gap) -> bool) -> bool {
+    fn has_gap(&self, is_match: &dyn Fn(&Gap) -> bool) -> bool {
         self.nodes.iter().any(|node| match node {
-            Node::Gap(gap) => is_it(gap),
-            Node::Folder(folder) => folder.has_gap(is_it),
+            Node::Gap(gap) => is_match(gap),
+            Node::Folder(folder) => folder.has_gap(is_match),
             Node::Key(_) => false,
         })
     }
 
-    /// Assigns the ticket to a gap and returns its query, unless the gap is already being read.
-    pub fn question(&mut self, from: &[u8], ticket: u64, is_from_end: bool) -> Option<Query> {
-        let is_it = |gap: &Gap| gap.from == from && gap.ticket.is_none() && gap.error.is_none();
-        let (prefix, gap) = self.gap(&is_it)?;
-        (gap.ticket, gap.is_from_end) = (Some(ticket), is_from_end);
+    /// Assigns the query ID to the gap at `from` and returns its query, unless the gap is already being read.
+    pub fn start_read(&mut self, from: &[u8], query_id: u64, is_from_end: bool) -> Option<Query> {
+        let is_match =
+            |gap: &Gap| gap.from == from && gap.query_id.is_none() && gap.error.is_none();
+        let (prefix, gap) = self.gap(&is_match)?;
+        (gap.query_id, gap.is_from_end) = (Some(query_id), is_from_end);
         let (from, to) = (gap.from.clone(), gap.to.clone());
         Some(Query::Folder { prefix: prefix.to_vec(), from, to, is_from_end })
     }
 
-    /// The row ID of the gap that this ticket reads from the end.
-    pub fn read_from_end(&mut self, ticket: u64) -> Option<String> {
-        let (_, gap) = self.gap(&|gap| gap.ticket == Some(ticket) && gap.is_from_end)?;
+    /// The row ID of the gap that this query reads from the end.
+    pub fn read_from_end(&mut self, query_id: u64) -> Option<String> {
+        let (_, gap) = self.gap(&|gap| gap.query_id == Some(query_id) && gap.is_from_end)?;
         Some(gap.id())
     }
 
@@ -162,25 +163,26 @@ impl Folder {
     }
 
     /// Turns everything outside these rows, and the contents of collapsed folders, back into gaps.
-    pub fn forget_outside(&mut self, kept: &Range<usize>) {
-        self.forget(&mut 0, kept);
+    pub fn evict_outside(&mut self, kept: &Range<usize>) {
+        self.evict(&mut 0, kept);
     }
 
-    fn forget(&mut self, line: &mut usize, kept: &Range<usize>) {
+    /// `line` counts the rows of the expanded tree during the walk. Adjacent idle gaps are merged.
+    fn evict(&mut self, line: &mut usize, kept: &Range<usize>) {
         let mut nodes: Vec<Node> = Vec::new();
         for mut node in std::mem::take(&mut self.nodes) {
             let first = *line;
             *line += 1;
             if let Node::Folder(folder) = &mut node {
                 if folder.is_open {
-                    folder.forget(line, kept);
+                    folder.evict(line, kept);
                 } else {
                     *folder = Self::new(std::mem::take(&mut folder.prefix), Some(folder.n_keys));
                 }
             }
             let is_far = *line <= kept.start || first >= kept.end;
             match (node.as_gap().filter(|_| is_far), nodes.last_mut()) {
-                (Some(gap), Some(Node::Gap(before))) if before.is_quiet() => {
+                (Some(gap), Some(Node::Gap(before))) if before.is_idle() => {
                     before.to = gap.to;
                     before.n_keys = before.n_keys.zip(gap.n_keys).map(|(a, b)| a + b);
                 }
@@ -191,17 +193,18 @@ impl Folder {
         self.nodes = nodes;
     }
 
-    /// Replaces a gap with its reply. Returns `false` if no gap has this ticket.
-    pub fn fill(&mut self, ticket: u64, answer: Result<Vec<Entry>, String>) -> bool {
-        let is_it = |node: &Node| matches!(node, Node::Gap(gap) if gap.ticket == Some(ticket));
-        if let Some(at) = self.nodes.iter().position(is_it) {
+    /// Replaces a gap with its reply. Returns `false` if no gap is waiting for this query.
+    pub fn fill(&mut self, query_id: u64, answer: Result<Vec<Entry>, String>) -> bool {
+        let is_match =
+            |node: &Node| matches!(node, Node::Gap(gap) if gap.query_id == Some(query_id));
+        if let Some(at) = self.nodes.iter().position(is_match) {
             match answer {
                 Ok(entries) => {
                     self.nodes.splice(at..=at, entries.into_iter().map(node));
                 }
                 Err(error) => {
                     if let Node::Gap(gap) = &mut self.nodes[at] {
-                        (gap.ticket, gap.error) = (None, Some(error));
+                        (gap.query_id, gap.error) = (None, Some(error));
                     }
                 }
             }
@@ -210,9 +213,9 @@ impl Folder {
 
         for node in &mut self.nodes {
             if let Node::Folder(folder) = node
-                && folder.has_gap(&|gap| gap.ticket == Some(ticket))
+                && folder.has_gap(&|gap| gap.query_id == Some(query_id))
             {
-                return folder.fill(ticket, answer);
+                return folder.fill(query_id, answer);
             }
         }
         false
@@ -247,7 +250,7 @@ impl Node {
             Self::Folder(Folder { prefix, n_keys, .. }) => {
                 Some(Gap::new(prefix.clone(), prefix_end(prefix).to_vec(), Some(*n_keys)))
             }
-            Self::Gap(gap) if gap.is_quiet() => {
+            Self::Gap(gap) if gap.is_idle() => {
                 Some(Gap::new(gap.from.clone(), gap.to.clone(), gap.n_keys))
             }
             Self::Gap(_) => None,
@@ -257,7 +260,7 @@ impl Node {
 
 impl Gap {
     fn new(from: Vec<u8>, to: Vec<u8>, n_keys: Option<u64>) -> Self {
-        Self { from, to, n_keys, ticket: None, is_from_end: false, error: None }
+        Self { from, to, n_keys, query_id: None, is_from_end: false, error: None }
     }
 
     fn id(&self) -> String {
@@ -265,8 +268,8 @@ impl Gap {
     }
 
     /// Whether it has neither a query in flight nor an error.
-    fn is_quiet(&self) -> bool {
-        self.ticket.is_none() && self.error.is_none()
+    fn is_idle(&self) -> bool {
+        self.query_id.is_none() && self.error.is_none()
     }
 
     pub fn from(&self) -> &[u8] {
@@ -295,14 +298,14 @@ mod tests {
     fn gaps_are_filled() {
         let mut root = Folder::new(Vec::new(), None);
         assert_eq!(root.count(), None);
-        assert!(root.question(b"", 1, false).is_some());
-        assert!(root.question(b"", 2, false).is_none(), "it is being read");
+        assert!(root.start_read(b"", 1, false).is_some());
+        assert!(root.start_read(b"", 2, false).is_none(), "it is being read");
         let folder = Entry::Folder { prefix: b"/a/".to_vec(), n_keys: 3 };
         let gap = Entry::Gap { from: b"/c".to_vec(), to: vec![0], n_keys: 5 };
         assert!(root.fill(1, Ok(vec![folder, key("/b"), gap])));
         assert_eq!(root.count(), Some(9));
         root.find(b"/a/").unwrap().is_open = true;
-        assert!(root.question(b"/a/", 3, false).is_some());
+        assert!(root.start_read(b"/a/", 3, false).is_some());
         assert!(root.fill(3, Ok(vec![key("/a/1"), key("/a/2"), key("/a/3")])));
         assert_eq!(root.lines().len(), 6);
         assert_eq!(root.count(), Some(9));
@@ -313,23 +316,23 @@ mod tests {
     #[test]
     fn distant_rows_are_evicted() {
         let mut root = Folder::new(Vec::new(), None);
-        root.question(b"", 1, false);
+        root.start_read(b"", 1, false);
         let folder = |name: &str, n_keys| Entry::Folder { prefix: name.into(), n_keys };
         let gap = Entry::Gap { from: b"/c/9".to_vec(), to: vec![0], n_keys: 5 };
         root.fill(1, Ok(vec![folder("/a/", 9), folder("/b/", 3), key("/c"), key("/c/8"), gap]));
         root.find(b"/b/").unwrap().is_open = true;
-        root.question(b"/b/", 2, false);
+        root.start_read(b"/b/", 2, false);
         root.fill(2, Ok(vec![key("/b/1"), key("/b/2"), key("/b/3")]));
         assert_eq!((root.lines().len(), root.n_nodes()), (8, 9));
-        root.forget_outside(&(3..4));
+        root.evict_outside(&(3..4));
         let ids: Vec<String> = root.lines().iter().map(Line::id).collect();
         assert_eq!(ids, ["gap /a/", "folder /b/", "gap /b/1", "key /b/2", "gap /b/3", "gap /c"]);
         assert_eq!(root.count(), Some(19));
         let (from, to) = (b"/c".into(), vec![0]);
         let query = Query::Folder { prefix: vec![], from, to, is_from_end: true };
-        assert_eq!(root.question(b"/c", 3, true), Some(query));
+        assert_eq!(root.start_read(b"/c", 3, true), Some(query));
         assert_eq!(root.read_from_end(3).as_deref(), Some("gap /c"));
-        root.forget_outside(&(0..1));
+        root.evict_outside(&(0..1));
         assert!(root.fill(3, Ok(vec![key("/c")])), "what is being read stays");
     }
 }

@@ -1,4 +1,4 @@
-//! The values of the load screen, with their units and ratings.
+//! Formats the numbers on the load screen with their units, and colours them by severity.
 
 use std::time::Duration;
 

@@ -30,6 +30,8 @@ const TABLE_HEIGHT: u16 = TABLE_FRAME + 4;
 const CHARTS: [Measure; 3] = [Measure::Requests, Measure::SentBytes, Measure::Read];
 const CHART_WIDTH: u16 = 48;
 
+/// Fills `rect` from the top: the summary, the member table and the charts if they fit, then the other tables. If those
+/// do not all fit, they become tabs of one panel.
 pub fn draw(screen: &LoadScreen, world: &World, buffer: &mut Buffer, rect: Rect) {
     let scope = screen.scope(world);
     let is_wide = rect.width >= WIDE;

@@ -22,26 +22,26 @@ const PEER_RTT_WARNING: Duration = Duration::from_millis(150);
 
 const MEMBER_COLUMNS: [Column; 13] = [
     Column::growing("MEMBER", 8),
-    Column::figures("REQUESTS", 9, 0),
-    Column::figures("ERRORS", 7, 2),
-    Column::figures("SENT", 9, 0),
-    Column::figures("RECEIVED", 9, 8),
-    Column::figures("TO PEERS", 9, 7),
-    Column::figures("PEER RTT", 8, 3),
-    Column::figures("WATCHERS", 8, 5),
-    Column::figures("SLOW", 4, 6),
-    Column::figures("EVENT QUEUE", 11, 9),
-    Column::figures("PROPOSALS", 9, 9),
-    Column::figures("CPU", 5, 1),
-    Column::figures("MEMORY", 7, 1),
+    Column::numeric("REQUESTS", 9, 0),
+    Column::numeric("ERRORS", 7, 2),
+    Column::numeric("SENT", 9, 0),
+    Column::numeric("RECEIVED", 9, 8),
+    Column::numeric("TO PEERS", 9, 7),
+    Column::numeric("PEER RTT", 8, 3),
+    Column::numeric("WATCHERS", 8, 5),
+    Column::numeric("SLOW", 4, 6),
+    Column::numeric("EVENT QUEUE", 11, 9),
+    Column::numeric("PROPOSALS", 9, 9),
+    Column::numeric("CPU", 5, 1),
+    Column::numeric("MEMORY", 7, 1),
 ];
 
 const METHOD_COLUMNS: [Column; 6] = [
-    Column::words("METHOD", 14, 0),
-    Column::figures("REQUESTS", 9, 0),
-    Column::figures("ERRORS", 7, 0),
-    Column::figures("P50", 6, 2),
-    Column::figures("P99", 6, 1),
+    Column::text("METHOD", 14, 0),
+    Column::numeric("REQUESTS", 9, 0),
+    Column::numeric("ERRORS", 7, 0),
+    Column::numeric("P50", 6, 2),
+    Column::numeric("P99", 6, 1),
     Column { rank: 3, ..Column::growing("TOP ERROR", 16) },
 ];
 

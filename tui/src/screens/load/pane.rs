@@ -1,4 +1,4 @@
-//! The tables of the load screen, as data.
+//! Names the panes of the load screen, and defines the table that each one shows.
 
 use crate::widgets::{Column, Row};
 
@@ -13,7 +13,7 @@ pub enum Pane {
 }
 
 impl Pane {
-    /// In the order of Tab.
+    /// In the order in which the Tab key moves through them.
     pub const ALL: [Self; 5] =
         [Self::Methods, Self::Prefixes, Self::Clients, Self::Slowest, Self::Members];
 

@@ -1,4 +1,5 @@
-//! State and key handling of the load screen.
+//! The load screen: shows the requests to the cluster, or to one member, in several tables. If the members report no
+//! statistics by prefix, it samples their writes with a short watch.
 
 use std::time::Duration;
 
@@ -26,7 +27,8 @@ pub struct LoadScreen {
     only: Option<MemberId>,
     sample: Option<Result<WriteSample, String>>,
     sampled_at: Option<Timestamp>,
-    ticket: Option<u64>,
+    /// The query in flight. Replies with any other ID are ignored.
+    query_id: Option<u64>,
 }
 
 impl LoadScreen {
@@ -72,11 +74,11 @@ impl LoadScreen {
             || self.sampled_at.is_none_or(|at| world.age(Some(at)) >= SAMPLE_INTERVAL);
         let may_be_quorate = self.scope(world).members().all(|member| member.load.is_warming_up());
         let is_needed = !self.has_top(world) && !may_be_quorate && world.frozen.is_none();
-        if !is_due || !is_needed || self.ticket.is_some() {
+        if !is_due || !is_needed || self.query_id.is_some() {
             return Vec::new();
         }
-        let (ticket, request) = world.ask(Query::WriteSample);
-        (self.ticket, self.sampled_at) = (Some(ticket), Some(world.now));
+        let (query_id, request) = world.ask(Query::WriteSample);
+        (self.query_id, self.sampled_at) = (Some(query_id), Some(world.now));
         vec![request]
     }
 
@@ -157,8 +159,8 @@ impl Screen for LoadScreen {
         Vec::new()
     }
 
-    fn on_reply(&mut self, ticket: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if self.ticket.take_if(|ours| *ours == ticket).is_some() {
+    fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
+        if self.query_id.take_if(|ours| *ours == query_id).is_some() {
             self.sample = match reply {
                 Ok(Reply::WriteSample(sample))
                     if world.playing.is_some() && sample.at > world.now =>
@@ -182,7 +184,11 @@ impl Screen for LoadScreen {
     }
 
     fn leave(&mut self) -> Vec<Request> {
-        self.ticket.take().map(|ticket| Request::Do(Effect::Forget(ticket))).into_iter().collect()
+        self.query_id
+            .take()
+            .map(|query_id| Request::Do(Effect::Forget(query_id)))
+            .into_iter()
+            .collect()
     }
 
     fn list(&mut self) -> Option<&mut List> {

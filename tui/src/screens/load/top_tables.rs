@@ -17,10 +17,10 @@ use crate::widgets::{Column, Row};
 const fn usage_columns(name: &'static str, heaviest: &'static str) -> [Column; 6] {
     [
         Column::growing(name, 20),
-        Column::figures("REQUESTS", 9, 0),
-        Column::figures("ERRORS", 7, 2),
-        Column::figures("SENT", 9, 0),
-        Column::figures("RECEIVED", 9, 1),
+        Column::numeric("REQUESTS", 9, 0),
+        Column::numeric("ERRORS", 7, 2),
+        Column::numeric("SENT", 9, 0),
+        Column::numeric("RECEIVED", 9, 1),
         Column { rank: 3, ..Column::growing(heaviest, 24) },
     ]
 }
@@ -30,19 +30,19 @@ const PREFIX_COLUMNS: [Column; 6] = usage_columns("PREFIX", "HEAVIEST USER");
 
 const SLOWEST_COLUMNS: [Column; 7] = [
     Column::growing("KEY", 16),
-    Column::figures("TOOK", 6, 0),
-    Column::figures("SIZE", 7, 1),
-    Column::words("METHOD", 12, 0),
+    Column::numeric("TOOK", 6, 0),
+    Column::numeric("SIZE", 7, 1),
+    Column::text("METHOD", 12, 0),
     Column::growing("CLIENT", 18),
-    Column::words("MEMBER", 10, 3),
-    Column::figures("AGE", 3, 2),
+    Column::text("MEMBER", 10, 3),
+    Column::numeric("AGE", 3, 2),
 ];
 
 const SAMPLE_COLUMNS: [Column; 4] = [
     Column::growing("PREFIX", 20),
-    Column::figures("OF WRITES", 9, 0),
-    Column::figures("OF BYTES", 8, 0),
-    Column::figures("MEAN SIZE", 9, 1),
+    Column::numeric("OF WRITES", 9, 0),
+    Column::numeric("OF BYTES", 8, 0),
+    Column::numeric("MEAN SIZE", 9, 1),
 ];
 
 /// How a prefix is shown. It is also the ID of its row.

@@ -1,4 +1,4 @@
-//! The text and style of one cell of the member table.
+//! Formats a member's values as the text, style and sort key of the member table's cells.
 
 use std::time::Duration;
 
@@ -77,16 +77,16 @@ pub fn text(column: Column, member: &MemberSnapshot, world: &World) -> (String, 
         Column::Name => (member.label(), if is_down { theme.quiet } else { theme.strong }),
         Column::State => (state_label(member, STATE_WIDTH), state_style(member, world)),
         Column::Id => (member.id.to_string(), theme.quiet),
-        Column::Version => (figure(&member.version, look, String::clone), plain),
-        Column::Term => (figure(&member.term, look, |n| n.to_string()), plain),
+        Column::Version => (value_text(&member.version, look, String::clone), plain),
+        Column::Term => (value_text(&member.term, look, |n| n.to_string()), plain),
         Column::Index => {
             let index = member.applied_index.clone().or(|| member.commit_index.clone());
-            (figure(&index, look, |n| count(*n)), plain)
+            (value_text(&index, look, |n| count(*n)), plain)
         }
         Column::Lag => rated(member.lag.known().copied().map(lag)),
-        Column::InUse => (figure(&member.db_in_use, look, |n| bytes(*n)), plain),
-        Column::Size => (figure(&member.db_size, look, |n| bytes(*n)), plain),
-        Column::Quota => (figure(&member.db_quota, look, |n| bytes(*n)), plain),
+        Column::InUse => (value_text(&member.db_in_use, look, |n| bytes(*n)), plain),
+        Column::Size => (value_text(&member.db_size, look, |n| bytes(*n)), plain),
+        Column::Quota => (value_text(&member.db_quota, look, |n| bytes(*n)), plain),
         Column::Alarms => alarms(member, look),
         Column::Fsync => latency(&member.fsync_p99),
         Column::RoundTrip => latency(&member.round_trip),
@@ -127,7 +127,7 @@ pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
 }
 
 /// Formats a value as fresh, stale (marked) or unknown.
-pub fn figure<T>(value: &Value<T>, look: &Appearance, text: impl Fn(&T) -> String) -> String {
+pub fn value_text<T>(value: &Value<T>, look: &Appearance, text: impl Fn(&T) -> String) -> String {
     match value {
         Value::Known(known) => text(known),
         Value::Stale { value, .. } => format!("{}{}", look.symbols.stale, text(value)),
@@ -152,7 +152,7 @@ fn lag(entries: u64) -> String {
 }
 
 fn alarms(member: &MemberSnapshot, look: &Appearance) -> (String, Style) {
-    let text = figure(&member.alarms, look, |alarms| match alarms.as_slice() {
+    let text = value_text(&member.alarms, look, |alarms| match alarms.as_slice() {
         [] => "none".to_owned(),
         raised => raised.iter().map(|alarm| alarm.label()).collect::<Vec<_>>().join(","),
     });

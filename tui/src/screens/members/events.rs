@@ -1,4 +1,4 @@
-//! The most recent events, newest first.
+//! The events panel of the overview: as many recent events as fit, newest first.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;

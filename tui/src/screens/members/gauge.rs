@@ -3,7 +3,7 @@
 use quorate_cluster::findings::Severity;
 use quorate_cluster::model::MemberSnapshot;
 
-use super::cells::{figure, quota_share};
+use super::cells::{quota_share, value_text};
 use crate::app::World;
 use crate::style::{Align, Area, bytes, percent};
 
@@ -17,7 +17,7 @@ pub fn draw(member: &MemberSnapshot, x: usize, width: usize, world: &World, area
     let plain = if is_fresh { theme.text } else { theme.quiet };
     let (Some(share), Some(&quota)) = (quota_share(member), member.db_quota.last()) else {
         // Without a quota there is no percentage, so show the size.
-        let size = figure(&member.db_size, look, |n| bytes(*n));
+        let size = value_text(&member.db_size, look, |n| bytes(*n));
         return area.cell(x, width, Align::Left, &size, plain);
     };
     let thresholds = &world.settings.thresholds;

@@ -7,7 +7,7 @@ use ratatui::text::{Line, Span};
 
 use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot, Value};
 
-use super::cells::figure;
+use super::cells::value_text;
 use super::rating::mark;
 use super::trends::request_rate;
 use crate::app::{World, verdict, votes};
@@ -111,14 +111,14 @@ impl Tile {
 fn metric_tiles(world: &World) -> Vec<Tile> {
     let (cluster, look) = (&*world.cluster, &world.look);
     let text = |text| (text, look.theme.text);
-    let revision = figure(&cluster.revision, look, |n| count(n.unsigned_abs()));
+    let revision = value_text(&cluster.revision, look, |n| count(n.unsigned_abs()));
     let requests = request_rate(cluster);
     // Without metrics, the writes are the only sign of load.
     let (requests_rank, writes_rank) = if requests.is_some() { (2, 6) } else { (6, 2) };
     let requests = requests.unwrap_or_else(|| look.symbols.unknown.into());
     let mut tiles = vec![
         Tile::new("LEADER", LEADER_WIDTH, 1, leader(cluster, look)),
-        Tile::new("TERM", 7, 7, text(figure(&cluster.term, look, |n| count(*n)))),
+        Tile::new("TERM", 7, 7, text(value_text(&cluster.term, look, |n| count(*n)))),
         Tile::new("REVISION", 15, 8, text(revision)),
         Tile::new("REQUESTS", 11, requests_rank, text(requests)),
         Tile::new("WRITES", 15, writes_rank, text(writes(cluster, look))),
@@ -210,7 +210,7 @@ fn alarms(cluster: &ClusterSnapshot, look: &Appearance) -> (String, Style) {
     match cluster.alarms.last() {
         None => (look.symbols.unknown.into(), look.theme.text),
         Some(alarms) if alarms.is_empty() => {
-            (figure(&cluster.alarms, look, |_| "none".into()), look.theme.text)
+            (value_text(&cluster.alarms, look, |_| "none".into()), look.theme.text)
         }
         Some(alarms) => {
             let first = alarms[0].kind.label();

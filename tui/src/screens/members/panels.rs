@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{Measure, MemberSnapshot};
 
-use super::cells::{figure, problem, state_label, state_style};
+use super::cells::{problem, state_label, state_style, value_text};
 use super::gauge;
 use super::rating::{mark, percentile_window, rated};
 use super::screen::{Members, rows};
@@ -163,7 +163,7 @@ fn identity(member: &MemberSnapshot, world: &World) -> Vec<Span<'static>> {
         Some(program) => program,
         None => "version",
     };
-    let version = format!("{program} {}", figure(&member.version, look, String::clone));
+    let version = format!("{program} {}", value_text(&member.version, look, String::clone));
     let mut items = vec![Span::styled(version, theme.text)];
     if let Some(uptime) = member.uptime(world.cluster.at) {
         items.push(Span::styled(format!("up {}", short_age(uptime)), theme.text));
@@ -175,7 +175,7 @@ fn identity(member: &MemberSnapshot, world: &World) -> Vec<Span<'static>> {
 /// The numbers behind the gauge.
 fn sizes(member: &MemberSnapshot, world: &World) -> [Span<'static>; 2] {
     let (look, theme) = (&world.look, &world.look.theme);
-    let size = |value| figure(value, look, |n: &u64| bytes(*n));
+    let size = |value| value_text(value, look, |n: &u64| bytes(*n));
     let style = if member.db_size.known().is_some() { theme.text } else { theme.quiet };
     let allocated = match member.db_quota.last() {
         Some(quota) => format!("{} of {}", size(&member.db_size), bytes(*quota)),

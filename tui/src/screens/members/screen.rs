@@ -1,4 +1,5 @@
-//! State and key handling of the overview screen.
+//! The overview screen: tracks the selected member or finding, handles keys, and builds a member's action menu. `page`
+//! lays the screen out.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -55,6 +56,7 @@ impl Members {
         !self.is_table && self.list.filter.is_empty()
     }
 
+    /// Selects the member that was last selected on any screen.
     fn follow(&mut self, world: &World) {
         self.list.selected = world.member.map(|id| id.to_string());
     }

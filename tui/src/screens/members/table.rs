@@ -7,7 +7,7 @@ use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::model::{MemberSnapshot, UnmatchedEndpoint, UnmatchedState};
 
-use super::cells::{figure, problem, state_label, text};
+use super::cells::{problem, state_label, text, value_text};
 use super::columns::{Column, LEFT, Placed, place};
 use super::gauge;
 use super::rating::{mark, percentile_window, severity};
@@ -53,7 +53,7 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
 /// The member's values that a narrow table has no column for.
 fn details(member: &MemberSnapshot, world: &World, width: usize) -> Line<'static> {
     let (look, theme) = (&world.look, &world.look.theme);
-    let size = |value| figure(value, look, |n: &u64| bytes(*n));
+    let size = |value| value_text(value, look, |n: &u64| bytes(*n));
     let address = match problem(member) {
         Some(problem) => Span::styled(problem, mark(member, world).1),
         None => Span::styled(member.endpoint.clone().unwrap_or_default(), theme.quiet),

@@ -28,7 +28,7 @@ enum Resource {
     Writes(PlannedWrites),
 }
 
-/// Resources by the ticket of the query that made them. A ticket is entered before its task starts, and is removed
+/// Resources by the ID of the query that made them. An ID is entered before its task starts, and is removed
 /// when it is forgotten. A task that finishes at the moment it is cancelled therefore leaves nothing behind.
 #[derive(Clone, Default)]
 struct Resources(Arc<Mutex<HashMap<u64, Option<Resource>>>>);
@@ -38,14 +38,14 @@ impl Resources {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn keep(&self, ticket: u64, resource: Resource) {
-        if let Some(slot) = self.lock().get_mut(&ticket) {
+    fn keep(&self, query_id: u64, resource: Resource) {
+        if let Some(slot) = self.lock().get_mut(&query_id) {
             *slot = Some(resource);
         }
     }
 
-    fn index(&self, ticket: u64) -> Result<Arc<Index>, String> {
-        match self.lock().get(&ticket) {
+    fn index(&self, query_id: u64) -> Result<Arc<Index>, String> {
+        match self.lock().get(&query_id) {
             Some(Some(Resource::Index(index))) => Ok(Arc::clone(index)),
             _ => Err("the earlier state has been closed".into()),
         }
@@ -67,36 +67,36 @@ impl PastWorker {
     }
 
     /// Starts a query. Does not block.
-    pub fn ask(&mut self, ticket: u64, query: PastQuery, endpoints: Vec<String>) {
+    pub fn ask(&mut self, query_id: u64, query: PastQuery, endpoints: Vec<String>) {
         if matches!(
             query,
             PastQuery::Fetch { .. } | PastQuery::OpenFile(_) | PastQuery::Plan { .. }
         ) {
-            self.resources.lock().insert(ticket, None);
+            self.resources.lock().insert(query_id, None);
         }
         let task = Task {
             config: self.config.clone().map(|config| Config { endpoints, ..config }),
             resources: self.resources.clone(),
-            reporter: Reporter(Replier { ticket, answers: self.answers.clone() }),
+            reporter: Reporter(Replier { query_id, answers: self.answers.clone() }),
         };
-        self.tasks.spawn(ticket, async move {
+        self.tasks.spawn(query_id, async move {
             let reply = Box::pin(task.answer(query)).await;
             task.reporter.0.send(reply).await;
         });
     }
 
     /// Cancels a query, and releases the file or the plan that it made.
-    pub fn forget(&mut self, ticket: u64) {
-        self.tasks.cancel(ticket);
-        if let Some(Some(resource)) = self.resources.lock().remove(&ticket) {
+    pub fn forget(&mut self, query_id: u64) {
+        self.tasks.cancel(query_id);
+        if let Some(Some(resource)) = self.resources.lock().remove(&query_id) {
             // Closing a large deleted file waits for the disk.
             tokio::task::spawn_blocking(move || drop(resource));
         }
     }
 
     /// Takes the writes that a query has planned, to execute them.
-    pub fn take_writes(&mut self, ticket: u64) -> Option<PlannedWrites> {
-        match self.resources.lock().remove(&ticket)?? {
+    pub fn take_writes(&mut self, query_id: u64) -> Option<PlannedWrites> {
+        match self.resources.lock().remove(&query_id)?? {
             Resource::Writes(writes) => Some(writes),
             Resource::Index(_) => None,
         }
@@ -160,7 +160,7 @@ impl Task {
             PastQuery::Plan { restore, undo_file, safeguards } => {
                 let (writes, impact) =
                     self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
-                self.resources.keep(self.reporter.0.ticket, Resource::Writes(writes));
+                self.resources.keep(self.reporter.0.query_id, Resource::Writes(writes));
                 PastReply::Planned(Box::new(impact))
             }
         };
@@ -199,11 +199,11 @@ impl Task {
     }
 
     fn opened(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {
-        let (ticket, revision) = (self.reporter.0.ticket, index.file.revision());
+        let (query_id, revision) = (self.reporter.0.query_id, index.file.revision());
         let warnings = warnings.iter().chain(index.file.warnings());
         let warnings = warnings.map(|warning| printable(warning.as_bytes())).collect();
-        self.resources.keep(ticket, Resource::Index(Arc::new(index)));
-        PastReply::Opened(Box::new(PastState { ticket, source, revision, warnings }))
+        self.resources.keep(query_id, Resource::Index(Arc::new(index)));
+        PastReply::Opened(Box::new(PastState { query_id, source, revision, warnings }))
     }
 
     async fn plan(
@@ -215,7 +215,7 @@ impl Task {
         let (client, progress) = (self.connect().await?, self.reporter.scan("reading keys"));
         let steps = match restore {
             Restore::Keys(restore) => {
-                let source = self.resources.index(restore.from.ticket)?.view();
+                let source = self.resources.index(restore.from.query_id)?.view();
                 Steps::of_keys(restore, source, undo_file, &client, &progress).await
             }
             Restore::Undo(file) => Steps::of_undo(file, undo_file, &client, &progress).await,
