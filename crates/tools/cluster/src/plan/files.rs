@@ -59,7 +59,10 @@ pub(super) async fn save_keys(
             ..Default::default()
         };
         let page = client.kv().range(request).await?;
-        revision = page.header.unwrap_or_default().revision.max(revision);
+        // A header has the store's current revision, not the one that was read.
+        if revision == 0 {
+            revision = page.header.unwrap_or_default().revision;
+        }
         for pair in &page.kvs {
             let line = json!({
                 "key": base64(&pair.key),

@@ -1,6 +1,6 @@
 //! Plans for keys, leases and snapshots.
 
-use quorate_cluster::plan::KeyScope;
+use quorate_cluster::plan::{Action, KeyScope, Plan};
 
 use super::*;
 
@@ -47,6 +47,39 @@ async fn concurrent_writes_are_not_lost() {
     }
 }
 
+fn save_to(plan: &mut Plan, path: &std::path::Path) {
+    let Action::SaveKeys { file, .. } = &mut plan.steps[0].action else { panic!("{plan:?}") };
+    path.clone_into(file);
+}
+
+/// The keys take three pages, and a client writes the first and the last key in turn.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_prefix_is_saved_at_one_revision() {
+    let cluster = start(&both()[0], 1, &[]);
+    let (client, file) = (client(&cluster).await, cluster.dir().join("deleted.json"));
+    let write = async |n: usize| put(&client, &format!("app/{n:04}"), vec![0]).await.unwrap();
+    for n in (0..=1000).chain([0]) {
+        write(n).await;
+    }
+    let key = b"app/".to_vec();
+    let delete = Operation::Delete { key, reach: KeyScope::Prefix, read_at: 1, n_keys: 1001 };
+    let mut recipe = plan(&*poll(&client).await, &delete);
+    save_to(&mut recipe, &file);
+    let writes = async {
+        for n in [1000, 0].into_iter().cycle() {
+            write(n).await;
+        }
+    };
+    tokio::select! {
+        result = recipe.confirm().unwrap().run(&client, |_, _| {}) => assert!(result.is_err()),
+        () = writes => {}
+    }
+    let saved = std::fs::read_to_string(&file).unwrap();
+    let pairs = saved.lines().map(|line| line.parse::<serde_json::Value>().unwrap());
+    let revisions = Vec::from_iter(pairs.map(|pair| pair["mod_revision"].as_i64().unwrap()));
+    assert_eq!(revisions[0].abs_diff(revisions[1000]), 1);
+}
+
 /// A prefix is saved before it is deleted, and a concurrent change aborts the deletion.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_prefix_is_deleted() {
@@ -66,11 +99,7 @@ async fn a_prefix_is_deleted() {
         };
         let mut recipe = plan(&*poll(&client).await, &act(revision));
         let file = dir.path().join("deleted.json");
-        if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
-            &mut recipe.steps[0].action
-        {
-            place.clone_from(&file);
-        }
+        save_to(&mut recipe, &file);
         put(&client, "app/new", vec![1]).await.expect("a write");
         let refused = recipe
             .clone()
@@ -89,11 +118,7 @@ async fn a_prefix_is_deleted() {
         let now = poll(&client).await;
         let revision = *now.revision.known().expect("a revision");
         let mut recipe = plan(&now, &act(revision));
-        if let quorate_cluster::plan::Action::SaveKeys { file: place, .. } =
-            &mut recipe.steps[0].action
-        {
-            place.clone_from(&file);
-        }
+        save_to(&mut recipe, &file);
         recipe
             .confirm()
             .expect("the plan is not blocked")
