@@ -78,12 +78,12 @@ fn warn_about_unknown(definition: &Command) {
                 flag.get_long().is_some_and(|long| long.to_uppercase().replace('-', "_") == name)
             })
     };
-    for (variable, value) in std::env::vars_os() {
+    for (variable, _) in std::env::vars_os() {
         let Some(variable) = variable.to_str() else { continue };
         let name = PREFIXES.iter().find_map(|prefix| variable.strip_prefix(prefix));
         if name.is_some_and(|name| !known(name)) {
-            let setting = format!("{variable}={}", value.to_string_lossy());
-            let fields = [("environment-variable", setting.as_str())];
+            // etcdctl also logs the value, but it may be a password under a mistyped name.
+            let fields = [("environment-variable", variable)];
             log("warn", "unrecognized environment variable", &fields);
         }
     }

@@ -12,6 +12,14 @@ use std::process::{Command, Stdio};
 /// Enough 1 kB rows that a debug build takes a few seconds to restore them.
 const LARGE_ROWS: i64 = 300_000;
 
+#[test]
+fn a_mistyped_variable_is_logged_without_its_value() {
+    let mut get = super::command(&["--endpoints=", "get", "a"]);
+    let log = get.env("ETCDCTL_PASWORD", "hunter2").output().unwrap().stderr;
+    let log = String::from_utf8(log).unwrap();
+    assert!(log.contains("ETCDCTL_PASWORD") && !log.contains("hunter2"), "{log}");
+}
+
 /// Commands that are always plain text in etcdctl support JSON when invoked as quoratectl.
 #[test]
 fn plain_commands_have_json() {
