@@ -99,7 +99,12 @@ fn connect(service: &DiscoveryService) -> Result<Channel> {
 }
 
 fn endpoint(service: &DiscoveryService, url: &str) -> Result<Endpoint> {
-    let url = if url.contains("://") { url.to_owned() } else { format!("http://{url}") };
+    // tonic ignores its TLS settings unless the scheme is https.
+    let url = match MemberUrl::new(url).scheme {
+        Some(_) => url.to_owned(),
+        None if service.is_insecure_transport => format!("http://{url}"),
+        None => format!("https://{url}"),
+    };
     let endpoint = Endpoint::from_shared(url.clone())
         .with_context(|| format!("--discovery-endpoints {url}"))?
         .connect_timeout(service.dial_timeout)

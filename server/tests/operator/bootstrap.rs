@@ -116,6 +116,8 @@ async fn discovery_over_tls() {
             .output()
             .unwrap();
         assert!(etcdctl.status.success(), "{etcdctl:?}");
+        // Without a scheme, only the flag selects TLS.
+        let endpoints = if kind == "ours" { endpoints.replace("https://", "") } else { endpoints };
         let known = [
             format!("--discovery-endpoints={endpoints}"),
             "--discovery-token=tok".to_owned(),
