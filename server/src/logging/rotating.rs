@@ -107,10 +107,10 @@ fn clean_up(path: &Path, rotation: &Rotation) {
 }
 
 fn compress(path: &Path) -> io::Result<()> {
-    let mut name = path.as_os_str().to_owned();
-    name.push(".gz");
-    let compressed = PathBuf::from(name);
-    let unfinished = compressed.with_extension("gz.tmp");
+    let compressed = path.with_added_extension("gz");
+    let unfinished = compressed.with_added_extension("tmp");
+    // An interrupted attempt may have left the file, and `open_file` appends.
+    drop(fs::remove_file(&unfinished));
     let mut encoder = GzEncoder::new(open_file(&unfinished)?, Compression::default());
     io::copy(&mut File::open(path)?, &mut encoder)?;
     encoder.finish()?.sync_all()?;
@@ -130,6 +130,16 @@ mod tests {
             is_local_time: false,
             compresses: true,
         }
+    }
+
+    #[test]
+    fn an_interrupted_compression_starts_over() {
+        let dir = tempfile::tempdir().unwrap();
+        fs::write(dir.path().join("a.log"), "line").unwrap();
+        fs::write(dir.path().join("a.log.gz.tmp"), "partial").unwrap();
+        compress(&dir.path().join("a.log")).unwrap();
+        let archive = File::open(dir.path().join("a.log.gz")).unwrap();
+        assert_eq!(io::read_to_string(flate2::read::GzDecoder::new(archive)).unwrap(), "line");
     }
 
     /// Excess rotated files are deleted, and the rest are compressed.
