@@ -37,7 +37,7 @@ impl Planner<'_> {
         // store.
         if resumed.has_store && resumed.typed_store.is_none() {
             print_line(
-                "Warning: this recovery began with a store. Without --store, that is not updated.",
+                "Warning: this recovery began with a store, which is not updated without --store.",
             );
         }
         self.operator.open_store(resumed.typed_store.as_deref(), must_exist).await
