@@ -7,7 +7,8 @@ use quorate_cluster::plan::shell_word;
 
 const PROGRAM: &str = "quorate-backup-agent";
 
-// A rolling update does not proceed while the pods are unready, so they have to be deleted.
+// Hints for a cluster that the Helm chart runs. A rolling update does not proceed while the pods are unready, so the
+// hints that change a value also say to delete the pods.
 pub const CHART_SOURCE: &str = "Pass a snapshot with --from-file. Or set backup.store with `helm \
     upgrade`, delete the release's pods (not their volumes), and run this command again.";
 pub const CHART_LOGIN: &str = "Put the data's root password into a Secret, under the key \
@@ -21,12 +22,12 @@ static STORE_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
 static CLUSTER_ARGUMENTS: OnceLock<Vec<String>> = OnceLock::new();
 static LAUNCHER: OnceLock<String> = OnceLock::new();
 
-/// Makes each [`command`] run in this pod's sidecar. That has the settings, so no flags are added.
+/// Makes each [`command`] run in this pod's sidecar. The sidecar already has the settings, so no flags are added.
 pub fn set_pod(namespace: &str, name: &str) {
     LAUNCHER.get_or_init(|| format!("kubectl -n {namespace} exec {name} -c agent --"));
 }
 
-/// The second is for an operator who has only kubectl and Helm: see [`set_pod`].
+/// Chooses between two hints. `in_pod` applies after [`set_pod`], where the operator has only kubectl and Helm.
 pub fn on_host_or_in_pod<'a>(on_host: &'a str, in_pod: &'a str) -> &'a str {
     if LAUNCHER.get().is_some() { in_pod } else { on_host }
 }

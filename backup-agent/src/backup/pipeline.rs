@@ -239,6 +239,7 @@ fn place_file(
     capture.within(catalogue, &manifest.cluster_id)
 }
 
+/// Packs the snapshot and uploads the backup to every store. Fails if fewer than `--stores-needed` stores accept it.
 async fn finish(
     mut manifest: Manifest,
     placement: Placement,
@@ -289,7 +290,8 @@ async fn finish(
     Ok(manifest)
 }
 
-/// The manifest comes last: once it exists, retention may delete older backups.
+/// Pins the backups in `protect`, and uploads the new backup to one store. The manifest comes last: once it exists,
+/// retention may delete older backups.
 async fn store_at(
     store: &dyn SnapshotStore,
     manifest: &mut Manifest,

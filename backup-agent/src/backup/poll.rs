@@ -1,4 +1,5 @@
-//! Makes the survey. It works without quorum, and uses the dashboard's model, which also lists members that do not respond.
+//! Polls every member's status before a backup, and builds a `Survey` from the responses. This works without quorum. It
+//! uses the dashboard's cluster model, which also lists members that do not respond.
 
 use std::collections::BTreeSet;
 

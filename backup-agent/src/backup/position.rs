@@ -18,7 +18,8 @@ pub(super) async fn read_header(kv: &KvClient) -> Result<pb::ResponseHeader, Cli
     Ok(kv.range(request).await?.header.unwrap_or_default())
 }
 
-/// A member rejects reads while the leader changes, which is no loss of quorum.
+/// Retries the read for up to `READ_TIMEOUT`. A member rejects reads during a leader election, which does not mean that
+/// quorum is lost.
 pub(super) async fn read_across_election(kv: &KvClient) -> Result<pb::ResponseHeader, ClientError> {
     let started = tokio::time::Instant::now();
     loop {

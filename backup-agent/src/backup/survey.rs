@@ -1,4 +1,5 @@
-//! The member statuses, the member list and the alarms before a backup. `poll` collects them.
+//! Defines `Survey`: the member statuses, the member list and the alarms just before a backup. `poll` collects them,
+//! and `select` uses them to choose the member that provides the snapshot.
 
 use std::time::Duration;
 

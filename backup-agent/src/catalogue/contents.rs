@@ -1,4 +1,5 @@
-//! The catalogue's data, and simple queries on it. Choosing what to restore is the job of `resolve`.
+//! Defines `Catalogue`, the in-memory list of a store's backups, deltas and timelines, and simple queries on it.
+//! Choosing what to restore is the job of `resolve`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -180,12 +181,14 @@ impl Catalogue {
         let mut pinned: Vec<_> = pinned.collect();
         let related = self.related_timelines(timeline);
         pinned.retain(|backup| related.contains(&backup.cluster_id.as_str()));
+        // Whether the keys were lost at a timeline switch: the backup is the last one of an earlier timeline.
         let ended_timeline = |backup: &Manifest| {
             let newest = self.newest_of(&backup.cluster_id);
             let is_followed =
                 newest.is_some_and(|newest| newest.snapshot.revision > backup.snapshot.revision);
             backup.cluster_id != timeline && !is_followed
         };
+        // The backup to restore sorts last: one that ended its timeline if there is one, and among those the newest.
         pinned.sort_by_key(|backup| (ended_timeline(backup), backup.started_at));
         let before = pinned.last()?;
         let mut origins = related.iter().filter_map(|timeline| self.origin(timeline));

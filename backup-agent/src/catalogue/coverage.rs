@@ -1,4 +1,5 @@
-//! The revisions that a timeline's deltas hold. Stores merge their deltas separately, so they cannot be compared by name.
+//! Computes which revisions a timeline's deltas cover, to find the deltas that a store lacks. Each store merges its
+//! deltas separately, so deltas cannot be compared by object name.
 
 use super::Catalogue;
 use crate::format::delta::DeltaName;

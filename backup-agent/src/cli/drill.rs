@@ -1,4 +1,4 @@
-//! `drill`: restores a backup, boots it on loopback and compares.
+//! `drill`: restores a backup, starts a temporary server on it, and compares the server's data with the manifest.
 
 use std::path::{Path, PathBuf};
 

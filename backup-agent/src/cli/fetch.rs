@@ -1,4 +1,4 @@
-//! `fetch`: a backup as a plain snapshot file, for every tool that reads one.
+//! `fetch`: downloads a backup as a plain snapshot file, which etcd's own tools can read.
 
 use std::path::{Path, PathBuf};
 

@@ -9,7 +9,7 @@ use super::flags::{BackupFlags, ClusterFlags, StoreFlags};
 use super::notify::NotifyFlags;
 use crate::policy::RetentionPolicy;
 
-/// clap has no headings for subcommands.
+/// The subcommands under each heading of the top-level help. clap has no headings for subcommands.
 const GROUPS: [(&str, &[&str]); 5] = [
     ("Set up and back up", &["setup", "backup", "run", "completion"]),
     ("Monitor and test", &["status", "check", "verify", "drill"]),
@@ -33,6 +33,7 @@ const LONG_HELP_ONLY: [&str; 11] = [
     "object-lock-mode",
 ];
 
+/// Applies the help layout. `arguments` is the command line, which tells `-h` from `--help`.
 pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
     let style = *command.get_styles().get_header();
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
@@ -57,6 +58,7 @@ pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
     arrange(command.help_template(template), &shared, is_long)
 }
 
+/// Corrects the headings of flags and hides details from `-h`, in this command and all its subcommands.
 fn arrange(command: Command, shared: &[&Arg], is_long: bool) -> Command {
     let command = command.mut_args(|mut arg| {
         // clap also applies the heading of a flattened group to the command's own flags that follow it.

@@ -1,4 +1,4 @@
-//! `list`: what the store holds.
+//! `list`: prints a store's backups and timelines, and its damaged or unfinished objects.
 
 use clap::Args;
 use quorate_cluster::agent_json::{DamagedObject, Listing, Timeline};

@@ -48,6 +48,7 @@ pub fn wrap(label: &str, text: &str) -> String {
     let indent = label.chars().count();
     let (mut wrapped, mut column) = (label.to_owned(), indent);
     for word in text.split_whitespace() {
+        // Remove unprintable characters, such as control and zero-width ones.
         let word: String = word.chars().filter(|letter| is_drawn(*letter)).collect();
         let length = word.chars().count();
         if column > indent {

@@ -77,8 +77,8 @@ impl Settings {
         self.resolved.get(name).map_or(&[], |(_, values)| values)
     }
 
-    /// Has clap validate and convert the values. It gets a variable as a flag, and a key of the file as a default, because
-    /// `requires` and `conflicts_with` apply to variables but not to the file.
+    /// Has clap validate and convert the values. Variables are passed to clap as flags, and config file keys as
+    /// defaults, because `requires` and `conflicts_with` apply to variables but not to the file.
     pub fn parse(&self, command: Command) -> clap::error::Result<ArgMatches> {
         let command = map_flags(command, &|arg| {
             let arg = match setting_name(&arg).and_then(|name| self.resolved.get(name)) {

@@ -1,4 +1,5 @@
-//! `status`: the verdict of `check` for a person, with what can be restored and when the next backup is due.
+//! `status`: prints the same health verdict as `check`, but for a person. It adds what can be restored and when the
+//! next backup is due.
 
 use clap::Args;
 use jiff::Timestamp;

@@ -74,7 +74,7 @@ pub fn flags(command: &Command) -> Vec<&Arg> {
     command.get_arguments().chain(command.get_subcommands().flat_map(flags)).collect()
 }
 
-/// The known name that has the most in common with an unknown one.
+/// Suggests a known name for an unknown one: the name with the longest common prefix, of at least three bytes.
 pub fn similar<'a>(unknown: &str, known: &[&'a str]) -> Option<&'a str> {
     let shared = |name: &str| name.bytes().zip(unknown.bytes()).take_while(|(a, b)| a == b).count();
     let best = known.iter().copied().max_by_key(|name| (shared(name), usize::MAX - name.len()));
@@ -94,6 +94,8 @@ pub fn canonical(arg: &Arg, value: &str) -> String {
     choice.map_or(value, |choice| choice.get_name()).to_owned()
 }
 
+/// Why clap would reject `value` for this flag, or `None` if it is valid. Parses it with a command that has only that
+/// flag.
 fn rejection(arg: &Arg, value: &str) -> Option<String> {
     let alone = Arg::new("value").long("value").action(ArgAction::Append);
     let alone = alone.value_parser(arg.get_value_parser().clone());

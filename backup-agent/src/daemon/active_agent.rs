@@ -1,4 +1,4 @@
-//! What the lease reveals about a cluster's active agent, for `status` on any host.
+//! Reads the active agent's name and status from its lease in the store, so that `status` can show them on any host.
 
 use std::sync::Arc;
 

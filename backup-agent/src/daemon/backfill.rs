@@ -34,7 +34,8 @@ pub struct Progress {
     pub(super) n_missed: u64,
 }
 
-/// Runs until it is dropped.
+/// Backfills the stores periodically and after each missed delta, and publishes which of them are behind. Runs until it
+/// is dropped.
 pub(super) async fn keep_stores_complete(
     all: Arc<dyn SnapshotStore>,
     mut progress: watch::Receiver<Progress>,

@@ -87,6 +87,8 @@ impl Daemon {
         Ok(manifest)
     }
 
+    /// Reports the outcome of a stored backup. If it is valid and a quorum confirmed it, prunes and runs a drill that
+    /// is due.
     async fn conclude(&mut self, manifest: &Manifest, stop: &CancellationToken) {
         self.last_run_at = Some(manifest.started_at);
         Event::findings(manifest).into_iter().for_each(|event| self.notifications.send(event));
@@ -105,7 +107,7 @@ impl Daemon {
             }
             (true, Ok(())) => {
                 self.note_success(manifest);
-                self.beat().await;
+                self.send_heartbeat().await;
             }
             (true, Err(error)) => {
                 self.status.update(|status| note_stored(status, manifest));
@@ -128,6 +130,7 @@ impl Daemon {
         stop.run_until_cancelled(Box::pin(maintenance)).await;
     }
 
+    /// Makes the watchdog report `activity` as the cause if the next backup does not start on time.
     fn expect_next_backup(&self, last: &Manifest, activity: &str) {
         let next = self.options.schedule.next_delayed(last.started_at, self.options.jitter);
         // A backup that took longer than the period has already delayed the next one.
@@ -172,7 +175,7 @@ impl Daemon {
     }
 
     /// A failed heartbeat is reported, but does not fail the backup.
-    async fn beat(&mut self) {
+    async fn send_heartbeat(&mut self) {
         let Some(heartbeat) = &self.connections.heartbeat else { return };
         let error = heartbeat.call(None).await.err();
         if let Some(error) = &error {

@@ -31,6 +31,7 @@ pub(super) async fn put_to_each(
     let mut outcomes: Vec<Option<Result<()>>> = replicas.iter().map(|_| None).collect();
     let mut has_one = false;
     loop {
+        // Wait without a limit until one store has the object. After that, do not wait long for the others.
         let wait_limit = if has_one { RESPONSE_TIMEOUT } else { Duration::MAX };
         let Ok(Some((at, outcome))) = tokio::time::timeout(wait_limit, writing.next()).await else {
             break;

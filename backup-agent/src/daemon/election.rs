@@ -92,6 +92,8 @@ impl Election {
         self.release().await;
     }
 
+    /// Claims or renews the lease in a loop, and publishes each decision. The active agent renews after a third of the
+    /// lease duration, or sooner if its state has changed. Other agents try on every pass.
     async fn campaign(
         &mut self,
         mut contacts: watch::Receiver<Option<Contact>>,

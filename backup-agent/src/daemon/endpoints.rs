@@ -64,6 +64,7 @@ fn problem(status: &Status) -> Option<&str> {
     status.problem.as_deref().or(stale)
 }
 
+/// The gauges of one `/metrics` response. They are rebuilt from the status for every request.
 struct Page(Registry);
 
 impl Page {

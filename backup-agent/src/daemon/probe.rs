@@ -1,4 +1,5 @@
-//! Checks, without writing to the cluster, which cluster this agent reaches and how well.
+//! Probes the endpoints periodically, without writing, to learn the cluster's ID and whether this agent reaches a
+//! quorum. The election of the active agent uses both.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -60,6 +61,8 @@ pub(super) async fn keep_probing(
     }
 }
 
+/// Sends a linearizable read and a status request to every endpoint at once, and returns the best result. `known` is
+/// the ID of the cluster that responded last.
 async fn probe(client: &Client, known: Option<u64>) -> Contact {
     let mut answers = FuturesUnordered::new();
     for endpoint in client.endpoints() {

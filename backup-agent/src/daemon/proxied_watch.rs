@@ -18,8 +18,9 @@ pub(super) struct ProxiedWatch {
 }
 
 impl ProxiedWatch {
-    /// Requires an open watch on all keys. A proxy attaches a second watch to it, and makes up a response with the requested
-    /// revision. Unlike the member IDs, this also reveals a proxy in front of a single member.
+    /// Returns `None` unless the endpoint is a gRPC proxy. Requires an open watch on all keys: a proxy attaches a
+    /// second watch to that one, and makes up a response with the requested revision. Unlike the member IDs, this also
+    /// reveals a proxy in front of a single member.
     pub(super) async fn detect(member: &Client) -> Result<Option<Self>, Interruption> {
         let mut watch = member.watch().start(all_keys(FAR_FUTURE));
         let created = tokio::time::timeout(WATCH_TIMEOUT, watch.next()).await.ok().flatten();
@@ -55,21 +56,21 @@ impl ProxiedWatch {
     }
 }
 
-/// Whether a new watch delivers those of the revisions that are not compacted.
+/// Whether a new watch replays the `expected` revisions with the same content. Compacted revisions are skipped.
 async fn replays(proxy: &Client, expected: &[Fingerprint]) -> Result<bool, Interruption> {
     let before = expected.first().map_or(0, |fingerprint| fingerprint.revision - 1).max(1);
     let start = compacted_at(proxy, before).await?.unwrap_or(before);
-    let mut left =
+    let mut remaining =
         &expected[expected.partition_point(|fingerprint| fingerprint.revision <= start)..];
     // The empty key selects the same range, but keeps the proxy from merging this watch with the recorder's.
     let options = WatchOptions { key: bytes::Bytes::new(), ..all_keys(start) };
     let mut watch = proxy.watch().start(options);
-    while !left.is_empty() {
+    while !remaining.is_empty() {
         let message = tokio::time::timeout(WATCH_TIMEOUT, watch.next()).await.ok().flatten();
         let message = message.ok_or_else(|| broken("the proxy has not replayed the changes"))?;
         for found in by_revision(&message.map_err(broken)?.events).map(Fingerprint::of) {
-            match left {
-                [next, rest @ ..] if found == *next => left = rest,
+            match remaining {
+                [next, rest @ ..] if found == *next => remaining = rest,
                 [next, ..] if found.revision >= next.revision => return Ok(false),
                 _ => {}
             }

@@ -55,6 +55,8 @@ impl Recorder {
         }
     }
 
+    /// Runs one session after another, cycling through the endpoints. Requests a full backup when a session cannot
+    /// continue without one.
     async fn record(&mut self, stop: &CancellationToken) {
         let endpoints = self.client.endpoints();
         let mut state = SessionState::new(self.requests.subscribe());

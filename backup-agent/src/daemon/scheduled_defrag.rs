@@ -22,7 +22,8 @@ const NEEDS_ROOT: &str = "Give the agent credentials with the root role.";
 const CHECK_MEMBER: &str = "Check the member's log and its free disk space.";
 
 impl Daemon {
-    /// Counts from now. A run that was missed is not made up, because its time was chosen for low traffic.
+    /// Schedules the next defragmentation, counting from now. A missed run is not made up, because its time was chosen
+    /// for low traffic.
     pub(super) fn schedule_defrag(&self) {
         self.status.update_if_changed(|status| {
             let last_run = status.defrag.take().and_then(|defrag| defrag.last_run);

@@ -32,7 +32,8 @@ impl Daemon {
         self.options.runs_max.is_some_and(|max| self.n_runs >= max.max(1))
     }
 
-    /// Takes backups and records changes until `term` is cancelled, or the given number of runs is done.
+    /// Takes backups and records changes until `term` is cancelled, or the given number of runs is done. `term` is this
+    /// agent's period as the active one, which ends on shutdown or when another agent has the lease.
     pub(super) async fn work(&mut self, term: &CancellationToken) -> Result<()> {
         // Discard the cached state, because another agent may have taken backups while this one was a standby.
         (self.cluster_id, self.last_run_at, self.partial_upload) = (None, None, None);
@@ -73,7 +74,7 @@ impl Daemon {
             if self.has_done_all_runs() {
                 break self.last_failure.take().map_or(Ok(()), Err);
             }
-            // If backups follow each other without a pause, this is the only chance.
+            // If backups follow each other without a pause, this is the only chance to defragment.
             Box::pin(self.defragment_if_due(term)).await;
         };
         self.expectation.send_replace(None);

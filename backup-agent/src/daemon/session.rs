@@ -103,6 +103,8 @@ impl<'a> Session<'a> {
         interruption
     }
 
+    /// The session's main loop: catches up with the cluster, stores a delta when one is due, and receives watch events
+    /// until the next pass. Returns only when the session is interrupted.
     async fn follow(&mut self) -> Result<std::convert::Infallible, Interruption> {
         let every = self.recorder.every;
         let (mut flush_at, mut auth_check_at) = (Instant::now(), Instant::now());
@@ -216,6 +218,8 @@ impl<'a> Session<'a> {
         Ok(())
     }
 
+    /// Handles a full backup that the scheduler has just stored. Ends the session if that backup is in another
+    /// timeline.
     fn follow_backups(&mut self) -> Result<(), Interruption> {
         if !self.state.backups.has_changed().unwrap_or_default() {
             return Ok(());

@@ -94,6 +94,7 @@ pub struct Daemon {
     pub(super) manager: ServiceManager,
     pub(super) notifications: Notifications,
     pub(super) decisions: watch::Receiver<Decision>,
+    /// The watchdog's current deadline. `None` while this agent is a standby.
     pub(super) expectation: watch::Sender<Option<WatchdogDeadline>>,
     pub(super) cluster_id: Option<String>,
     pub(super) last_run_at: Option<Timestamp>,

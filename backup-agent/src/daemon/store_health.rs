@@ -26,7 +26,7 @@ const READ_EVERY: Duration = Duration::from_secs(5 * 60);
 const PROBE_TIMEOUT: Duration = Duration::from_secs(5);
 
 impl Daemon {
-    /// Runs between backups.
+    /// Runs between backups. Reads the store again when the health verdict may be out of date.
     pub(super) async fn watch_store(&mut self) -> Infallible {
         let (mut probed_at, mut n_ticks) = (Instant::now(), 0_u64);
         loop {
@@ -141,7 +141,8 @@ impl Daemon {
         Box::pin(Health::assess(&self.store, catalogue, scope, limits)).await
     }
 
-    /// Reacts only to a change since the last read, so that a store that never lists a backup cannot cause a loop.
+    /// Alerts and requests a new backup if the newest one has disappeared, or a store has become empty. Reacts only to
+    /// a change since the last read, so that a store that never lists a backup cannot cause a loop.
     fn replace_lost_backups(&mut self, catalogue: &Catalogue, health: Option<&Health>) {
         let stores = health.map_or(&[][..], |health| health.stores.as_slice());
         let (watch, taken_at) = (&mut self.store_watch, health.and_then(|health| health.taken_at));
@@ -187,6 +188,7 @@ impl Daemon {
         self.requests.request_fresh();
     }
 
+    /// Writes the most serious problem into the status. Skips those that are reported elsewhere or may be transient.
     fn publish(&mut self, mut problems: Vec<(Cause, AgentError)>) {
         let (status, outage_max) = (self.status.status(), self.outage_max());
         let rules = &self.options.retention;

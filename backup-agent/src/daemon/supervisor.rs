@@ -79,6 +79,7 @@ impl Daemon {
         result
     }
 
+    /// Alternates between standing by and working as the active agent, until the agent stops.
     async fn alternate(&mut self, stop: &CancellationToken) -> Result<()> {
         while stop.run_until_cancelled(self.stand_by()).await.is_some() {
             let term = stop.child_token();

@@ -42,7 +42,8 @@ pub(super) async fn open_watch(
     Ok(watch)
 }
 
-/// No fragments: etcd takes quadratic time to split a large response.
+/// Options for a watch on all keys. Fragmentation stays off, because etcd takes quadratic time to split a large
+/// response.
 pub(super) fn all_keys(start_revision: i64) -> WatchOptions {
     let (key, range_end) = (vec![0].into(), vec![0].into());
     WatchOptions { key, range_end, start_revision, ..WatchOptions::default() }
@@ -60,7 +61,8 @@ pub(super) async fn position(member: &Client) -> Result<ClusterPosition, Interru
     Ok(ClusterPosition { revision, raft_index, compact_revision: 0 })
 }
 
-/// A proxy may ask a lagging member, whose short log would look like a restarted one.
+/// The member's Raft index, or `None` if it has not reached `revision`. A proxy may ask a lagging member, whose short
+/// log would look like a restarted one.
 fn index_after(status: &StatusResponse, revision: i64) -> Option<u64> {
     (status.header?.revision >= revision).then_some(status.raft_index)
 }
@@ -115,7 +117,8 @@ async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Inter
     }))
 }
 
-/// `None` if the keys cannot be read, for example because the revision is compacted. A full backup then takes over.
+/// A digest of all keys at `revision`. `None` if the keys cannot be read, for example because the revision is
+/// compacted. A full backup then takes over.
 async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
     let (mut state, mut key) = (StateDigest::default(), vec![0]);
     loop {

@@ -22,6 +22,8 @@ pub(super) struct WatchdogDeadline {
     pub(super) otherwise: String,
 }
 
+/// Checks the scheduler's deadline and the recorder's state every second, and updates the status. Runs until it is
+/// dropped.
 pub(super) async fn run(
     expectations: watch::Receiver<Option<WatchdogDeadline>>,
     status: StatusFile,
@@ -50,7 +52,8 @@ pub(super) async fn run(
     }
 }
 
-/// An interruption that a defragmentation can explain counts only from the end of that defragmentation.
+/// Sets `is_recording_overdue` once recording has been interrupted for `limit`. An interruption that a defragmentation
+/// can explain counts only from the end of that defragmentation.
 fn time_recording(status: &mut Status, interrupted_at: &mut Option<Instant>, limit: Duration) {
     let is_expected = !status.is_recording_overdue && status.report().is_defragmenting();
     let is_interrupted = status.recording_error.is_some() && !is_expected;
@@ -58,6 +61,7 @@ fn time_recording(status: &mut Status, interrupted_at: &mut Option<Instant>, lim
     status.is_recording_overdue = interrupted_at.is_some_and(|at| at.elapsed() >= limit);
 }
 
+/// Produces one notification when recording fails, and one when it recovers.
 #[derive(Default)]
 struct RecordingAlert {
     is_raised: bool,

@@ -1,4 +1,4 @@
-//! What a manifest records about an imported file.
+//! The part of a manifest that describes a snapshot file imported from another tool.
 
 use serde::{Deserialize, Serialize};
 

@@ -1,4 +1,5 @@
-//! What a manifest records about its timeline. Manifests of older releases have none of this.
+//! The part of a manifest that says how its timeline started, and holds the evidence that links it to the next backup.
+//! Manifests of older releases have none of this.
 
 use std::fmt;
 

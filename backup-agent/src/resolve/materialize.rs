@@ -47,6 +47,7 @@ pub struct Materialized {
     pub warnings: Vec<String>,
 }
 
+/// Why a plan failed: because of one object, which another plan may avoid, or for a reason that ends the restore.
 pub(super) enum Failure {
     Unusable { object: String, error: AgentError },
     Fatal(AgentError),
@@ -120,6 +121,7 @@ pub async fn materialize(request: &Request<'_>, catalogue: &Catalogue) -> Result
     }
 }
 
+/// Downloads and verifies the base backup, and applies the plan's deltas to it in batches of bounded size.
 async fn execute(attempts: &Attempts<'_>, plan: &Plan) -> Result<Materialized, Failure> {
     let Attempts { request, catalogue, scratch_dir, .. } = attempts;
     let (base, mut file) = (&plan.base, scratch_dir.join("base.db"));
@@ -203,6 +205,8 @@ async fn write_rows(source: PathBuf, rows: Rows, revision: i64) -> Result<PathBu
     .await
 }
 
+/// Why the restored state may not be the expected one: a key loss, newer backups that are damaged, or a gap in the
+/// recording before the target time.
 pub(super) fn warnings(
     target: &Target,
     catalogue: &Catalogue,

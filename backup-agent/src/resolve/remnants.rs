@@ -15,6 +15,7 @@ use crate::format::delta::{Delta, revision};
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH};
 use crate::snapshot::History;
 
+/// Fingerprints of the events that compaction has left in the base backup's last revisions.
 pub(super) struct Remnants {
     /// The base's last revisions that are compacted, ending at the compact revision. Empty unless the compaction was
     /// recent.

@@ -110,6 +110,8 @@ impl Replay {
         }
     }
 
+    /// Returns whether to apply one revision, and advances to it if so. Skips a revision that is already applied or
+    /// lies beyond the target.
     fn accept(&mut self, batch: &Batch, fingerprint: Fingerprint) -> Result<bool, ReplayError> {
         // Deltas overlap the base, and each other if two agents recorded at once.
         if fingerprint.revision <= self.revision || self.has_reached_revision() {

@@ -227,6 +227,8 @@ fn no_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal 
     }
 }
 
+/// Plans from the newest backup captured by `time`, in the timeline that was current then. Fails if the dates around
+/// `time` are out of order.
 fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Result<Plan, Refusal> {
     let current = select_timeline(catalogue, scope)?;
     if is_imported(current) {

@@ -62,6 +62,7 @@ pub async fn open_view(
     }
 }
 
+/// Downloads the base backup, and overlays the plan's changes to the selected keys.
 async fn read(
     attempts: &Attempts<'_>,
     plan: &Plan,

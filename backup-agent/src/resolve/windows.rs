@@ -10,6 +10,8 @@ pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {
     backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));
     let mut deltas = catalogue.deltas_of(timeline).peekable();
     let mut all: Vec<Window> = Vec::new();
+    // A backup joins the previous window if that window reaches its revision, and otherwise starts a new one. Each
+    // window then grows by the deltas that continue it without a gap.
     for backup in backups {
         let (revision, at) = (backup.snapshot.revision, backup.captured_at());
         let mut window = all.pop_if(|last| last.to >= revision).unwrap_or_else(|| Window {

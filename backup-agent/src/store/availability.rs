@@ -39,7 +39,8 @@ pub fn healthy_first(store: &dyn SnapshotStore) -> Vec<&Replica> {
     replicas
 }
 
-/// Also ends once the store is no longer in use, as after a reload.
+/// Clears the `unavailable` flag when the store responds. Also ends once the store is no longer in use, as after a
+/// reload.
 async fn probe_until_available(store: Arc<dyn SnapshotStore>, unavailable: Weak<AtomicBool>) {
     loop {
         tokio::time::sleep(PROBE_PAUSE).await;
@@ -50,7 +51,7 @@ async fn probe_until_available(store: Arc<dyn SnapshotStore>, unavailable: Weak<
     }
 }
 
-/// A rejection is a response too: requests that fail like that delay nothing.
+/// An error that is not retryable, such as denied access, counts as a response, because it causes no delay.
 async fn responds(store: &dyn SnapshotStore) -> bool {
     !store.stat(PROBE_OBJECT).await.is_err_and(|error| error.is_retryable())
 }

@@ -1,4 +1,4 @@
-//! How a store is accessed: its timeout, and the options that only S3 has.
+//! Options for accessing a store: its timeout, and the settings that only S3 has.
 
 use std::path::PathBuf;
 use std::time::Duration;

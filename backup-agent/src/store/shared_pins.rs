@@ -1,4 +1,5 @@
-//! The pins of all stores together. A store that was down when a backup was pinned lacks the pin, and must keep the backup anyway.
+//! Collects the pins of all stores before one of them is pruned. A store that was down when a backup was pinned lacks
+//! the pin, and must keep the backup anyway.
 
 use std::collections::BTreeMap;
 

@@ -27,7 +27,7 @@ pub fn direct_connector(ca_file: &Path) -> Result<SharedHttpConnector> {
     build(Some(ca_file), ProxyConfig::disabled())
 }
 
-/// The connector's outer errors say only that a request has failed.
+/// The innermost error's message. The connector's outer errors say only that a request has failed.
 pub fn root_cause(error: &(dyn std::error::Error + 'static)) -> String {
     error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -1,5 +1,7 @@
-//! A data directory that is the root of a volume. It holds `lost+found` and cannot be renamed, so `member` is built in a staging
-//! directory inside it and then moved up.
+//! Restores into a data directory that is the root of a volume, and detects such directories.
+//!
+//! A restore needs an empty directory, but a volume's root holds `lost+found` and cannot be renamed. So `member` is
+//! built in a staging directory inside the volume, and then moved up.
 
 use std::ffi::OsStr;
 use std::fs::{self, File, TryLockError};
@@ -16,13 +18,14 @@ const STAGING: &str = "restore.tmp";
 /// The prefix of the name to which `recover --undo` renames the `member` directory.
 pub const UNDONE_PREFIX: &str = "member.undone-";
 
+/// Recognizes the root of a file system by its `lost+found` directory.
 pub fn is_volume_root(path: &Path) -> bool {
     path.join(LOST_AND_FOUND).is_dir()
 }
 
 pub fn is_mount_point(path: &Path) -> bool {
     let device = |path: &Path| fs::metadata(path).ok().map(|metadata| metadata.dev());
-    // A bind mount can have its parent's device.
+    // A bind mount can have its parent's device, so check the mount table too. Its fifth field is the mount point.
     let mounts = fs::read_to_string("/proc/self/mountinfo").unwrap_or_default();
     let escaped = path.to_string_lossy().replace('\\', "\\134").replace(' ', "\\040");
     let is_listed = mounts.lines().any(|line| line.split(' ').nth(4) == Some(&escaped));
@@ -48,7 +51,8 @@ pub struct Staging {
 }
 
 impl Staging {
-    /// `None` unless the target is a vacant volume.
+    /// Locks the volume, and removes what an interrupted restore left there. `None` unless the target is a vacant
+    /// volume.
     pub fn begin(target: &DataDir) -> Result<Option<Self>> {
         let root = target.root();
         if !is_vacant_volume(root) {
@@ -73,6 +77,7 @@ impl Staging {
         Ok(Some(Self { data_dir, member: target.member(), _lock: lock }))
     }
 
+    /// Moves the finished `member` directory up into the volume's root.
     pub fn publish(self) -> Result<()> {
         let built = self.data_dir.member();
         fs::rename(&built, &self.member).map_err(AgentError::io("rename", &built))?;

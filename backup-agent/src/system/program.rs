@@ -28,10 +28,11 @@ pub fn run<S: AsRef<OsStr>>(program: &str, arguments: &[S]) -> Result<String> {
     ))
 }
 
-/// The end of a program's output, on one line and without control characters.
+/// The last non-empty lines of a program's output, joined into one line that is safe to print.
 pub fn last_lines(output: &[u8]) -> String {
     let text = String::from_utf8_lossy(output);
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last = lines[lines.len().saturating_sub(LINES_SHOWN)..].join(" ");
+    // `is_drawn` means printable: it is false for control, zero-width and text direction characters.
     last.chars().filter(|letter| is_drawn(*letter)).collect()
 }

@@ -1,4 +1,5 @@
-//! Secrets in files: one value on the first line. They come from files that flags name, and from systemd's credentials.
+//! Reads secrets from the files that flags name, and from systemd's credentials. A secret is the first line of its
+//! file.
 
 use std::path::{Path, PathBuf};
 

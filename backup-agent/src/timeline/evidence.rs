@@ -1,4 +1,5 @@
-//! What the store knows about the end of a timeline, and whether a snapshot continues it.
+//! Decides whether a new snapshot continues a timeline. `Evidence` collects the fingerprints, hashes and Raft position
+//! that the store has for the timeline's last revisions, and compares the snapshot with them.
 
 use std::collections::BTreeSet;
 
@@ -118,7 +119,8 @@ impl Evidence {
         evidence
     }
 
-    /// Leaves `tip` unchanged, because the watch may be ahead of the snapshot.
+    /// Adds the fingerprints of a watch that stayed open during the snapshot. Leaves `tip` unchanged, because the watch
+    /// may be ahead of the snapshot.
     pub fn add_unbroken_watch(&mut self, tail: Tail) {
         self.complete.extend(tail.as_slice());
         self.watched = Some(tail);
@@ -161,6 +163,7 @@ impl Evidence {
         self.n_keys.is_some_and(|known| known.0 == revision && known.1 != n_keys)
     }
 
+    /// Compares the timeline's fingerprints with the snapshot, oldest first, up to the first contradiction.
     pub fn overlap(&self, history: &dyn History) -> Result<Overlap> {
         let mut overlap = Overlap::default();
         for known in self.complete.union(&self.samples) {

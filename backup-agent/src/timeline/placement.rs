@@ -141,7 +141,8 @@ pub fn place(
     };
     protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
     let Placement { timeline, lineage, protect } = &mut placement;
-    // An unknown boundary exists only to keep deltas apart. With a key loss, though, the cluster may have been wiped.
+    // When continuity is unknown, a new timeline only serves to keep deltas apart, so stay in the previous one if no
+    // delta could join the two. After a key loss, keep the new timeline, because the cluster may have been wiped.
     let is_unknown = lineage.origin.as_ref().is_some_and(|origin| origin.cause == Cause::Unproved);
     if is_unknown && protect.is_empty() && !evidence.can_join(history.compact_revision()) {
         (*timeline, lineage.origin) = (previous.to_owned(), catalogue.origin(previous).cloned());
@@ -155,6 +156,7 @@ pub fn place(
     Ok(placement)
 }
 
+/// If the new snapshot shows a key loss, records that in `placement`, with the last backups of `previous` to pin.
 fn protect_from_key_loss(
     catalogue: &Catalogue,
     previous: &str,

@@ -71,8 +71,8 @@ pub fn key_bytes(argument: OsString, is_hex: bool) -> Result<Bytes> {
     })
 }
 
-/// The arguments that name `key` in a printed command. No argument can hold a zero byte, and one that starts with a
-/// dash would be read as a flag.
+/// The arguments that name `key` in a printed command. A key with unprintable characters or a leading dash is written
+/// in hexadecimal: no argument can hold a zero byte, and one that starts with a dash would be read as a flag.
 pub fn key_arguments(key: &[u8]) -> Vec<String> {
     match std::str::from_utf8(key) {
         Ok("") => vec!["--all-keys".into()],

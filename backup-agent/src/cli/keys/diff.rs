@@ -159,6 +159,7 @@ impl DiffCommand {
     }
 }
 
+/// Prints one key's line and, with `--values`, a line diff of its value with unchanged stretches left out.
 fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) {
     let lease = |side: &Side| display::lease(&side.entry).unwrap_or_else(|| "none".to_owned());
     let leases = old.map(lease).zip(new.map(lease)).filter(|(old, new)| old != new);

@@ -1,4 +1,4 @@
-//! How keys and progress are shown.
+//! Output helpers shared by the key commands: keys and leases as text or JSON, streamed JSON lists, and progress bars.
 
 use std::sync::{Mutex, PoisonError};
 

@@ -53,6 +53,7 @@ struct Listing {
     starts_after: i64,
     /// The first and last revision of each gap between two windows, newest first.
     gaps: Vec<(i64, i64)>,
+    /// The newest listed revision that is dated too late, because it happened before the agent connected.
     last_late: Option<i64>,
     namespace_note: Option<String>,
 }

@@ -1,4 +1,4 @@
-//! `keys` and `get`: the keys of a state, and the value of one.
+//! `keys` lists the keys in a backup, file, data directory or live cluster. `get` prints the value of one key.
 
 use std::ffi::OsString;
 use std::io::Write;

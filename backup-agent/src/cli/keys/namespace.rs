@@ -1,4 +1,5 @@
-//! What `get`, `history`, `restore-keys` and `export` must know about Kubernetes namespaces.
+//! Kubernetes namespace support for the key commands: the `--namespace` flag, `RESOURCE/NAME` arguments, and finding
+//! when a namespace was deleted.
 //!
 //! Deleting a namespace first marks it as terminating. A controller then deletes its objects, and finally the namespace.
 
@@ -72,7 +73,8 @@ fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option<Obj
     Object::decode(&encryption.decrypt(key, value).ok()?)
 }
 
-/// The revisions of each deletion of the namespace, from the request to the removal.
+/// The revisions of each deletion of the namespace, from the request to the removal. A range ends at `i64::MAX` if the
+/// namespace is still terminating.
 pub async fn deletions(
     view: &View,
     namespace: &Namespace,

@@ -1,4 +1,5 @@
-//! The flags that choose a state to read, and opening it: a point in a store, a file, a stopped member or the live cluster.
+//! Selects and opens the data that a key command reads: a point in time in a store, a snapshot file, a stopped member's
+//! data directory or the live cluster.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -77,6 +78,7 @@ pub struct Reach {
     pub until: Option<i64>,
 }
 
+/// An opened state: its keys, where they came from, and what is known about the history around them.
 pub struct Source {
     pub view: View,
     /// The view at [`Reach::until`].
@@ -88,7 +90,9 @@ pub struct Source {
     pub base: Option<(i64, Timestamp)>,
     /// The last revision that the deltas after that backup reach.
     pub recorded_until: Option<i64>,
+    /// When the agent saw each revision that changed a selected key, in Unix milliseconds.
     pub times: BTreeMap<i64, i64>,
+    /// The revisions in `times` that happened before the agent connected, and so are dated too late.
     pub late_revisions: BTreeSet<i64>,
     /// The `--cluster-id` that selects other revisions of the same history.
     pub scope: Option<String>,
@@ -290,6 +294,7 @@ impl Source {
     }
 }
 
+/// The end of the restore window before `base`, if the history back to `since` reaches into that window.
 fn earlier_window(catalogue: &Catalogue, base: &Manifest, since: Timestamp) -> Option<Point> {
     let (timeline, revision) = (&base.cluster_id, base.snapshot.revision);
     let timelines = catalogue.unbroken_timelines(timeline).into_iter();

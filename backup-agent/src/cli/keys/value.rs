@@ -23,6 +23,7 @@ pub struct ValueFlags {
     show_managed_fields: bool,
 }
 
+/// A value that is ready to print: the stored bytes, and their decrypted and decoded content.
 pub struct Shown {
     pub stored: Bytes,
     pub content: Content,
@@ -106,6 +107,7 @@ impl Shown {
 
 /// Splits a value into lines. Text is left unchanged, and binary data is escaped.
 fn escaped_lines(value: &[u8]) -> Vec<String> {
+    // A value counts as text if it has only printable characters, newlines and tabs.
     let is_safe = |letter| is_drawn(letter) || matches!(letter, '\n' | '\t');
     match std::str::from_utf8(value) {
         Ok(text) if text.chars().all(is_safe) => text.split('\n').map(str::to_owned).collect(),

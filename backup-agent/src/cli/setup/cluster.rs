@@ -18,7 +18,8 @@ use crate::error::{AgentError, Result};
 const ADDRESS_FLAGS: [&str; 4] = ["endpoints", "cacert", "cert", "key"];
 const V2_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// Prompts only if detection and the current settings do not lead to a usable cluster.
+/// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
+/// settings do not lead to a usable cluster.
 pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<()> {
     loop {
         let client = match reach(dialogue).await {

@@ -38,7 +38,8 @@ const SECRET_FILES: [(&str, &str); 4] = [
 /// The suffixes of the `--keep-*` flags that make the service delete backups.
 const RETENTION_RULES: [&str; 6] = ["last", "hourly", "daily", "weekly", "monthly", "within"];
 
-/// `command` defines the flags that `setup` manages. Other lines of the settings file are kept.
+/// Plans the changes to the settings file, the secrets and the systemd units. `command` defines the flags that `setup`
+/// manages. Other lines of the settings file are kept.
 pub(super) fn plan(
     settings: &Settings,
     command: &Command,

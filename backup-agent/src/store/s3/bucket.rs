@@ -1,4 +1,5 @@
-//! One bucket and prefix, with what the agent has learned about its provider.
+//! Defines `S3Store`: a client for one bucket and prefix. It remembers which S3 features the provider rejects, and
+//! which locked objects are hidden by delete markers.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::AtomicBool;

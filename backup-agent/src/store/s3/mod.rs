@@ -1,4 +1,4 @@
-//! S3 as a store: one bucket, one prefix, any provider. `store` implements the interface with the other modules.
+//! The S3 backend, for AWS and compatible providers. `store` implements `SnapshotStore` on top of the other modules.
 
 mod bucket;
 mod client;
