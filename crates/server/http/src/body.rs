@@ -196,6 +196,8 @@ impl Paced {
         None
     }
 
+    /// The next piece of the buffered frame. `None` once all of it is sent, and an error if it was dropped to free
+    /// memory.
     fn piece(&mut self) -> Polled {
         let piece = self.current.first()?.take_bytes(PIECE_BYTES).transpose();
         let piece = piece.map(|piece| piece.map_err(|_| self.queued_shares.end()));
@@ -206,7 +208,7 @@ impl Paced {
     }
 }
 
-/// A complete body that is held in a share of the response budget.
+/// A complete body that is held in a share of the response budget, with the number of bytes left to send.
 #[derive(Debug)]
 pub struct Budgeted {
     share: Share,
@@ -332,6 +334,7 @@ impl Counted {
         !waits && self.ahead.is_none() && self.body.is_end_stream()
     }
 
+    /// Finishes sending a buffered frame before it polls the inner body for the next one.
     fn poll_frame(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
         if let Some(piece) = self.paced.as_mut().and_then(|paced| paced.piece()) {
             if let Err(status) = &piece {

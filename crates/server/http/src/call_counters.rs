@@ -181,8 +181,11 @@ pub struct MessageCounts {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct MessageMeter {
     prefix: [u8; 5],
+    /// How many bytes of the next prefix have arrived.
     n_prefix: usize,
+    /// The length of the latest message.
     whole: usize,
+    /// How many bytes of that message have not arrived yet.
     left: usize,
 }
 

@@ -57,6 +57,7 @@ struct Allocation {
     waiting: Arc<Waiting>,
 }
 
+/// A response that waits for its client to read it.
 #[derive(Debug)]
 struct Waiting {
     last_read: LastRead,
@@ -206,6 +207,7 @@ impl ResponseBudget {
         Ok(attach(Response::new(response), share))
     }
 
+    /// Waits for memory until the timeout, and drops stalled responses meanwhile to make room.
     async fn wait(&self, bytes: usize) -> Result<Part, Status> {
         let taken = self.pool.memory.take(bytes);
         tokio::pin!(taken);

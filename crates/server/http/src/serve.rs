@@ -49,7 +49,7 @@ pub struct ServingThreads<S> {
 
 struct Accepted<S> {
     connection: ConnectionParts,
-    opening: ListenerConfig<S>,
+    config: ListenerConfig<S>,
     /// Released when the connection closes.
     permit: OwnedSemaphorePermit,
 }
@@ -75,7 +75,7 @@ impl<S: ClientService> ServingThreads<S> {
         stop: &watch::Receiver<bool>,
     ) -> io::Result<ServingThreads<S>> {
         let connections = Arc::new(Semaphore::new(options.connections_max));
-        let mut shards = ServingThreads { connections, queues: Vec::new(), threads: Vec::new() };
+        let mut serving = ServingThreads { connections, queues: Vec::new(), threads: Vec::new() };
         for number in 0..options.threads.max(1) {
             let (sender, receiver) = mpsc::channel(ACCEPT_QUEUE);
             let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
@@ -83,17 +83,17 @@ impl<S: ClientService> ServingThreads<S> {
             let thread = std::thread::Builder::new()
                 .name(format!("api-{number}"))
                 .spawn(move || runtime.block_on(serve_queue(receiver, options, stop)))?;
-            shards.queues.push(sender);
-            shards.threads.push(thread);
+            serving.queues.push(sender);
+            serving.threads.push(thread);
         }
-        Ok(shards)
+        Ok(serving)
     }
 
     /// Accepts connections until `stop` becomes true, and assigns them to the threads round-robin.
     pub async fn accept(
         &self,
         listener: Listener,
-        opening: ListenerConfig<S>,
+        config: ListenerConfig<S>,
         mut stop: watch::Receiver<bool>,
     ) {
         let mut next = 0;
@@ -107,7 +107,7 @@ impl<S: ClientService> ServingThreads<S> {
             match connection.and_then(ConnectionParts::from) {
                 Ok(connection) => {
                     next = (next + 1) % self.queues.len();
-                    let accepted = Accepted { connection, opening: opening.clone(), permit };
+                    let accepted = Accepted { connection, config: config.clone(), permit };
                     if self.queues[next].send(accepted).await.is_err() {
                         return;
                     }
@@ -168,17 +168,17 @@ async fn serve_one<S: ClientService>(
     accepted: Accepted<S>,
     stop: watch::Receiver<bool>,
 ) {
-    let Accepted { connection, opening, permit } = accepted;
+    let Accepted { connection, config, permit } = accepted;
     match connection {
         ConnectionParts::Tcp(stream) => {
             let remote = stream.peer_addr().ok();
             if let Ok(stream) = TcpStream::from_std(stream) {
-                admit(&protocols, stream, remote, opening, stop).await;
+                admit(&protocols, stream, remote, config, stop).await;
             }
         }
         ConnectionParts::Unix(stream) => {
             if let Ok(stream) = UnixStream::from_std(stream) {
-                admit(&protocols, stream, None, opening, stop).await;
+                admit(&protocols, stream, None, config, stop).await;
             }
         }
     }
@@ -189,10 +189,10 @@ async fn admit<T: Peek + 'static, S: ClientService>(
     protocols: &Protocols,
     stream: T,
     remote: Option<SocketAddr>,
-    opening: ListenerConfig<S>,
+    config: ListenerConfig<S>,
     mut stop: watch::Receiver<bool>,
 ) {
-    let ListenerConfig { service, acceptor, serves } = opening;
+    let ListenerConfig { service, acceptor, serves } = config;
     let admitted = tokio::select! {
         admitted = acceptor.admit(stream, remote) => admitted,
         () = stopped(&mut stop) => return,

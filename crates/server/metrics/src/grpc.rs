@@ -67,6 +67,8 @@ impl ClientVersions {
         ClientVersions { vec, unknown: Arc::default(), known: Arc::default() }
     }
 
+    /// Counts one RPC. Each version has a pair of counters, indexed by `shape`: 0 for unary, 1 for
+    /// stream.
     pub fn count(&self, is_stream: bool, version: Option<&[u8]>) {
         let shape = usize::from(is_stream);
         let Some(version) = version else { return self.count_unknown(shape) };

@@ -113,6 +113,7 @@ impl<T: Send + 'static> Caller<T> {
         let each = |answers: Vec<(Caller<T>, T)>| {
             answers.into_iter().for_each(|(caller, answer)| caller.answer(answer));
         };
+        // Spawn one task for each runtime. A single remaining response is sent directly.
         while let [(first, _), _, ..] = &answers[..] {
             let runtime = first.runtime.clone();
             let id = runtime.id();

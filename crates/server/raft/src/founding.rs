@@ -53,6 +53,7 @@ pub(crate) struct OwnFounding {
     followed: Mutex<Option<LeaderId>>,
 }
 
+/// False for the entries that a bootstrap or a restore writes, which precede the first election.
 fn is_from_a_leader(entry: &LogId) -> bool {
     entry.leader_id.term > FIRST_TERM
 }
@@ -68,6 +69,7 @@ impl OwnFounding {
     ) -> Result<OwnFounding, Fatal> {
         let (id, followed) = (AtomicU64::new(INHERITED), Mutex::default());
         let own = OwnFounding { disk, dir, log, progress, id, followed };
+        // A random ID whose lowest bit marks a restore. `max` keeps it distinct from `INHERITED`.
         let drawn = (quorate_threads::random() & !RESTORED).max(2) | u64::from(is_restored);
         if is_from_a_leader(&own.log.last()) {
             own.set(read).await?;
@@ -85,7 +87,7 @@ impl OwnFounding {
     }
 
     fn current(&self) -> Founding {
-        // In this order, so that a settled ID is never an outdated one.
+        // Read the commit position before the ID, so that an outdated ID is never reported as settled.
         let is_settled = is_from_a_leader(&self.log.committed());
         Founding { id: self.id.load(Ordering::Acquire), is_settled }
     }
@@ -151,6 +153,7 @@ impl OwnFounding {
         PeerError::OtherFounding
     }
 
+    /// Reads or writes the ID file on a blocking thread, and adopts the ID that `access` returns.
     async fn set(
         &self,
         access: impl FnOnce(&dyn Disk, &Path) -> io::Result<u64> + Send + 'static,

@@ -55,7 +55,8 @@ pub(crate) struct Retention<O> {
     disk: Arc<dyn Disk>,
     links: Arc<LinkControl>,
     observed: BTreeMap<MemberId, Observed>,
-    /// Stands for a snapshot until the first is taken. The WAL has no snapshot record for it.
+    /// openraft reports this index as a snapshot until the first real one is taken. The WAL has no snapshot record for
+    /// it, so it must not cause a purge.
     applied_at_start: u64,
     /// Index of the last purge requested from openraft.
     scheduled: u64,
@@ -104,6 +105,7 @@ impl<O: Send + 'static> Retention<O> {
         (snapshot.saturating_sub(catchup), index(metrics.purged))
     }
 
+    /// Updates each follower's position, and how long it has made no progress.
     fn observe(&mut self, unneeded: u64) {
         let config = &self.raft.shared.config;
         let mut matched = self.raft.match_indexes();
@@ -128,6 +130,7 @@ impl<O: Send + 'static> Retention<O> {
         }
     }
 
+    /// Ends the streams and snapshot transfers that hold up a scheduled purge, and the transfers that have stalled.
     fn cut_off_followers(&self, is_postponed: bool) {
         for (id, observed) in &self.observed {
             let follower = self.links.follower(*id);
@@ -166,6 +169,7 @@ impl<O: Send + 'static> Retention<O> {
         upto
     }
 
+    /// Why the log should no longer be held for a lagging follower; `None` to keep holding it.
     async fn reason_to_release(
         &self,
         id: MemberId,

@@ -114,6 +114,7 @@ impl TlsReloader {
         self.current.load_full()
     }
 
+    /// Reloads the files if their contents have changed. Invalid contents are reported once, after they have settled.
     fn check_files(&self, seen: &mut Seen) {
         let now = stamps(&self.files);
         if seen.is_settled && seen.stamps == now {
@@ -163,6 +164,7 @@ impl TlsReloader {
         }
     }
 
+    /// Exports the certificate's expiry time as a metric, and logs an error if it has passed.
     fn publish(&self) {
         let ends = &self.metrics.tls.certificate_ends;
         let not_after = self.current.load().not_after;

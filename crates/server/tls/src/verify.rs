@@ -46,13 +46,13 @@ impl Rules {
     fn check(
         &self,
         entity: &CertificateDer<'_>,
-        between: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
     ) -> Result<(), VerifyError> {
         let read = |der| {
             CertificateInfo::read(der).map_err(|_| VerifyError::from(CertificateError::BadEncoding))
         };
         if let Some(revoked) = &self.revoked {
-            for der in std::iter::once(entity).chain(between) {
+            for der in std::iter::once(entity).chain(intermediates) {
                 let serial = read(der)?.serial;
                 if revoked.contains(&serial) {
                     let hex: String = serial.iter().map(|byte| format!("{byte:02x}")).collect();

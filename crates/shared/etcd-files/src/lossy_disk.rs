@@ -283,18 +283,18 @@ impl Inode {
 
     /// Reverts to the durable image plus a random subset of the unsynced blocks.
     fn lose(&mut self, coin: &mut Coin) {
-        let mut left = self.durable.clone();
+        let mut surviving = self.durable.clone();
         if coin.toss() {
-            left.resize(self.live.len(), 0);
+            surviving.resize(self.live.len(), 0);
         }
         for block in std::mem::take(&mut self.dirty) {
             if coin.toss() {
-                let range = block_range(block, left.len().min(self.live.len()));
-                left[range.clone()].copy_from_slice(&self.live[range]);
+                let range = block_range(block, surviving.len().min(self.live.len()));
+                surviving[range.clone()].copy_from_slice(&self.live[range]);
             }
         }
-        self.live = left.clone();
-        self.durable = left;
+        self.live = surviving.clone();
+        self.durable = surviving;
     }
 }
 

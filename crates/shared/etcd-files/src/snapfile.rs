@@ -130,7 +130,7 @@ impl SnapshotFile {
 /// Turns a database file into a snapshot file by appending its digest, and syncs it.
 pub fn append_digest(file: &dyn File) -> io::Result<()> {
     let length = file.len()?;
-    // One waits for the disk, and the other for the CPU.
+    // The sync waits for the disk and the hash for the CPU, so they can overlap.
     let (synced, digest) = concurrently(|| file.sync_data(), || sha256(file, length));
     synced?;
     file.write_all_at(&digest?, length)?;
@@ -255,6 +255,7 @@ pub fn current_revision(database: &Database) -> Result<i64> {
     Ok(last.max(scheduled).max(compact_revision(database)?))
 }
 
+/// The revision in a compaction row of bucket `meta`.
 fn mark(database: &Database, key: &[u8]) -> Result<Option<Revision>> {
     let Some(marks) = database.bucket(bucket::META)? else { return Ok(None) };
     let Some(value) = marks.get(key)? else { return Ok(None) };

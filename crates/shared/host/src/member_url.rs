@@ -1,4 +1,4 @@
-//! A member's client or peer URL, and the URLs that follow from it.
+//! Parses a member's client or peer URL, and derives its listen URLs and its client URL after a move.
 
 use std::net::{IpAddr, ToSocketAddrs, UdpSocket};
 
@@ -65,7 +65,8 @@ pub fn is_local(url: &str) -> bool {
     addresses.into_iter().flatten().any(|address| UdpSocket::bind(address).is_ok())
 }
 
-/// etcd binds only to IP addresses and `localhost`. A host name may resolve differently on its own host, so it becomes `0.0.0.0`.
+/// The comma-separated listen URLs for a member's advertised URLs. etcd binds only to IP addresses and `localhost`. A
+/// host name may resolve differently on its own host, so it becomes `0.0.0.0`.
 pub fn listen_urls<S: AsRef<str>>(advertised: &[S]) -> String {
     let named = advertised.iter().map(|url| MemberUrl::new(url.as_ref()));
     let named = named.filter(|url| url.host != "localhost" && url.ip().is_none());

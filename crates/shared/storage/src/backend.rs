@@ -355,6 +355,7 @@ impl Layers {
         }
     }
 
+    /// Merges the buffered rows, which take precedence, into a scan of the engine.
     fn scan(
         &self,
         keyspace: Keyspace,

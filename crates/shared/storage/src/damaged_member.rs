@@ -92,6 +92,8 @@ impl StoppedMember {
         Err(FileError::InUse { path: self.data_dir().root().to_owned(), advice }.into())
     }
 
+    /// Locks the member and opens it for a salvage. Quorate's state is first copied to a temporary
+    /// bbolt file; if that fails, the salvage continues without it.
     fn open_damaged(&self, mut options: SalvageOptions) -> Result<SalvagedMember, StoppedError> {
         let member = self.data_dir().member();
         fs::read_dir(&member).map_err(FileError::io("read", &member))?;

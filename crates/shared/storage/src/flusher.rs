@@ -57,6 +57,7 @@ fn run(shared: &Shared) {
     }
 }
 
+/// Blocks until a flush is due or the flusher must stop.
 fn wait(shared: &Shared) -> Wake {
     let mut progress = shared.progress.lock();
     let mut deadline = None;

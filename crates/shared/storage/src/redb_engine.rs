@@ -185,6 +185,7 @@ impl RedbEngine {
         })
     }
 
+    /// Stores the changed words of the bitmap of written pages.
     fn store_words(&self, transaction: &redb::WriteTransaction) -> Result<(), EngineError> {
         let changes = self.written.take_changes();
         if !changes.is_empty() {
@@ -291,6 +292,7 @@ impl<'a> WrittenPieces<'a> {
         mut changes: &[Change],
     ) -> Result<(), EngineError> {
         while let Some(first) = changes.first() {
+            // Count the changes that sort before the next stored row. A long run of them is written with a cursor.
             let next_row = rows.range(&first.key[..]..).map_err(storage_error)?.next();
             let n_new = match next_row.transpose().map_err(storage_error)? {
                 Some((key, _)) => changes.partition_point(|change| change.key < key.value()),

@@ -46,7 +46,8 @@ pub(super) struct Baseline {
 }
 
 impl Baseline {
-    /// The correction shrinks with the data, but does not grow with it: in a small database it is mostly a fixed cost.
+    /// Corrects the estimate `packed` by the error seen at the baseline. The correction shrinks with the data, but does
+    /// not grow with it: in a small database it is mostly a fixed cost.
     fn correct(self, packed: u64) -> u64 {
         match packed.checked_sub(self.packed) {
             Some(growth) => self.total + growth,

@@ -229,7 +229,7 @@ impl StoppedMember {
         builder.prefix("quorate-export-").tempdir_in(&self.scratch).map_err(StoppedError::Room)
     }
 
-    /// Opens the state in `path` without writing to it. `copy` is a free path.
+    /// Opens the state in `path` without writing to it. `copy` is an unused path, to which a sled state is copied.
     pub(super) fn open_unchanged(
         &self,
         path: &Path,

@@ -238,7 +238,7 @@ impl Change<'_> {
         path: Path,
         value: Option<Bytes>,
         prev: Option<Node>,
-        is: Action,
+        action: Action,
     ) -> Arc<Event> {
         let (index, is_directory) = (self.next, self.request.is_directory);
         let bare = Node { created_index: index, modified_index: index, ..Node::default() };
@@ -254,7 +254,7 @@ impl Change<'_> {
         let value = Some(value).filter(|_| !is_directory);
         let node = Node { value, is_directory, expires_at: self.expires_at(), ..bare };
         self.put(path.clone(), node.clone());
-        self.emit(&path, node, prev, is, Vec::new())
+        self.emit(&path, node, prev, action, Vec::new())
     }
 
     /// Updates an existing key's value and expiry time.

@@ -120,6 +120,7 @@ impl Tree {
         let mut node = self.find(path)?;
         node.path = path.bytes().clone();
         let mut below = Vec::new();
+        // To skip a directory's contents, the scan restarts after them.
         let mut next = node.is_directory.then(|| path.first_below());
         while let Some(from) = next.take() {
             for (at, node) in self.nodes.range(from..).take_while(|(at, _)| at.is_below(path)) {

@@ -37,6 +37,7 @@ struct Decoder<'a> {
 }
 
 impl<'a> Decoder<'a> {
+    /// Encodes the next JSON object as the schema's message number `at`. Unknown fields are skipped.
     fn message(&mut self, at: usize, out: &mut Vec<u8>) -> Result<(), JsonError> {
         if self.depth >= DEPTH_MAX {
             return Err(JsonError::Message("exceeded max recursion depth".to_owned()));
@@ -47,6 +48,7 @@ impl<'a> Decoder<'a> {
             return Err(self.tokens.unexpected(&open));
         }
         let shape = self.schema.message(at);
+        // Bit sets, by field index and by oneof index.
         let (mut seen, mut seen_oneofs) = (0_u64, 0_u64);
         loop {
             let name = self.tokens.read();
@@ -141,6 +143,7 @@ impl<'a> Decoder<'a> {
     }
 }
 
+/// Always returns true, as does `write_bytes`, so that it can end a chain of validity checks.
 fn write_varint(field: &Field, value: u64, out: &mut Vec<u8>) -> bool {
     encode_key(field.number, WireType::Varint, out);
     encode_varint(value, out);

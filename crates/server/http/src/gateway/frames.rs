@@ -70,6 +70,7 @@ impl GrpcResponse {
         }
     }
 
+    /// Removes the first message from the buffer, if it is complete.
     fn take(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(prefix) = self.buffer.get(..PREFIX) else { return Ok(None) };
         if prefix[0] != 0 {

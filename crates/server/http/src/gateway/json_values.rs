@@ -9,6 +9,7 @@ use bytes::{Buf, Bytes, BytesMut};
 /// Go's `maxNestingDepth`.
 const DEPTH_MAX: usize = 10_000;
 
+/// An object or array that is not closed yet. For an object, also which part of a member is being read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Open {
     ObjectKey,

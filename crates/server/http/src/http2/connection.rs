@@ -94,7 +94,7 @@ pub(crate) struct Connection<T, S> {
     pub(super) service: S,
     pub(super) limits: Limits,
     /// An incomplete frame from the last read.
-    unread: Vec<u8>,
+    partial_frame: Vec<u8>,
     pub(super) block: Option<Block>,
     pub(super) header_decoder: HeaderDecoder,
     has_settings: bool,
@@ -136,7 +136,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Connection {
             socket,
             service,
-            unread: Vec::new(),
+            partial_frame: Vec::new(),
             block: None,
             header_decoder: HeaderDecoder::new(),
             has_settings: false,
@@ -209,6 +209,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Ok(())
     }
 
+    /// The event loop: reads frames, polls the woken streams and writes the output, until nothing can make progress.
     fn poll_end(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.wakes.register(cx.waker());
         for _ in 0..ROUNDS_MAX {
@@ -267,8 +268,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     fn read_to(&mut self, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<bool, End> {
-        let before = self.unread.len();
-        buffer[..before].copy_from_slice(&self.unread);
+        let before = self.partial_frame.len();
+        buffer[..before].copy_from_slice(&self.partial_frame);
         let mut room = ReadBuf::new(&mut buffer[before..]);
         match Pin::new(&mut self.socket).poll_read(cx, &mut room) {
             Poll::Pending => return Ok(false),
@@ -285,11 +286,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         let bytes = &buffer[..before + read];
         let taken = self.handle_frames(bytes)?;
-        self.unread.clear();
+        self.partial_frame.clear();
         if taken == bytes.len() {
-            self.unread = Vec::new();
+            self.partial_frame = Vec::new();
         } else {
-            self.unread.extend_from_slice(&bytes[taken..]);
+            self.partial_frame.extend_from_slice(&bytes[taken..]);
         }
         Ok(true)
     }

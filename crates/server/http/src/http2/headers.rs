@@ -131,12 +131,12 @@ impl Parts {
     /// Returns `None` if the field makes the request malformed.
     fn take(&mut self, field: &Field) -> Option<()> {
         let value = field.value.as_ref()?;
-        let is_first_line = !matches!(field.name, Name::Field(_));
-        if is_first_line && !self.headers.is_empty() {
+        let is_pseudo_header = !matches!(field.name, Name::Field(_));
+        if is_pseudo_header && !self.headers.is_empty() {
             return None;
         }
         let bytes = value.as_bytes();
-        let before = match &field.name {
+        let is_rejected = match &field.name {
             Name::Method => self.method.replace(Method::from_bytes(bytes).ok()?).is_some(),
             Name::Scheme => self.scheme.replace(Scheme::try_from(bytes).ok()?).is_some(),
             Name::Authority => self.authority.replace(value.clone()).is_some(),
@@ -150,7 +150,7 @@ impl Parts {
                 false
             }
         };
-        (!before).then_some(())
+        (!is_rejected).then_some(())
     }
 
     fn finish(self) -> Result<RequestHead, InvalidHeaders> {

@@ -18,9 +18,11 @@ const IDLE_BYTES: usize = 4096;
 
 #[derive(Debug, Default)]
 pub(super) struct Output {
+    /// The pieces that are sent before `tail`, in order.
     before: VecDeque<Bytes>,
     before_bytes: usize,
     tail: BytesMut,
+    /// The next header block must begin with a table size update.
     owes_table_size: bool,
 }
 

@@ -80,6 +80,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         is_end: bool,
         block: &[u8],
     ) -> Result<(), ConnectionError> {
+        // Not a new stream, so the block is valid only as the trailers of a request that is still arriving.
         if id <= self.last_stream_id {
             self.header_decoder.skip(block)?;
             let slot = self.streams.find(id);
@@ -124,6 +125,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         Ok(())
     }
 
+    /// Starts a stream. A unary RPC's message is buffered for the fast path. Any other request goes to the service at
+    /// once, with a streaming body.
     fn open(&mut self, id: u32, head: &Arc<RequestHead>, is_end: bool) {
         http2_debug::show(head);
         let (slot, call) = self.streams.reserve(&self.wakes);
@@ -177,6 +180,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         };
         let Some(stream) = self.streams.get(slot) else { return Ok(()) };
         stream.inbound -= payload.len() as i64;
+        // `Some(None)` means that the body is longer than its `content-length`.
         let missing = stream.missing.map(|missing| missing.checked_sub(data.len() as u64));
         let wrong = match (&stream.request, missing) {
             (Request::Over, _) => Some(ErrorCode::StreamClosed),
@@ -387,12 +391,12 @@ impl Message {
 /// Appends a piece to a message. The capacity grows with the bytes received, not with the declared length. The final
 /// capacity is only slightly above the declared length, because the Raft log may keep the buffer in memory.
 fn gather(message: &mut Vec<u8>, piece: &[u8]) {
-    let come = message.len() + piece.len();
-    if message.capacity() < come + SPARE_BYTES
+    let received = message.len() + piece.len();
+    if message.capacity() < received + SPARE_BYTES
         && let Some(length) = length(if message.is_empty() { piece } else { message })
-        && come <= PREFIX_BYTES + length
+        && received <= PREFIX_BYTES + length
     {
-        let room = (PREFIX_BYTES + length).min(PIECES_BYTES.max(2 * come));
+        let room = (PREFIX_BYTES + length).min(PIECES_BYTES.max(2 * received));
         message.reserve_exact(room + SPARE_BYTES - message.len());
     }
     message.extend_from_slice(piece);

@@ -68,7 +68,9 @@ pub(super) struct Message {
 pub(super) enum ResponseState {
     /// The request is not complete yet.
     Awaited,
+    /// A unary RPC is running on the fast path.
     Reply(ReplyFuture),
+    /// The general handler is running.
     Call(ResponseFuture),
     /// The headers have been sent.
     Sending(Box<Sending>),

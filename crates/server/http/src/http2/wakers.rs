@@ -31,6 +31,7 @@ impl Wakes {
         self.connection.register(connection);
     }
 
+    /// Creates the waker for a slot.
     pub(super) fn of(self: &Arc<Self>, slot: usize) -> Arc<CallWaker> {
         Arc::new(CallWaker { wakes: self.clone(), slot, is_woken: AtomicBool::new(false) })
     }

@@ -33,6 +33,7 @@ impl fmt::Display for Stall {
 /// The current stall, if any. If several components are stalled, the first in the order of [`Stall`].
 pub(crate) type StallState = watch::Sender<Option<Stall>>;
 
+/// A monitored thread, and how long it has been in its current operation.
 struct Worker {
     part: Stall,
     activity: Activity,

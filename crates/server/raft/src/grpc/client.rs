@@ -106,6 +106,7 @@ impl Inner {
         self.peers.read().get(&id).cloned().ok_or_else(unknown)
     }
 
+    /// Creates a connection. A bulk connection also gets a task that closes it once it is dead.
     fn connect(
         self: &Arc<Self>,
         peer: &PeerLink,
@@ -137,6 +138,7 @@ impl Inner {
         Ok(connection)
     }
 
+    /// Wraps a message with the IDs that the peer checks.
     fn request<T>(&self, to: MemberId, message: T) -> Request<T> {
         let mut request = Request::new(message);
         let metadata = request.metadata_mut();
@@ -215,6 +217,7 @@ impl Inner {
         Ok((answer.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
     }
 
+    /// Wraps a response stream: counts its bytes and failures, and fails it if the connection is closed as dead.
     fn answers<A: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,

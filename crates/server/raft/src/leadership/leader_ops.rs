@@ -137,8 +137,8 @@ impl LeaderOps {
         self.append(base, change, after).await
     }
 
-    /// Whether the voters that have responded recently would be a quorum once one more counts.
-    /// `new` is that voter, if its response may be included.
+    /// Whether the voters that have responded recently would still be a quorum after a joining voter is activated. Pass
+    /// that voter as `new` to count its response too.
     ///
     /// Unlike [`LeaderOps::quorum_responds`], this never makes other changes wait.
     pub(crate) fn would_keep_quorum(&self, new: Option<MemberId>) -> bool {

@@ -72,7 +72,7 @@ impl<O: Send + 'static> Raft<O> {
             }
             result
         };
-        // One for a successor that turns out to lag, and one for the next.
+        // One election timeout for a successor that turns out to lag, and one for the next successor.
         let limit = 2 * self.shared.config.election;
         timeout(limit, transfer).await.unwrap_or(Err(TransferError::Timeout))
     }

@@ -64,7 +64,9 @@ struct Group {
     voted: Vec<oneshot::Sender<Result<(), Fatal>>>,
     purge_below: u64,
     needs_sync: bool,
+    /// The hard state has changed, and must be written at the end of the group.
     is_state_due: bool,
+    /// The log is closed after this group.
     is_last: bool,
 }
 

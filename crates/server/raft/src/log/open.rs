@@ -72,9 +72,9 @@ pub(crate) struct Opened {
 pub(crate) fn open(
     identity: &LogIdentity,
     applied: Option<AppliedState>,
-    around: LogEnvironment,
+    environment: LogEnvironment,
 ) -> Result<Opened, Fatal> {
-    let LogEnvironment { disk, seen, observer, synced } = around;
+    let LogEnvironment { disk, seen, observer, synced } = environment;
     let (mut writer, mut replay) = Writer::open(disk, &identity.dir, identity.limits.segments)
         .map_err(|error| unreadable(&error))?;
     check_identity(&replay, identity)?;
@@ -153,6 +153,7 @@ fn vote(state: &HardState) -> Option<Vote> {
     Some(Vote { leader_id, committed: state.vote_committed() })
 }
 
+/// The replayed WAL and the applied state, from which the initial view is derived.
 struct Boot {
     reader: EntryReader,
     replay: Replay,
@@ -272,6 +273,7 @@ impl Boot {
     /// Scans the entries after `purged`. Returns `None` if a membership cannot be determined.
     fn scan(&self, purged: LogId) -> Result<Option<Found>, Fatal> {
         let mut found = Found::default();
+        // The membership at the scan position, or `None` while it is unknown.
         let mut current = (purged.index == 0).then(Membership::default);
         let applied = self.applied.mark.index;
         let applied_membership = self.state_machine_membership();
@@ -284,11 +286,13 @@ impl Boot {
             for entry in self.reader.read_run(entry_refs).map_err(Fatal::new)? {
                 index += 1;
                 if entry.r#type() != EntryType::EntryNormal {
-                    let is_settled = machines_index < index && index <= applied;
+                    let was_rejected = machines_index < index && index <= applied;
                     let after = match &applied_membership {
                         // This entry was applied after the state's last membership change, so it was rejected and
                         // changed nothing.
-                        Some(applied_membership) if is_settled => Some(applied_membership.clone()),
+                        Some(applied_membership) if was_rejected => {
+                            Some(applied_membership.clone())
+                        }
                         _ => self.after(&entry, current.as_ref())?,
                     };
                     let Some(after) = after else { return Ok(None) };
@@ -315,6 +319,7 @@ impl Boot {
         (!membership.members.is_empty()).then(|| membership.clone())
     }
 
+    /// The membership after a configuration entry. `None` if the entry carries none and `before` is unknown.
     fn after(
         &self,
         entry: &raftpb::Entry,

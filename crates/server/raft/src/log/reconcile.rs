@@ -98,6 +98,7 @@ pub fn join_log_and_state(
         None => None,
     };
     let is_committed = applied.index <= replay.hard_state.commit();
+    // The state is ahead of the log: the log lacks the applied entry, or has another, uncommitted entry there.
     let is_overtaken = match &logged {
         Some(logged) => !is_committed && logged != applied,
         None => applied.index > replay.last_index(),

@@ -9,6 +9,7 @@ use crate::peer::transport::SharedTransport;
 /// commit, so it can add addresses but never remove any.
 pub(crate) struct Addresses {
     transport: SharedTransport,
+    /// The applied membership, and the newest one in the log.
     known: Mutex<(Membership, Option<Membership>)>,
 }
 
@@ -26,6 +27,7 @@ impl Addresses {
         self.publish(&known);
     }
 
+    /// Records a membership that was appended to the log, and may not be committed.
     pub(crate) fn seen(&self, membership: &Membership) {
         let mut known = self.known.lock();
         known.1 = Some(membership.clone());

@@ -76,7 +76,8 @@ fn stopped() -> PeerError {
 
 impl PeerHandler for Inbound {
     fn admit(&self, caller: &Caller) -> Result<(), PeerError> {
-        // First, because a removal in one founding says nothing about the member with that ID in another.
+        // Check the founding first, because a removal in one founding says nothing about the member with that ID in
+        // another.
         self.founding.admit(caller)?;
         if (self.is_removed)(caller.id) { Err(PeerError::Removed) } else { Ok(()) }
     }
@@ -98,6 +99,7 @@ impl PeerHandler for Inbound {
             {
                 return stream::once(ready(Err(error))).boxed();
             }
+            // The first request decides whether the stream carries quorum checks or appends.
             let only_asks = first.only_asks;
             let requests = stream::once(ready(first)).chain(rest).boxed();
             if only_asks {

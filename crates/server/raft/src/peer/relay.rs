@@ -64,6 +64,7 @@ pub(crate) struct Relay {
     pub(crate) time_limit: Duration,
 }
 
+/// The callers that wait for a read index, by the number of their request.
 type Reads = Arc<Mutex<BTreeMap<u64, Vec<oneshot::Sender<Option<u64>>>>>>;
 
 /// An open stream to one leader in one term.
@@ -73,7 +74,8 @@ struct Session {
     reads: Reads,
     next_read: u64,
     reader: tokio::task::JoinHandle<()>,
-    _left: DropGuard,
+    /// Dropped with the session, which starts the reader task's time limit.
+    _close_guard: DropGuard,
 }
 
 impl Drop for Session {
@@ -119,8 +121,8 @@ impl Relay {
             Ok(answers) => {
                 let reads = Reads::default();
                 let reader = read_answers(answers, self.answers.clone(), reads.clone());
-                let (left, time_limit) = (CancellationToken::new(), self.time_limit);
-                let over = left.clone().cancelled_owned();
+                let (closed, time_limit) = (CancellationToken::new(), self.time_limit);
+                let over = closed.clone().cancelled_owned();
                 let reader = tokio::spawn(async move {
                     tokio::select! {
                         () = reader => {}
@@ -133,7 +135,7 @@ impl Relay {
                     reads,
                     next_read: 1,
                     reader,
-                    _left: left.drop_guard(),
+                    _close_guard: closed.drop_guard(),
                 })
             }
             Err(error) => {

@@ -48,6 +48,7 @@ impl SnapshotFile {
         })
     }
 
+    /// Appends a chunk. The final chunk carries the checksum, which is verified before the file is synced.
     pub(crate) fn take(mut self, chunk: &pb::SnapshotChunk) -> Result<SnapshotFile, ReceiveError> {
         if let Some(crc) = chunk.crc {
             if crc != self.crc {

@@ -1,4 +1,5 @@
-//! Converts between openraft's messages and `quoratepb` messages.
+//! Converts between openraft's messages and `quoratepb` messages. Functions named `*_to` convert to protobuf,
+//! and `*_from` convert back. A *ballot* is the protobuf form of openraft's vote.
 
 use openraft::raft::{
     AppendEntriesRequest, StreamAppendError, StreamAppendResult, TransferLeaderRequest,

@@ -133,6 +133,7 @@ impl<O: Send + 'static> Raft<O> {
 }
 
 impl<O: Send + 'static> Shared<O> {
+    /// Submits a proposal and waits for it, while counting it in the proposal metrics.
     async fn observed(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
         let mut pending = Pending::new(&*self.observer);
         let result = self.submit_and_wait(request_id, proposal).await;

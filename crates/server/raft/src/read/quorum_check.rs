@@ -59,6 +59,7 @@ pub(crate) fn is_majority(
 struct FollowerResponse {
     from: MemberId,
     round: u64,
+    /// The stream, for reuse. `None` if the request failed.
     exchange: Option<RequestStream>,
     /// The follower's current vote, if it is not for the requesting leader.
     other_vote: Option<Vote>,
@@ -143,6 +144,8 @@ impl QuorumChecker {
         self.await_quorum(leader, &mut following).await
     }
 
+    /// Collects responses until a majority follows `leader`. A follower that fails, or that responds to an earlier
+    /// round, is asked again.
     async fn await_quorum(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
         while !is_majority(&self.core, leader, |id| following.contains(&id)) {
             let Some(answered) = self.answers.next().await else { return false };

@@ -92,6 +92,7 @@ pub(crate) async fn collect<O: Send + 'static>(
     }
 }
 
+/// Responds to the waiters once the read index is applied, or at the deadline.
 async fn release<O: Send + 'static>(
     shared: Arc<Shared<O>>,
     point: ReadPoint,

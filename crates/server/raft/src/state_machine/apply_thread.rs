@@ -221,6 +221,7 @@ pub(crate) fn start<M: Machine>(
 }
 
 impl StateMachineAdapter {
+    /// Queues a task for the apply thread, and returns the receiver for its result.
     async fn perform<T>(
         &self,
         task: impl FnOnce(oneshot::Sender<T>) -> Task,

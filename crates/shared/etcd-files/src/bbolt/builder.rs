@@ -9,6 +9,7 @@ pub(super) struct PageBuilder {
     data: Vec<u8>,
 }
 
+/// One element: its offset in the page's data, and the lengths of its key and value.
 #[derive(Clone, Copy, Debug)]
 struct Item {
     /// Leaf: flags. Branch: child page.

@@ -99,6 +99,8 @@ impl Tree {
             return pager.put(&self.leaf).map(TreeRoot::Page);
         }
         self.put_leaf(pager)?;
+        // Write each level's remaining branches, from the bottom up, until the top level has a
+        // single page: the root.
         let mut depth = 0;
         loop {
             let is_top = depth + 1 == self.levels.len();
@@ -124,6 +126,8 @@ impl Tree {
         self.add_child(pager, 0, id, &first_key)
     }
 
+    /// Adds a page to the branch level `depth`. If that starts a new branch, writes the one that was
+    /// held back.
     fn add_child<W: Write>(
         &mut self,
         pager: &mut Pager<W>,

@@ -284,6 +284,8 @@ fn latest_revision(source: &Database) -> Result<Revision> {
     }
 }
 
+/// The changes for the new cluster: its members replace the old ones, and the `meta` rows refer to
+/// its initial log.
 fn plan(
     cluster: &InitialCluster,
     source: &Database,

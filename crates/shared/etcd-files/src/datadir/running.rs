@@ -58,6 +58,7 @@ impl V2Data {
         node.children.iter().flat_map(BTreeMap::values).for_each(|child| self.add_tree(child));
     }
 
+    /// Records a path of the v2 store, in which `/1` holds the keys and `/2` the users and roles.
     fn add(&mut self, path: &str, expiry: Option<Timestamp>) {
         match Vec::from_iter(path.split('/'))[..] {
             ["", "1", key, ..] => {

@@ -27,6 +27,7 @@ pub(super) fn count(tree: &Tree) -> u64 {
     tree.iter().filter(|(_, node)| !node.is_directory).count() as u64
 }
 
+/// Adds the v2 store to `state`, if it was used, and notes in `missing` if it may be incomplete.
 /// Returns the number of users' keys.
 pub(super) fn add(
     salvage: &Salvage,
@@ -83,6 +84,7 @@ fn read_store(salvage: &Salvage, policy: TailPolicy) -> Result<(Machine, bool)> 
     let (members, removed) = snap::v2_members(&json).unwrap_or_default();
     let members = members.into_iter().map(|member| (member.id, member)).collect();
     let mut membership = Membership { members, removed, ..Membership::default() };
+    // Replay the log entries after the `.snap` file.
     let mut next = start + 1;
     for run in log.runs() {
         for entry in survivor.range_of(&run.replay, next, end) {
@@ -103,7 +105,8 @@ fn read_store(salvage: &Salvage, policy: TailPolicy) -> Result<(Machine, bool)> 
     Ok((machine, is_exact))
 }
 
-/// Changes of the membership count too: they advance the index, which later requests compare.
+/// Applies an entry to the v2 store. etcd stores membership changes there too, so each is simulated
+/// with a dummy write: it advances the index, which later requests compare.
 fn apply(machine: &mut Machine, entry: &Entry, mut n_member_changes: u64) {
     let mut run = |request: &Request| {
         let path = [KEYS.as_bytes(), &request.path].concat().into();
@@ -132,6 +135,7 @@ fn apply(machine: &mut Machine, entry: &Entry, mut n_member_changes: u64) {
     }
 }
 
+/// Converts a node of etcd's JSON store, and all its descendants, to rows.
 fn from_json(json: &Value, rows: &mut Vec<quorate_v2::Row>) {
     let Some(path) = json["Path"].as_str() else { return };
     let children = json["Children"].as_object();

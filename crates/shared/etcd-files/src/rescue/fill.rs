@@ -21,6 +21,7 @@ use crate::rows::{Revision, RevisionKey, bucket, meta, user_key};
 
 /// The end of a gap that includes the newest revisions.
 const OPEN: Revision = Revision { main: i64::MAX, sub: 0 };
+/// The revision of a store's first write.
 const FIRST: Revision = Revision { main: 2, sub: 0 };
 
 /// A repaired database, as of the same log entry.
@@ -42,6 +43,8 @@ struct Filler<'a> {
     n_files: u32,
 }
 
+/// Tries to replay the log first, because that is exact. If gaps remain, copies rows into them and
+/// replays again.
 pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Filled> {
     let database = salvage.survivor.database().clone();
     let revision_of = |key: &Option<Bytes>| Some(RevisionKey::decode(key.as_ref()?)?.revision);
@@ -152,6 +155,8 @@ impl Filler<'_> {
             revision: (self.gaps[last].end != OPEN).then_some(revision),
             is_state_exact,
         };
+        // Each attempt is a base database, the revision up to which it is complete, and the number
+        // of gaps that remain if the replay succeeds.
         let from_gap = |first: usize| (&database, self.gaps[first].start.main - 1, first);
         let mut attempts = vec![from_gap(0)];
         attempts.extend(backup.map(|backup| (backup, target.revision.unwrap_or(i64::MAX), 0)));
@@ -169,6 +174,7 @@ impl Filler<'_> {
     fn copy_rows(&mut self, backup: Option<&Database>) -> Result<()> {
         let database = self.filled.database.clone();
         let compacted = State::load_up_to(&database, 0)?.compact_revision;
+        // Each row's value, and whether the row is certain to have survived the last compaction.
         let mut found = BTreeMap::new();
         if let Some(backup) = backup {
             let state = State::load_up_to(backup, compacted)?;
@@ -252,13 +258,13 @@ impl Filler<'_> {
     /// Removes ascending revisions from the gaps. Revisions above a compaction are consecutive, so
     /// nothing is missing between a row and the first row of the next main revision.
     fn close_gaps(&mut self, found: impl Iterator<Item = Revision>) {
-        let (mut found, mut left) = (found.peekable(), Vec::new());
+        let (mut found, mut remaining) = (found.peekable(), Vec::new());
         for gap in &self.gaps {
             let mut rest = gap.clone();
             let mut keep = |part: Range<Revision>| {
                 let is_between_rows =
                     part.start != gap.start && part.end == start_of(part.start.main + 1);
-                left.extend((!part.is_empty() && !is_between_rows).then_some(part));
+                remaining.extend((!part.is_empty() && !is_between_rows).then_some(part));
             };
             while let Some(row) = found.next_if(|row| *row < gap.end) {
                 if row >= rest.start {
@@ -268,7 +274,7 @@ impl Filler<'_> {
             }
             keep(rest);
         }
-        self.gaps = left;
+        self.gaps = remaining;
     }
 
     fn list_gaps(&mut self) {

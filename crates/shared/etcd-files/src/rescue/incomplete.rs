@@ -33,8 +33,9 @@ pub(super) fn replay_on(
     let stored = state.revision;
     let original = stored.max(filled.revision);
     state.revision = original;
-    // Such a write may have succeeded originally, because it compared a missing row, or a revision
-    // that an earlier such write has shifted.
+    // The keys of writes that change nothing in this replay. Such a write may have succeeded
+    // originally, because it compared a missing row, or a revision that an earlier such write has
+    // shifted.
     let mut unwritten = BTreeSet::new();
     let replayed = replay(state, survivor, policy, |entry| unwritten.extend(affected_keys(entry)))?;
     filled.missing.extend(unwritten.iter().map(|range| {
@@ -48,7 +49,7 @@ pub(super) fn replay_on(
             quote(&range.key)
         )
     }));
-    // These keys would never expire.
+    // Delete the keys whose lease is gone, because they would never expire.
     let expired = without_lease(state);
     let mut changes = Changes::begin(state);
     for (key, _) in expired {

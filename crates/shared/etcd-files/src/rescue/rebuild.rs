@@ -37,6 +37,7 @@ pub(super) struct Target<'a> {
 
 impl Target<'_> {
     /// The changes that turn `base`, whose keys are complete up to a revision, into the target.
+    /// `None` if there is no anchor, or the replay cannot be verified.
     pub(super) fn replay_onto(
         &self,
         base: &Database,
@@ -56,6 +57,8 @@ impl Target<'_> {
         if !is_exact && self.revision.is_none() {
             return Ok(None);
         }
+        // Auth requests go to a scratch state, because `rewind` has already set the users and
+        // roles.
         let mut ignored = State::load_up_to(self.database, 0)?;
         for entry in self.survivor.range(index + 1, end) {
             let entry = entry?;
@@ -66,6 +69,8 @@ impl Target<'_> {
             }
         }
         let mut keys = state.plan.remove(bucket::KEY).unwrap_or_default();
+        // Every readable row after the anchor must equal its replayed row. Rows of `base` beyond
+        // the replay are removed.
         let mut n_confirmed = 0;
         for (source, limit) in [(self.database, i64::MAX), (base, state.revision)] {
             for row in rows_after(source, revision)? {
@@ -90,12 +95,15 @@ impl Target<'_> {
         self.plan(base, keys, state.compact_revision).map(Some)
     }
 
-    /// The oldest of the candidates, as a main revision and the index of the entry that made it.
+    /// Finds the oldest anchor among the last complete revisions. Returns its main revision, and
+    /// the index of the entry that wrote it.
     fn find_anchor(&self, base: &Database, complete_up_to: i64) -> Result<Option<(i64, u64)>> {
         let state = State::load_up_to(base, 0)?;
         let newest = complete_up_to.min(state.revision);
         // The state at a compacted revision cannot be reconstructed.
         let before = (newest - ANCHOR_REVISIONS).max(state.compact_revision - 1).max(0);
+        // For each key and value: the revisions that hold them, and the indexes of the entries that
+        // put them.
         let mut puts: HashMap<(Bytes, Bytes), (Vec<i64>, Vec<u64>)> = HashMap::new();
         for row in rows_after(base, before)? {
             let (key, value) = row?;
@@ -126,6 +134,8 @@ impl Target<'_> {
     fn rewind(&self, state: &mut State<'_>, index: u64) -> Result<bool> {
         let mut last = State::load_up_to(self.database, 0)?;
         let (mut has_auth_change, mut has_alarm_change) = (false, false);
+        // Whether each lease existed at `index`: it did if the first later request for it is a
+        // revocation.
         let mut existed = BTreeMap::new();
         for entry in self.survivor.range(index + 1, self.survivor.consistent_index()) {
             let Some(request) = request_of(&entry?) else { continue };

@@ -84,6 +84,7 @@ impl Salvage {
         let log = SalvagedLog::read(&data_dir.wal())?;
         let (mut versions, mut damage) = read_database(data_dir, &log, &options)?;
         let applied = versions.first().map_or(0, |(_, index)| *index);
+        // The newest undamaged transaction from which the log reaches the last applied entry.
         let whole = versions.iter().enumerate().position(|(age, (version, index))| {
             version.gaps.is_empty() && (age == 0 || log.covers(*index, applied))
         });
@@ -210,6 +211,7 @@ fn read_database(
     Ok((versions, staged.damage.clone().or_else(unknown).into_iter().collect()))
 }
 
+/// Reads a database file's transactions, newest first, up to the first one that is undamaged.
 fn read_file(path: &Path, log: &SalvagedLog, options: &SalvageOptions) -> Result<Versions> {
     let transactions = match Database::transactions(path) {
         Ok(transactions) => transactions,

@@ -154,6 +154,8 @@ pub(super) fn looks_torn(body: &[u8], body_offset: u64, record_len: u64, is_cut:
 /// tell.
 fn matches_frame_length(body: &[u8], record_len: u64) -> bool {
     let mut rest = body;
+    // Reads one protobuf field. `None` means that the bytes have run out, and `Some(None)` that
+    // they do not match.
     let mut tag = |expected: u8| -> Option<Option<u64>> {
         match rest.split_first() {
             None => return None,
@@ -166,6 +168,7 @@ fn matches_frame_length(body: &[u8], record_len: u64) -> bool {
             Err(_) => Some(None),
         }
     };
+    // The tags of the record's type and checksum. 0x1a, below, is that of its data.
     for expected in [0x08, 0x10] {
         match tag(expected) {
             None => return true,

@@ -138,8 +138,9 @@ impl Reader {
         Ok(None)
     }
 
-    /// Skips the damage at the current position. Returns the most entries that it can hide, and
-    /// whether it is only that the segment's checksums do not continue those before it.
+    /// Skips the damage at the current position. Returns the maximum number of entries that the
+    /// damage can hide, and whether the segment itself is intact and only fails to continue the
+    /// previous segment's checksums.
     pub(super) fn resume(&mut self) -> (u64, bool) {
         (self.is_done, self.is_torn, self.hole) = (false, false, None);
         let start = self.offset;

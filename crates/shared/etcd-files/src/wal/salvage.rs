@@ -102,6 +102,7 @@ impl SalvagedLog {
         Ok(log)
     }
 
+    /// Reads all segments. At each damaged spot, records the damage and resumes after it.
     fn read_records(&mut self, reader: &mut Reader) -> Result<()> {
         // The segment of the last readable record.
         let mut previous: Option<usize> = None;
@@ -161,6 +162,7 @@ impl SalvagedLog {
         Ok(())
     }
 
+    /// Records damage in `path` that can hide up to `n_hidden` entries after the current run.
     fn note(&mut self, path: &Path, what: &str, n_hidden: u64) {
         self.damage.entry(path.to_owned()).or_insert_with(|| what.to_owned());
         // The damage may hide the snapshot record that a restore writes in term 1.

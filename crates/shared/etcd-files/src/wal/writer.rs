@@ -282,6 +282,7 @@ impl Writer {
         &self.segments
     }
 
+    /// Runs `operation` unless the log is poisoned, and poisons the log if it fails.
     fn guard<T>(&mut self, operation: impl FnOnce(&mut Writer) -> Result<T>) -> Result<T> {
         if self.is_poisoned {
             return Err(Error::Poisoned { path: self.dir.clone() });

@@ -111,6 +111,8 @@ impl Engine for ValueLogEngine {
         if commits.is_last_durable {
             commits.writer.reclaim();
         }
+        // The values of the `key` keyspace go to the value file first. The tables then commit the other keyspaces,
+        // with the changed index leaves in place of those rows.
         let (before, rest) =
             changes.split_at(changes.partition_point(|change| change.keyspace < Keyspace::Key));
         let (rows, after) =

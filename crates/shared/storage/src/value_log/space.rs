@@ -1,4 +1,5 @@
-//! Decides which blocks of the value file may be written, and which are worth evacuating. Does no I/O.
+//! Decides which blocks of the value file may be written, and which are worth evacuating (copying their live values
+//! elsewhere, so that the block becomes free). Does no I/O.
 //!
 //! ```text
 //!  free ──allocate──► in use ──no index leaf refers to it──► retired ──no view or restart can need it──► free

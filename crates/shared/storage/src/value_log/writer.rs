@@ -20,7 +20,7 @@ pub(super) struct Writer {
     space: Space,
     /// The block that is being filled.
     head: Option<Block>,
-    /// The end of the head that is not written yet.
+    /// Bytes appended to the head block that are not written to the file yet.
     buffer: Vec<u8>,
     /// Where in the file `buffer` belongs.
     buffer_offset: u64,
