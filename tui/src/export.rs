@@ -5,7 +5,7 @@ use quorate_cluster::plan::shell_word;
 use unicode_width::UnicodeWidthStr;
 
 use crate::app::{Effect, Request, World};
-use crate::style::{clip, is_drawn};
+use crate::style::{clip, is_printable};
 use crate::widgets::{List, Listing, Row};
 
 /// How much of the copied text is shown in the confirmation message.
@@ -30,7 +30,7 @@ pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request
 /// Copies keys, one per line. Unprintable keys are shell-quoted.
 pub fn copy_keys<'a>(keys: impl Iterator<Item = &'a [u8]>) -> Vec<Request> {
     let line = |key: &'a [u8]| match std::str::from_utf8(key) {
-        Ok(text) if text.chars().all(is_drawn) => text.to_owned(),
+        Ok(text) if text.chars().all(is_printable) => text.to_owned(),
         _ => shell_word(key),
     };
     copy_text(keys.map(line).collect::<Vec<_>>().join("\n"))

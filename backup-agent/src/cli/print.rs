@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
 pub use quorate_cluster::text::bytes;
-use quorate_cluster::text::is_drawn;
+use quorate_cluster::text::is_printable;
 use serde::Serialize;
 
 const WIDTH: usize = 100;
@@ -48,8 +48,7 @@ pub fn wrap(label: &str, text: &str) -> String {
     let indent = label.chars().count();
     let (mut wrapped, mut column) = (label.to_owned(), indent);
     for word in text.split_whitespace() {
-        // Remove unprintable characters, such as control and zero-width ones.
-        let word: String = word.chars().filter(|letter| is_drawn(*letter)).collect();
+        let word: String = word.chars().filter(|letter| is_printable(*letter)).collect();
         let length = word.chars().count();
         if column > indent {
             let fits = column + 1 + length <= width;

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::process::{Command, Stdio};
 
 use quorate_cluster::plan::shell_word;
-use quorate_cluster::text::is_drawn;
+use quorate_cluster::text::is_printable;
 
 use crate::error::{AgentError, Result};
 
@@ -33,6 +33,5 @@ pub fn last_lines(output: &[u8]) -> String {
     let text = String::from_utf8_lossy(output);
     let lines: Vec<_> = text.lines().map(str::trim).filter(|line| !line.is_empty()).collect();
     let last = lines[lines.len().saturating_sub(LINES_SHOWN)..].join(" ");
-    // `is_drawn` means printable: it is false for control, zero-width and text direction characters.
-    last.chars().filter(|letter| is_drawn(*letter)).collect()
+    last.chars().filter(|letter| is_printable(*letter)).collect()
 }

@@ -10,7 +10,7 @@ use quorate_keyspace::restore::{Action as Write, LeasePolicy};
 
 use super::{AGENT, Impact, KeyRestore, KeySample, Restore, Source};
 use crate::app::World;
-use crate::style::{bytes, count, is_drawn, printable_path, several};
+use crate::style::{bytes, count, is_printable, printable_path, several};
 use crate::workers::backup_of;
 
 /// The number of example keys shown for creations and skips. The plan shows more examples where data would be replaced.
@@ -183,7 +183,7 @@ fn restore_command(restore: &KeyRestore, cluster: &ClusterSnapshot) -> String {
     let hex: String = key.iter().map(|byte| format!("{byte:02x}")).collect();
     let mut words = match std::str::from_utf8(key) {
         Ok("") => vec!["restore-keys", "--all-keys"],
-        Ok(text) if text.chars().all(is_drawn) && !text.starts_with('-') => {
+        Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => {
             vec!["restore-keys", text]
         }
         _ => vec!["restore-keys", "--hex", &hex],

@@ -3,7 +3,7 @@
 use quorate_kubernetes::{Encrypted, EncryptionConfig, Object};
 
 use super::{hex, json};
-use crate::style::is_drawn;
+use crate::style::is_printable;
 
 /// Larger values are truncated on screen. They can be exported in full.
 const SHOWN_MAX: usize = 256 * 1024;
@@ -96,12 +96,16 @@ impl View {
 
 /// Escapes the characters that would affect the terminal.
 fn escaped(line: &str) -> String {
-    if line.chars().all(is_drawn) {
+    if line.chars().all(is_printable) {
         return line.to_owned();
     }
     line.chars()
         .map(|letter| {
-            if is_drawn(letter) { letter.to_string() } else { letter.escape_unicode().to_string() }
+            if is_printable(letter) {
+                letter.to_string()
+            } else {
+                letter.escape_unicode().to_string()
+            }
         })
         .collect()
 }

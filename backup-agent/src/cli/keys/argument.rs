@@ -4,7 +4,7 @@ use std::ffi::OsString;
 
 use bytes::Bytes;
 use clap::Args;
-use quorate_cluster::text::{is_drawn, printable};
+use quorate_cluster::text::{is_printable, printable};
 use quorate_keyspace::Selection;
 
 use super::namespace::NamespaceFlags;
@@ -76,7 +76,7 @@ pub fn key_bytes(argument: OsString, is_hex: bool) -> Result<Bytes> {
 pub fn key_arguments(key: &[u8]) -> Vec<String> {
     match std::str::from_utf8(key) {
         Ok("") => vec!["--all-keys".into()],
-        Ok(text) if text.chars().all(is_drawn) && !text.starts_with('-') => vec![text.into()],
+        Ok(text) if text.chars().all(is_printable) && !text.starts_with('-') => vec![text.into()],
         _ => vec!["--hex".into(), hex(key)],
     }
 }

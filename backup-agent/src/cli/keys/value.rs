@@ -4,7 +4,7 @@ use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use clap::Args;
-use quorate_cluster::text::{is_drawn, printable};
+use quorate_cluster::text::{is_printable, printable};
 use quorate_kubernetes::{
     Encrypted, EncryptionConfig, Object, SECRETS_PREFIX, Undecrypted, is_secret,
 };
@@ -108,7 +108,7 @@ impl Shown {
 /// Splits a value into lines. Text is left unchanged, and binary data is escaped.
 fn escaped_lines(value: &[u8]) -> Vec<String> {
     // A value counts as text if it has only printable characters, newlines and tabs.
-    let is_safe = |letter| is_drawn(letter) || matches!(letter, '\n' | '\t');
+    let is_safe = |letter| is_printable(letter) || matches!(letter, '\n' | '\t');
     match std::str::from_utf8(value) {
         Ok(text) if text.chars().all(is_safe) => text.split('\n').map(str::to_owned).collect(),
         _ => value.chunks(BINARY_LINE).map(printable).collect(),

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use quorate_cluster::text::is_drawn;
+use quorate_cluster::text::is_printable;
 use quorate_installation::SettingSource;
 use serde::{Deserialize, Serialize};
 
@@ -130,7 +130,7 @@ impl Reconfiguration {
             lines.extend(changed_lines(&words(old), &words(new)));
         }
         let printable = |line: String| {
-            line.chars().filter(|letter| *letter == '\t' || is_drawn(*letter)).collect()
+            line.chars().filter(|letter| *letter == '\t' || is_printable(*letter)).collect()
         };
         lines.into_iter().map(printable).collect()
     }

@@ -13,7 +13,7 @@ pub fn printable(bytes: &[u8]) -> String {
             match letter {
                 // Otherwise it would look like the start of an escape sequence.
                 '\\' => shown.push_str("\\\\"),
-                _ if is_drawn(letter) => shown.push(letter),
+                _ if is_printable(letter) => shown.push(letter),
                 _ if letter.is_ascii() => {
                     shown.extend([letter as u8].escape_ascii().map(char::from))
                 }
@@ -26,7 +26,7 @@ pub fn printable(bytes: &[u8]) -> String {
 }
 
 /// Whether a character is safe to print: not a control, zero-width or text direction character.
-pub fn is_drawn(letter: char) -> bool {
+pub fn is_printable(letter: char) -> bool {
     !letter.is_control()
         && !matches!(letter, '\u{200b}'..='\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' | '\u{feff}')
 }

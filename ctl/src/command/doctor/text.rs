@@ -5,7 +5,7 @@ use super::run::Diagnosis;
 use quorate_cluster::findings::{Finding, Remedy, Report, Severity};
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
 use quorate_cluster::plan::{is_quorate, script};
-use quorate_cluster::text::{bytes, is_drawn};
+use quorate_cluster::text::{bytes, is_printable};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use unicode_width::UnicodeWidthStr;
@@ -217,7 +217,7 @@ impl Page {
 
     /// Adds wrapped text with a hanging indent. The text may quote a server, so control characters are replaced.
     fn paragraph(&mut self, label: &str, text: &str) {
-        let text = text.replace(|letter| !is_drawn(letter), " ");
+        let text = text.replace(|letter| !is_printable(letter), " ");
         let mut line = label.to_owned();
         for (at, word) in text.split_whitespace().enumerate() {
             if at > 0 && line.width() + 1 + word.width() > self.width {

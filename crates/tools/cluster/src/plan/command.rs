@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use super::Target;
 use crate::model::{Access, ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::plugin::Plugin;
-use crate::text::is_drawn;
+use crate::text::is_printable;
 
 /// Builds commands for one cluster.
 pub(crate) struct Etcdctl<'a> {
@@ -154,7 +154,7 @@ pub fn shell_word(word: &[u8]) -> String {
     let text = std::str::from_utf8(word).ok();
     match text {
         Some(text) if !word.is_empty() && word.iter().all(is_plain) => return text.to_owned(),
-        Some(text) if text.chars().all(is_drawn) => {
+        Some(text) if text.chars().all(is_printable) => {
             return format!("'{}'", text.replace('\'', "'\\''"));
         }
         _ => {}
@@ -167,7 +167,7 @@ pub fn shell_word(word: &[u8]) -> String {
         for letter in chunk.valid().chars() {
             match letter {
                 '\'' | '\\' => quoted.extend(['\\', letter]),
-                _ if is_drawn(letter) => quoted.push(letter),
+                _ if is_printable(letter) => quoted.push(letter),
                 _ => quoted.push_str(&octal(letter.encode_utf8(&mut [0; 4]).as_bytes())),
             }
         }
