@@ -50,7 +50,7 @@ impl ConfigError {
     }
 }
 
-/// A validated configuration. Fields are named after the flags.
+/// A validated configuration. `from_values` maps each flag to its field.
 #[derive(Clone, Debug)]
 pub struct Config {
     pub name: String,

@@ -27,7 +27,7 @@ pub struct PackageFile {
 
 /// Where a file of a package comes from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum From {
+pub enum Source {
     /// A workspace binary.
     Program(&'static str),
     /// A file in the repository.
@@ -40,7 +40,7 @@ pub enum From {
 
 #[derive(Clone, Copy, Debug)]
 pub struct Item {
-    pub from: From,
+    pub from: Source,
     /// Absolute, in the target system.
     pub to: &'static str,
     pub mode: u16,
@@ -65,20 +65,20 @@ pub struct Package {
 }
 
 const fn program(name: &'static str, to: &'static str) -> Item {
-    Item { from: From::Program(name), to, mode: 0o755, is_config: false }
+    Item { from: Source::Program(name), to, mode: 0o755, is_config: false }
 }
 
 const fn file(path: &'static str, to: &'static str) -> Item {
-    Item { from: From::Tree(path), to, mode: 0o644, is_config: false }
+    Item { from: Source::Tree(path), to, mode: 0o644, is_config: false }
 }
 
 const fn settings(program: &'static str, to: &'static str) -> Item {
     // Not world-readable, because it may contain a password.
-    Item { from: From::Settings(program), to, mode: 0o640, is_config: true }
+    Item { from: Source::Settings(program), to, mode: 0o640, is_config: true }
 }
 
-const fn link(to: &'static str, path: &'static str) -> Item {
-    Item { from: From::Link(to), to: path, mode: 0o777, is_config: false }
+const fn link(target: &'static str, to: &'static str) -> Item {
+    Item { from: Source::Link(target), to, mode: 0o777, is_config: false }
 }
 
 const SERVER: &[Item] = &[
@@ -217,10 +217,10 @@ pub struct Built<'a> {
 impl Item {
     fn source(&self, built: &Built<'_>) -> PathBuf {
         match self.from {
-            From::Program(name) => built.programs.join(name),
-            From::Settings(name) => built.pages.join(name).join(generated::SETTINGS),
-            From::Tree(path) => repo::root().join(path),
-            From::Link(to) => PathBuf::from(to),
+            Source::Program(name) => built.programs.join(name),
+            Source::Settings(name) => built.pages.join(name).join(generated::SETTINGS),
+            Source::Tree(path) => repo::root().join(path),
+            Source::Link(to) => PathBuf::from(to),
         }
     }
 }
@@ -233,7 +233,7 @@ impl Package {
             to: item.to.to_owned(),
             mode: item.mode,
             is_config: item.is_config,
-            is_link: matches!(item.from, From::Link(_)),
+            is_link: matches!(item.from, Source::Link(_)),
         };
         let mut made = legal::of(self, built, format)?;
         for program in self.programs() {
@@ -266,7 +266,7 @@ impl Package {
 
     pub fn programs(&self) -> impl Iterator<Item = &'static str> {
         self.items.iter().filter_map(|item| match item.from {
-            From::Program(name) => Some(name),
+            Source::Program(name) => Some(name),
             _ => None,
         })
     }
@@ -280,7 +280,7 @@ mod tests {
     fn sources_exist_and_targets_are_unique() {
         for package in &PACKAGES {
             for item in package.items {
-                if let From::Tree(path) = item.from {
+                if let Source::Tree(path) = item.from {
                     assert!(repo::root().join(path).is_file(), "{path}");
                 }
                 let same = package.items.iter().filter(|other| other.to == item.to);

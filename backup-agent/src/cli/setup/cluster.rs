@@ -6,7 +6,7 @@ use std::time::Duration;
 use quorate_client::{Client, Config, Credentials, HttpEndpoint};
 use quorate_cluster::connection::{EtcdctlVariables, Target};
 use quorate_cluster::model::Collector;
-use quorate_cluster::plan::is_quorate;
+use quorate_cluster::plan::runs_quorate;
 
 use super::dialogue::Dialogue;
 use crate::backup::Survey;
@@ -112,7 +112,7 @@ async fn omits_v2_keys(config: &Config, endpoint: &str) -> bool {
     if !response.is_ok_and(|response| matches!(response.status, 200 | 401)) {
         return false;
     }
-    !Collector::poll_once(config.clone(), V2_PROBE_TIMEOUT).await.members.iter().any(is_quorate)
+    !Collector::poll_once(config.clone(), V2_PROBE_TIMEOUT).await.members.iter().any(runs_quorate)
 }
 
 /// Rejects TLS files under `directories`, which are paths into a running container. The service would lose those files

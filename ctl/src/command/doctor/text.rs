@@ -4,7 +4,7 @@
 use super::run::Diagnosis;
 use quorate_cluster::findings::{Finding, Remedy, Report, Severity};
 use quorate_cluster::model::{ClusterSnapshot, MemberSnapshot};
-use quorate_cluster::plan::{is_quorate, script};
+use quorate_cluster::plan::{runs_quorate, script};
 use quorate_cluster::text::{bytes, is_printable};
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
@@ -79,7 +79,7 @@ fn headline(cluster: &ClusterSnapshot) -> String {
     let members = || cluster.members.iter();
     let versions: BTreeSet<&str> =
         members().filter_map(|member| Some(member.version.last()?.as_str())).collect();
-    if members().any(is_quorate) {
+    if members().any(runs_quorate) {
         parts.push("Quorate".into());
     } else if !versions.is_empty() {
         parts.push(format!("etcd {}", Vec::from_iter(versions).join(", ")));

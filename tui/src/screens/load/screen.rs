@@ -38,8 +38,8 @@ impl LoadScreen {
 
     /// The panes that this kind of server can fill.
     pub(super) fn panes(&self, world: &World) -> Vec<Pane> {
-        let is_quorate = self.scope(world).loads().any(|load| load.top.is_some());
-        Pane::ALL.into_iter().filter(|pane| is_quorate || !pane.needs_top()).collect()
+        let runs_quorate = self.scope(world).loads().any(|load| load.top.is_some());
+        Pane::ALL.into_iter().filter(|pane| runs_quorate || !pane.needs_top()).collect()
     }
 
     pub(super) fn focus(&self, world: &World) -> Pane {

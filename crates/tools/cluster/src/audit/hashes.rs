@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::{Comparison, Gap, MemberHash};
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, own_request};
-use crate::plan::{Target, is_quorate};
+use crate::plan::{Target, runs_quorate};
 use crate::text::short_duration;
 
 /// The default time limit for one member. It is well below the shortest common lease TTL, which is 10 s.
@@ -104,7 +104,7 @@ pub(super) async fn attempt(
     // and only if the followers finished in time.
     voters.sort_by_key(|member| cluster.leader.last() == Some(&Some(member.id)));
     // Quorate keeps serving while it hashes, so its members are hashed concurrently, with their time limits added up.
-    let at_once = if voters.iter().all(|member| is_quorate(member)) { voters.len() } else { 1 };
+    let at_once = if voters.iter().all(|member| runs_quorate(member)) { voters.len() } else { 1 };
     let limit = limit.saturating_mul(at_once as u32);
     for batch in voters.chunks(at_once) {
         let requests = batch.iter().map(|voter| hash(client, cluster, voter, source, limit));

@@ -11,7 +11,7 @@ use super::stored_hashes::{self, Compaction};
 use super::{Comparison, Gap, compare_hashes};
 use crate::findings::{Severity, Thresholds, evaluate};
 use crate::model::ClusterSnapshot;
-use crate::plan::is_quorate;
+use crate::plan::runs_quorate;
 use crate::text::bytes;
 
 /// A database of this size is hashed within a fraction of a second if it is in the page cache.
@@ -52,7 +52,7 @@ impl Method {
                 "Pass --metrics-urls, or run `quoratectl doctor --force-hashes` at a quiet time.",
             ));
         }
-        if cluster.members.iter().any(is_quorate) {
+        if cluster.members.iter().any(runs_quorate) {
             return reason_not_to_scan(cluster, thresholds).map_or(Ok(Self::Scan), Err);
         }
         let compaction = stored_hashes::last_compaction(cluster).map_err(|reason| {

@@ -13,7 +13,7 @@ use super::schedule::supersedes;
 use super::{Comparison, Dated, Gap, HASH_TIMEOUT, Hashing, Method};
 use crate::findings::Thresholds;
 use crate::model::{ClusterSnapshot, Collector, CollectorOptions, MemberSnapshot};
-use crate::plan::is_quorate;
+use crate::plan::runs_quorate;
 
 const RUN_DOCTOR: &str = "Run `quoratectl doctor`.";
 
@@ -85,7 +85,8 @@ async fn compare(
 ) -> Comparison {
     // Only asking shows whether an etcd member has stored its last compaction's hash. If it has not, it scans its
     // database, and would pause on every run until the next compaction.
-    let is_etcd = |member: &MemberSnapshot| member.program.last().is_some() && !is_quorate(member);
+    let is_etcd =
+        |member: &MemberSnapshot| member.program.last().is_some() && !runs_quorate(member);
     if !is_small(cluster) && cluster.members.iter().any(is_etcd) {
         let reason = "hashes were not compared, because above 64 MiB that could pause an etcd member on every run";
         return Gap::new(reason, RUN_DOCTOR).into();

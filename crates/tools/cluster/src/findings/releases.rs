@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use super::coverage::names;
 use super::{Finding, Severity, Thresholds, Verdict, all_unknown};
 use crate::model::{ClusterSnapshot, MemberSnapshot};
-use crate::plan::is_quorate;
+use crate::plan::runs_quorate;
 
 struct Bug {
     /// The minor release of etcd 3, and its first patch release with the fix.
@@ -59,7 +59,7 @@ pub(super) fn release(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         return Verdict::NotKnown(reason);
     }
     // etcd and Quorate members cannot form one cluster.
-    if cluster.members.iter().any(is_quorate) {
+    if cluster.members.iter().any(runs_quorate) {
         return Verdict::NotApplicable("etcd's bugs do not apply to Quorate".into());
     }
     let mut by_version: BTreeMap<&str, Vec<&MemberSnapshot>> = BTreeMap::new();

@@ -6,8 +6,8 @@ use super::{Finding, Location, Remedy, Severity, Thresholds, Verdict, all_unknow
 use crate::model::{Alarm, AlarmKind, ClusterSnapshot, Measure, MemberSnapshot, MemberState};
 use crate::plan::{
     Etcdctl, Operation, QUOTA_HEADROOM_LIMIT, SHRINK_A_LEARNER, alarm_name, blocking_learners,
-    down_members, is_down, is_quorate, reclaim_without_down_voters, reclaimable_space,
-    returning_members, voters,
+    down_members, is_down, reclaim_without_down_voters, reclaimable_space, returning_members,
+    runs_quorate, voters,
 };
 use crate::text::bytes;
 
@@ -99,7 +99,7 @@ fn no_space(snapshot: &ClusterSnapshot, finding: Finding) -> Finding {
         return voters_down(snapshot, finding, &down);
     }
     let learner =
-        match snapshot.members.iter().any(|member| member.is_learner && !is_quorate(member)) {
+        match snapshot.members.iter().any(|member| member.is_learner && !runs_quorate(member)) {
             true => {
                 " A running learner cannot be defragmented. If it is full, the recovery removes it."
             }
@@ -245,7 +245,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
 
 /// A plan cannot shrink a learner's database, and deleting keys would not shrink it either.
 fn full_learner(learner: &MemberSnapshot, severity: Severity, share: f64) -> Finding {
-    let (severity, risk) = match is_quorate(learner) {
+    let (severity, risk) = match runs_quorate(learner) {
         true => (Severity::Info, "it can raise the NOSPACE alarm once it is promoted"),
         false => (severity, "at 100 % it raises the NOSPACE alarm, which stops all writes"),
     };

@@ -47,7 +47,7 @@ impl Heartbeats {
         let bytes = counter.and_then(|peer| peer.received).unwrap_or_default();
         // Quorate pings its peers, so its reports need no proof.
         let active = scrape.peers.iter().filter(|peer| peer.is_active == Some(true));
-        let n_active = if scrape.is_quorate { 0 } else { active.count() };
+        let n_active = if scrape.runs_quorate { 0 } else { active.count() };
         if n_active != self.n_active || self.samples.back().is_some_and(|last| bytes < last.bytes) {
             self.samples.clear();
         }

@@ -99,7 +99,7 @@ fn clock_ahead(scrape: &Scrape) -> Result<i64, String> {
 }
 
 fn program(scrape: &Scrape) -> String {
-    if scrape.is_quorate { "quorate-server" } else { "etcd" }.to_owned()
+    if scrape.runs_quorate { "quorate-server" } else { "etcd" }.to_owned()
 }
 
 /// Extracts values from a metrics scrape, with a reason for each missing one.

@@ -63,7 +63,8 @@ pub struct Scrape {
     /// How long the scrape took. Its values can be that much older than its arrival.
     pub took: Duration,
     /// Whether the page has metrics that only `quorate-server` exports.
-    pub is_quorate: bool,
+    #[serde(rename = "is_quorate")]
+    pub runs_quorate: bool,
     /// `None` in the recordings of earlier releases.
     pub load: Option<Box<LoadCounters>>,
 }
@@ -120,7 +121,7 @@ impl Scrape {
                 "etcd_disk_backend_defrag_duration_seconds_count" => {
                     scrape.defragmentations = value();
                 }
-                "quorate_request_bytes_in_flight" => scrape.is_quorate = true,
+                "quorate_request_bytes_in_flight" => scrape.runs_quorate = true,
                 "etcd_server_proposals_pending" => scrape.pending_proposals = value(),
                 "etcd_server_proposals_failed_total" => scrape.failed_proposals = value(),
                 _ => scrape.read_labelled(name, rest),

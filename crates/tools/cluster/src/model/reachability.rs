@@ -11,7 +11,7 @@ use super::{
     links, tolerance,
 };
 use crate::audit::PortedMember;
-use crate::plan::is_quorate;
+use crate::plan::runs_quorate;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "snake_case")]
@@ -93,7 +93,7 @@ impl ClusterSnapshot {
             false => self.members.iter().map(|member| of_member(self, member)).collect(),
         };
         let transport = match self.members.iter().find(|member| member.program.last().is_some()) {
-            Some(member) if is_quorate(member) => Transport::BothDirections,
+            Some(member) if runs_quorate(member) => Transport::BothDirections,
             Some(_) => Transport::EitherDirection,
             None => Transport::Unknown,
         };

@@ -140,7 +140,7 @@ impl Scraper {
         let date = page.date.and_then(|date| rfc2822::parse(&date.replace("GMT", "+0000")).ok());
         let now = Timestamp::now().as_second();
         scrape.clock_ahead = date.map(|date| date.timestamp().as_second() - now);
-        if scrape.is_quorate {
+        if scrape.runs_quorate {
             load.top = Some(self.top(source, start).await);
         }
         scrape.load = Some(Box::new(load));

@@ -19,7 +19,7 @@ pub(crate) fn voters(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberS
 }
 
 /// Whether the member is known to run Quorate rather than etcd.
-pub fn is_quorate(member: &MemberSnapshot) -> bool {
+pub fn runs_quorate(member: &MemberSnapshot) -> bool {
     member.program.last().is_some_and(|program| program == "quorate-server")
 }
 

@@ -8,7 +8,7 @@ use quorate_client::EtcdError;
 use quorate_proto::etcdserverpb as pb;
 
 use super::run::PAUSE;
-use super::{Runner, StepError, Target, is_quorate};
+use super::{Runner, StepError, Target, runs_quorate};
 use crate::model::MemberSnapshot;
 
 /// How long a Quorate member may take after the first member has finished.
@@ -40,7 +40,7 @@ pub(super) async fn compact(
     loop {
         let cluster = runner.poll().await;
         let mut members = wait_for.iter().filter_map(|target| cluster.member(target.id()));
-        match members.find(|member| is_quorate(member) && !has_compacted_since(member, began)) {
+        match members.find(|member| runs_quorate(member) && !has_compacted_since(member, began)) {
             None => return Ok(()),
             Some(slow) if Instant::now() >= deadline => {
                 let reason = format!("{} has not finished compacting", slow.label());

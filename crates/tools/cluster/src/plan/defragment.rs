@@ -1,7 +1,7 @@
 //! Defragmentation: one member at a time, followers first, no learners. An etcd leader transfers leadership first.
 
 use super::checks::{
-    all_close, all_healthy, is_quorate, none_defragmenting, quorum, serving, voters,
+    all_close, all_healthy, none_defragmenting, quorum, runs_quorate, serving, voters,
 };
 use super::command::Etcdctl;
 use super::members::step_down;
@@ -93,7 +93,7 @@ pub(super) fn steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> V
 
 /// While an etcd leader is defragmented, lease renewals stall on all members. A Quorate leader keeps serving.
 fn may_lead(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
-    is_quorate(member) || voters(cluster).count() == 1
+    runs_quorate(member) || voters(cluster).count() == 1
 }
 
 fn free_share(member: &MemberSnapshot) -> Option<f64> {
@@ -135,7 +135,7 @@ pub(super) fn effects(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) ->
         Some(spare) => format!("{spare} more can fail during each step"),
         None => "writes stall while an etcd member is defragmented".to_owned(),
     };
-    let mut effects = match members.iter().all(|member| is_quorate(member)) {
+    let mut effects = match members.iter().all(|member| runs_quorate(member)) {
         true => vec!["Quorate members keep serving while they are defragmented.".to_owned()],
         false => vec![
             "An etcd member blocks all requests while it is defragmented; a Quorate member keeps serving."

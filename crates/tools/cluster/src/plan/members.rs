@@ -1,9 +1,9 @@
 //! Plans for membership and leadership changes. Each considers quorum before, during and after the change.
 
 use super::checks::{
-    all_healthy, can_lead, confirmed_down, is_quorate, keeps_the_majority, known, leads,
-    majority_without, new_peer_urls, no_voter_down, one_change_at_a_time, quorum, same_data,
-    serving, unverified_majority, voters, without,
+    all_healthy, can_lead, confirmed_down, keeps_the_majority, known, leads, majority_without,
+    new_peer_urls, no_voter_down, one_change_at_a_time, quorum, runs_quorate, same_data, serving,
+    unverified_majority, voters, without,
 };
 use super::command::Etcdctl;
 use super::operation::command;
@@ -140,7 +140,7 @@ pub(super) fn stays_a_learner(cluster: &ClusterSnapshot, id: MemberId) -> Option
             [3, ..=4, ..] | [3, 5, ..31, ..] | [3, 6, ..12, ..]
         )
     };
-    let etcd = cluster.members.iter().filter(|member| !is_quorate(member));
+    let etcd = cluster.members.iter().filter(|member| !runs_quorate(member));
     let version = etcd.filter_map(|member| member.version.last()).find(has_bug)?;
     let found = format!(
         "etcd {version} would list the learner as a voter afterwards, although it has no vote (fixed in 3.5.31 and \

@@ -36,7 +36,7 @@ mod unattended;
 mod wait;
 
 pub(crate) use checks::QUOTA_HEADROOM_LIMIT;
-pub use checks::is_quorate;
+pub use checks::runs_quorate;
 pub(crate) use checks::voters;
 pub(crate) use command::Etcdctl;
 pub use command::{script, shell_word};

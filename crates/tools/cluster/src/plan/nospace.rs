@@ -1,7 +1,7 @@
 //! Recovery from the NOSPACE alarm, and the checks of database sizes against the quota.
 
 use super::checks::{
-    QUOTA_HEADROOM_LIMIT, all_healthy, is_quorate, none_defragmenting, serving, voters,
+    QUOTA_HEADROOM_LIMIT, all_healthy, none_defragmenting, runs_quorate, serving, voters,
 };
 use super::command::Etcdctl;
 use super::members::{remove_command, remove_step};
@@ -129,7 +129,7 @@ fn voters_healthy(cluster: &ClusterSnapshot) -> Check {
 /// Warns about the members that miss the recovery. Defragmenting their data directories would not help, because they
 /// have not applied the compaction.
 pub(crate) fn returning_members(cluster: &ClusterSnapshot) -> Option<Check> {
-    let can_raise = |member: &&MemberSnapshot| !(member.is_learner && is_quorate(member));
+    let can_raise = |member: &&MemberSnapshot| !(member.is_learner && runs_quorate(member));
     let down = names(down_members(cluster).filter(can_raise));
     let found = format!(
         "a member that is down or cut off ({down}) may still be full, and can raise the alarm again when it returns. To prevent that, \
@@ -196,7 +196,7 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
 fn may_overstate_use(cluster: &ClusterSnapshot) -> bool {
     let has_alarm = cluster.has_alarm(&AlarmKind::Nospace);
     let mut full = voters(cluster).filter(|voter| is_full(voter, defragmented_size(voter)));
-    has_alarm && !full.any(|voter| is_quorate(voter) || is_defragmented(voter))
+    has_alarm && !full.any(|voter| runs_quorate(voter) || is_defragmented(voter))
 }
 
 fn is_defragmented(member: &MemberSnapshot) -> bool {
@@ -266,7 +266,7 @@ fn full_learners(cluster: &ClusterSnapshot) -> impl Iterator<Item = &MemberSnaps
 pub(crate) fn blocking_learners(
     cluster: &ClusterSnapshot,
 ) -> impl Iterator<Item = &MemberSnapshot> {
-    full_learners(cluster).filter(|learner| !is_quorate(learner))
+    full_learners(cluster).filter(|learner| !runs_quorate(learner))
 }
 
 /// No learner would raise a disarmed alarm again. A learner that lagged when the plan was made can be full by now.

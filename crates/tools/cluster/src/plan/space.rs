@@ -1,6 +1,6 @@
 //! Plans for compaction and for disarming alarms.
 
-use super::checks::{is_quorate, serving, voters};
+use super::checks::{runs_quorate, serving, voters};
 use super::command::Etcdctl;
 use super::members::{remove_command, single_step_plan};
 use super::nospace::{below_quota, no_blocking_learner, returning_members};
@@ -152,7 +152,7 @@ pub(super) fn disarm_steps(cluster: &ClusterSnapshot, alarms: &[Alarm]) -> Vec<S
 pub(super) fn hash_pause(cluster: &ClusterSnapshot) -> Option<String> {
     let pause = "Comparing hashes pauses each etcd voter in turn, the leader last: about a second per GiB, and much \
                  longer if its database is not in the page cache.";
-    (!cluster.members.iter().any(is_quorate)).then(|| pause.to_owned())
+    (!cluster.members.iter().any(runs_quorate)).then(|| pause.to_owned())
 }
 
 /// The step that compares the voters' data. If `except` is set, that member must differ. `gone` is a member that an

@@ -2,7 +2,7 @@
 
 use quorate_host::{MemberUrl, listen_urls};
 
-use super::checks::is_quorate;
+use super::checks::runs_quorate;
 use super::command::quote;
 use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 
@@ -106,7 +106,7 @@ impl NewMember<'_> {
     /// The feature gates that are enabled on all other members. `None` for Quorate, which can behave more strictly when
     /// a gate is set explicitly.
     fn feature_gates(&self) -> Option<String> {
-        let gates = self.others().next().filter(|first| !is_quorate(first))?.features.last()?;
+        let gates = self.others().next().filter(|first| !runs_quorate(first))?.features.last()?;
         let is_on_all = |gate: &&String| {
             self.others().all(|member| member.features.last().is_none_or(|on| on.contains(gate)))
         };

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::checks::{is_quorate, one_change_at_a_time, voters};
+use super::checks::{one_change_at_a_time, runs_quorate, voters};
 use super::{MinGain, Plan, Verdict, defragment};
 use crate::findings::minor_and_patch;
 use crate::model::ClusterSnapshot;
@@ -50,7 +50,7 @@ pub fn defragment_unattended(
     if let Some(obstacle) = versions.into_iter().find_map(unsafe_release) {
         return Err(obstacle);
     }
-    if !allows_downtime && voters(cluster).count() < 3 && !voters(cluster).all(is_quorate) {
+    if !allows_downtime && voters(cluster).count() < 3 && !voters(cluster).all(runs_quorate) {
         return Err(Obstacle::Downtime);
     }
     Ok(plan)

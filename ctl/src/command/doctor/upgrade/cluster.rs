@@ -5,7 +5,7 @@ use super::target::{Target, release};
 use quorate_client::{Client, EtcdError};
 use quorate_cluster::findings::{Finding, Report, Severity, names, patch_for_next_minor};
 use quorate_cluster::model::{ClusterSnapshot, MemberId, MemberSnapshot};
-use quorate_cluster::plan::is_quorate;
+use quorate_cluster::plan::runs_quorate;
 use quorate_etcd_files::rows::Member;
 use std::collections::BTreeSet;
 
@@ -49,7 +49,7 @@ fn with_release<'a>(
 
 fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -> Finding {
     let versions = members.iter().filter_map(|member| {
-        let program = if is_quorate(member) { "Quorate" } else { member.version.last()? };
+        let program = if runs_quorate(member) { "Quorate" } else { member.version.last()? };
         Some(format!("{} runs {program}", member.label()))
     });
     Finding::new(VERSION, Severity::Critical, title)
@@ -61,7 +61,7 @@ fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -
 /// Reports a target that is not the next step from the members' releases. No other check then
 /// applies.
 pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
-    if pending.iter().any(|member| is_quorate(member)) {
+    if pending.iter().any(|member| runs_quorate(member)) {
         let advice = format!(
             "Save a snapshot, and restore it with `quoratectl snapshot restore --for-etcd 3.{}`.",
             target.minor()

@@ -2,7 +2,7 @@
 
 use quorate_cluster::findings::minor_and_patch;
 use quorate_cluster::model::MemberSnapshot;
-use quorate_cluster::plan::is_quorate;
+use quorate_cluster::plan::runs_quorate;
 use serde::Serialize;
 use std::fmt;
 
@@ -53,8 +53,8 @@ impl Target {
     }
 
     pub(super) fn is_run_by(self, member: &MemberSnapshot) -> bool {
-        match (self, is_quorate(member)) {
-            (Self::Quorate, is_quorate) => is_quorate,
+        match (self, runs_quorate(member)) {
+            (Self::Quorate, runs_quorate) => runs_quorate,
             (_, true) => false,
             (_, false) => release(member).is_some_and(|(minor, _)| minor == self.minor()),
         }
