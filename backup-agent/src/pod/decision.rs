@@ -2,6 +2,9 @@
 //!
 //! Only positive evidence counts. Data is moved aside only if a quorum confirms that the cluster
 //! does not need it, and a cluster is founded only if every pod has reported an empty volume.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use super::Volume;
 use super::record::Bootstrap;
@@ -9,6 +12,7 @@ use super::situation::Situation;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
+    /// Start the server on the data that the volume holds.
     Start,
     /// Move any data aside, remove the pod's old identity if it has one, and join as a learner.
     Join,
@@ -21,11 +25,13 @@ pub enum Decision {
 pub enum Reason {
     /// A recovery is under way in this pod.
     Recovery(String),
+    /// The volume's data cannot be read, for this reason.
     Unreadable(String),
     /// The release is being scaled down, and this pod is about to be deleted.
     Surplus,
     /// The pod with this ordinal has yet to report its volume, or to found the cluster.
     Founding(u32),
+    /// The release was installed with `restore.waitForFile`, and has no data yet.
     SnapshotFile,
     NoQuorum,
 }

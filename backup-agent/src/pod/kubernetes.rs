@@ -1,4 +1,7 @@
 //! The five requests that the chart's pods send to the Kubernetes API, with their service account.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use std::path::Path;
 use std::time::Duration;
@@ -18,7 +21,8 @@ use crate::system::secret::first_line;
 
 const SERVICE_ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(10);
-/// Each conflict means that another pod has made its change.
+/// Limits the attempts to update the record. Each conflict means that another pod has updated the
+/// record first.
 const CONFLICTS_MAX: usize = 20;
 
 #[derive(Clone)]

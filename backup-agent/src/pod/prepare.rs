@@ -1,4 +1,7 @@
 //! The init container. It acts on the start decision, and exits once the server may start.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use std::path::Path;
 use std::time::{Duration, Instant};
@@ -110,8 +113,8 @@ impl Preparation<'_> {
     }
 }
 
-/// Gives the server the other members' addresses only until it has joined. Later, it could use
-/// them to take up its old identity with an empty data directory.
+/// Writes the server's config file, which lists the other members only until the server has joined.
+/// With that list, a server that later lost its data could resume its old identity.
 pub fn configure(pod: &Pod, quorum: Option<&Quorum>) -> Result<()> {
     match quorum.filter(|quorum| quorum.awaits(pod)) {
         Some(quorum) => pod.allow_join(&quorum.members),
@@ -130,7 +133,8 @@ pub async fn change<T>(
         Ok(Attempt::NotYet(reason)) => Delay::routine(format!("waiting to {goal}: {reason}")),
         Err(error) => Delay::problem(format!("cannot {goal}: {error}")),
     };
-    // Each attempt logs in again. Without this, waiting pods keep a slow server hashing passwords.
+    // Back off, because each attempt authenticates again. Otherwise, waiting pods keep a slow
+    // server busy hashing passwords.
     tokio::time::sleep(began.elapsed().min(BACKOFF_MAX).mul_f64(rand::random_range(0.5..2.0)))
         .await;
     Err(delay)

@@ -1,5 +1,5 @@
-//! Helm's hook before a scale-down. It removes the surplus members one at a time, by guarded plans,
-//! while their pods still vote. If it fails, Helm deletes no pod.
+//! Helm's hook before a scale-down. It removes the surplus members one at a time, each after safety
+//! checks, while their pods still vote. If the hook fails, Helm deletes no pod.
 
 use std::time::Duration;
 

@@ -1,4 +1,7 @@
 //! Gathers the facts for the start decision from the volume, the Kubernetes API and the members.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -13,6 +16,7 @@ use crate::error::Result;
 
 pub struct Situation {
     pub ordinal: u32,
+    /// The StatefulSet's replica count, or the target of a scale-down that is under way.
     pub wanted_members: u32,
     pub volume: Volume,
     pub record: Record,
@@ -77,8 +81,8 @@ impl Quorum {
 pub struct Observer<'a> {
     pod: &'a Pod,
     api: &'a Kubernetes,
-    /// One client per pod ordinal. They are reused, because a login costs the server a password
-    /// hash.
+    /// One client per pod ordinal. Clients are reused, because each authentication costs the server
+    /// a password hash.
     clients: Vec<Client>,
     /// The client that responded last time.
     preferred: Option<usize>,

@@ -24,7 +24,8 @@ struct Sidecar<'a> {
     observer: Observer<'a>,
     events: Events<'a>,
     has_checked_auth: bool,
-    /// The facts are not read at one instant, so only a repeated finding replaces the pod.
+    /// Whether the previous round found a reason to replace the pod. The facts are not read
+    /// atomically, so the pod is replaced only after two such rounds in a row.
     was_outdated: bool,
 }
 

@@ -15,6 +15,7 @@ use crate::restore::loopback_server::log_tail;
 #[derive(Debug, Default)]
 pub struct HookProcesses {
     alive: Vec<HookProcess>,
+    /// Each process that failed, with a description of its exit code or signal.
     failed: Vec<(HookProcess, String)>,
 }
 

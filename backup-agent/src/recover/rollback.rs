@@ -1,4 +1,7 @@
 //! Undoes a recovery, unless that would leave two clusters running or the member without data.
+//!
+//! The request's `is_fenced` is the flag `--others-are-off`: the operator confirms that the members
+//! which this recovery does not control are stopped.
 
 use super::host::{Action, undone_path};
 use super::preflight::responds;
@@ -17,9 +20,9 @@ impl Recovery {
     pub async fn undo(&self, confirm: impl FnOnce() -> Result<()>) -> Result<Vec<String>> {
         let workspace = &self.workspace;
         let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
-        let was_done = journal.phase() == Phase::RolledBack;
+        let was_undone = journal.phase() == Phase::RolledBack;
         match workspace.request.mode() {
-            _ if was_done => {}
+            _ if was_undone => {}
             Mode::Manual => reject_running(workspace).await?,
             Mode::InPlace(in_place) | Mode::Embedded(in_place) => {
                 if journal.phase() != Phase::RollingBack {
@@ -29,11 +32,12 @@ impl Recovery {
             }
         }
         confirm()?;
-        if !was_done && workspace.request.in_place.is_some() {
+        if !was_undone && workspace.request.in_place.is_some() {
             journal.note(&StepId::Rollback, Progress::Begun, "")?;
         }
         undo(steps_of(workspace), &mut journal).await?;
-        let verdict = if was_done { "The recovery has been rolled back already." } else { UNDONE };
+        let verdict =
+            if was_undone { "The recovery has been rolled back already." } else { UNDONE };
         let mut lines = vec![verdict.to_owned()];
         let has_begun = |step| journal.record(step).is_some();
         match workspace.store.as_deref() {

@@ -25,7 +25,7 @@ pub struct Change {
 
 impl Change {
     /// The changes that make a member join an existing cluster, so that it cannot found a new one
-    /// if it is ever started without data.
+    /// if it is ever started without data. `cluster` is the value for `--initial-cluster`.
     pub fn for_member(member: &MemberSetup, cluster: String, quota: Option<u64>) -> Vec<Self> {
         let change = |name: &str, value| Self { name: name.to_owned(), value };
         let peer_urls = member.installation.peer_urls.join(",");

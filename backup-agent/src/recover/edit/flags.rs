@@ -5,7 +5,8 @@ use std::ops::Range;
 use super::change::{Change, FORCE};
 use crate::recover::member::ContainerSpec;
 
-/// The words that set a flag, and its value. The last occurrence wins.
+/// Returns the index range of the words that set the flag `name`, and the flag's value. The last
+/// occurrence wins.
 pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usize>, &'a str)> {
     words.iter().enumerate().rev().find_map(|(at, word)| {
         let rest = word.as_ref().strip_prefix('-')?.trim_start_matches('-').strip_prefix(name)?;
@@ -19,6 +20,7 @@ pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usiz
     })
 }
 
+/// The change as `--name=value`, or `None` if the change removes the flag.
 pub fn word(change: &Change) -> Option<String> {
     change.value.as_ref().map(|value| format!("--{}={value}", &change.name))
 }
@@ -74,7 +76,7 @@ pub fn edit_text(text: &str, change: &Change) -> Option<String> {
     Some([&text[..start], &word(change).unwrap_or_default(), &text[end..]].concat())
 }
 
-/// The words outside comment lines. Quotes and backslashes separate words too.
+/// The byte ranges of the words outside comment lines. Quotes and backslashes separate words too.
 fn word_spans(text: &str) -> Vec<Range<usize>> {
     let (mut spans, mut offset) = (Vec::new(), 0);
     for line in text.split_inclusive('\n') {

@@ -99,6 +99,7 @@ fn edit_lines(text: &str, change: &Change) -> String {
     let items: Vec<_> = lines.iter().map(item).collect();
     let anchor = flags::find(&items, "initial-cluster").map(|(found, _)| found.end - 1);
     let anchor = anchor.or_else(|| items.iter().rposition(|item| item.starts_with("--")));
+    // The new line replaces the lines in `range`, and copies the indentation of line `model`.
     let (model, range) = match (flags::find(&items, &change.name), anchor) {
         (Some((found, _)), _) => (found.start, found),
         (None, Some(anchor)) => (anchor, anchor + 1..anchor + 1),

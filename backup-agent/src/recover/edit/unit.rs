@@ -22,9 +22,9 @@ pub fn edit_unit(
 ) -> Result<(), String> {
     let settings = &member.installation.settings;
     let mut sources = settings.values().map(|setting| &setting.source);
-    let usual = sources.find(|source| matches!(source, SettingSource::EnvironmentFile { .. }));
+    let env_file = sources.find(|source| matches!(source, SettingSource::EnvironmentFile { .. }));
     for change in changes {
-        match settings.get(&change.name).map(|setting| &setting.source).or(usual) {
+        match settings.get(&change.name).map(|setting| &setting.source).or(env_file) {
             Some(SettingSource::Flag { file }) => {
                 edit_flag(file.as_deref(), drop_in, change, &mut draft.texts)?
             }
@@ -85,12 +85,12 @@ fn edit_flag(
 fn logical_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for line in text.split_inclusive('\n') {
-        let is_open = |last: &&mut String| {
+        let is_continued = |last: &&mut String| {
             let is_quoted = last.matches('"').count() % 2 == 1 && last.contains("=\"");
             !last.trim_start().starts_with(['#', ';'])
                 && (last.trim_end().ends_with('\\') || is_quoted)
         };
-        match lines.last_mut().filter(is_open) {
+        match lines.last_mut().filter(is_continued) {
             Some(last) => last.push_str(line),
             None => lines.push(line.to_owned()),
         }

@@ -55,11 +55,11 @@ impl Supervisor for Container<'_> {
         if !self.exists(self.name)? {
             return Ok(());
         }
-        let is_held = self.set_restart_policy(self.name, "no")?;
+        let is_restart_off = self.set_restart_policy(self.name, "no")?;
         self.run(&["stop", "-t", GRACE_SECONDS, self.name])?;
         // This Podman cannot change the restart policy, so `podman-restart.service` would start the
         // container at the next boot. Replace the container with a copy that has no restart policy.
-        if !is_held && self.spec().restart_policy == "always" {
+        if !is_restart_off && self.spec().restart_policy == "always" {
             self.create(&self.old_name(id), self.spec(), "no")?;
             self.run(&["rm", self.name])?;
         }

@@ -82,8 +82,9 @@ impl MemberSetup {
 }
 
 pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
-    // The operator restarts k3s and RKE2, so nothing would remove this record.
-    // A pod is held by its release's record instead.
+    // Mark the member as kept stopped, except in two cases. The operator restarts k3s and RKE2, so
+    // nothing would remove the marker. For a pod, the ConfigMap `RELEASE-cluster` serves as the
+    // marker.
     if !member.is_embedded() && !member.is_pod() {
         state::hold(id, &member.installation)?;
     }
@@ -103,6 +104,7 @@ pub fn stop(id: &str, member: &MemberSetup) -> Result<String> {
     Ok(format!("{} is stopped", member.name()))
 }
 
+/// Reverses `stop`: lets the member run again, and starts it if `should_start` is set.
 pub fn release(member: &MemberSetup, should_start: bool) -> Result<String> {
     member.supervisor().release(should_start)?;
     state::release()?;

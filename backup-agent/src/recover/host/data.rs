@@ -1,7 +1,7 @@
 //! Moves a member's data aside, installs restored data, and moves the old data back. No data is ever deleted.
 //!
-//! Only `member` is renamed, not the data directory itself. The directory therefore keeps its owner, mode and label, and it may be a mount
-//! point.
+//! Only the subdirectory `member/` is renamed. The data directory itself therefore keeps its owner,
+//! mode and label, and may be a mount point. In this file, `id` is the recovery's ID.
 
 use std::fs;
 use std::path::PathBuf;
@@ -14,7 +14,8 @@ use crate::recover::survivor::read_log_end;
 use crate::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use crate::system::durable::{create_private_dir, write_atomic};
 
-/// The file that is written after the old data has been moved. If it exists, the move is complete and `member` holds new data.
+/// A marker file, written after the old data has been moved. If the marker exists, the move is
+/// complete, and any `member/` in the data directory holds new data.
 const NOTE: &str = "README";
 const NOTE_TEXT: &str = "quorate-backup-agent moved this member's previous data here.\n\
     Delete this directory once a backup of the recovered cluster has passed a drill.\n";
@@ -62,7 +63,8 @@ pub fn is_set_aside(id: &str, member: &MemberSetup) -> bool {
     kept_path(id, member).join(NOTE).exists()
 }
 
-/// The member must be stopped.
+/// Moves the stopped member's data to `kept_path`. Fails if `log_end`, a term and an index, is
+/// given and the member's log no longer ends there.
 pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) -> Result<String> {
     let kept = kept_path(id, member);
     if !is_set_aside(id, member) {

@@ -1,5 +1,8 @@
 //! Stops and starts the member of a pod of the Helm chart, from its sidecar. While the release's
 //! record names this pod, the other pods stop their own members.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -65,7 +68,8 @@ impl Supervisor for ChartPod<'_> {
         Ok(())
     }
 
-    /// The record is the commit point: from then on, the pods reach their full size by themselves.
+    /// Updating the record commits the recovery: from then on, the other pods join the new cluster
+    /// automatically.
     fn release(&self, should_start: bool) -> Result<()> {
         with_api(async |pod, api| {
             let started = cluster_on_volume(pod).filter(|_| should_start);

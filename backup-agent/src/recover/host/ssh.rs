@@ -156,7 +156,7 @@ impl Ssh {
 
     /// Finds this release on the host, or copies this binary there.
     async fn find_agent(&self) -> Result<String> {
-        let identity = self.checked("id -u; uname -sm", Stdio::null()).await?;
+        let identity = self.stdout_of("id -u; uname -sm", Stdio::null()).await?;
         let mut lines = identity.lines().rev();
         let (platform, uid) = (lines.next().unwrap_or_default(), lines.next());
         let sudo = if uid == Some("0") { "" } else { "sudo -n " };
@@ -166,7 +166,7 @@ impl Ssh {
                 return Ok(format!("{sudo}{program}"));
             }
         }
-        self.checked(&format!("{sudo}true"), Stdio::null()).await?;
+        self.stdout_of(&format!("{sudo}true"), Stdio::null()).await?;
         let own = rustix::system::uname();
         let own =
             format!("{} {}", own.sysname().to_string_lossy(), own.machine().to_string_lossy());
@@ -197,11 +197,11 @@ impl Ssh {
             "umask 077; mkdir -p {STATE_DIR} && test -O {STATE_DIR} && cat > {copy}.$$ && test $(wc -c < {copy}.$$) -eq {size} && \
              chmod 700 {copy}.$$ && mv {copy}.$$ {copy} || {{ rm -f {copy}.$$; exit 1; }}"
         );
-        self.checked(&format!("{sudo}sh -c '{script}'"), file.into()).await.map(drop)
+        self.stdout_of(&format!("{sudo}sh -c '{script}'"), file.into()).await.map(drop)
     }
 
     /// The standard output of a command that must succeed.
-    async fn checked(&self, remote: &str, input: Stdio) -> Result<String> {
+    async fn stdout_of(&self, remote: &str, input: Stdio) -> Result<String> {
         let output = self.output(remote, input).await?;
         match output.status.success() {
             true => Ok(String::from_utf8_lossy(&output.stdout).into_owned()),

@@ -97,6 +97,7 @@ pub fn commands_for(manifest: &Path) -> Commands {
     }
 }
 
+/// Where the manifest is parked, that is, kept while its pod is stopped.
 pub fn parked(manifest: &Path) -> PathBuf {
     let parent = manifest.ancestors().nth(2).unwrap_or(Path::new("/"));
     parent.join(PARKING).join(manifest.file_name().unwrap_or_default())
@@ -164,6 +165,7 @@ pub fn end_processes(manifests: &[PathBuf]) -> Result<()> {
     }
 }
 
+/// The command line of each manifest's main container.
 fn commands(manifests: &[PathBuf]) -> Result<Vec<Vec<String>>> {
     manifests.iter().map(|manifest| Ok(read(manifest)?.command())).collect()
 }

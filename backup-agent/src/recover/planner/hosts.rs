@@ -101,7 +101,8 @@ pub fn local_member(survey: &Survey, by_hand: bool) -> Result<&MemberSurvey> {
     member_of(survey, &label(None), by_hand)
 }
 
-/// Only on this host can the operator be asked to stop and start a member `by_hand`.
+/// The host's member, if a recovery can use it. `by_hand` also accepts a member that the operator
+/// has to stop and start manually, which is possible only on this host.
 fn member_of<'a>(survey: &'a Survey, label: &str, by_hand: bool) -> Result<&'a MemberSurvey> {
     let member = survey.member.as_ref().filter(|member| member.setup.client_url().is_some());
     let member = member.filter(|member| by_hand || member.setup.is_managed());
@@ -152,8 +153,8 @@ pub fn describe_member(ssh: Option<&Destination>, member: &MemberSurvey) -> Stri
     format!("{} on {}: {control}, {state}, {data}", member.setup.name(), label(ssh))
 }
 
-/// Marks a pod's data as unusable if it is not of the cluster that `scope` selects. A pod's volume
-/// may date from before an earlier recovery of its release.
+/// Marks a pod's data as unusable unless it belongs to the cluster in `scope`, the value of
+/// `--cluster-id`. A pod's volume may date from before an earlier recovery of its Helm release.
 pub fn disregard_other_cluster(host: &mut SurveyedHost, scope: Option<&str>) {
     if let Some(member) = host.survey.member.as_mut().filter(|member| member.setup.is_pod())
         && let Some(other) = member.facts().filter(|facts| !is_wanted(&facts.cluster_id, scope))

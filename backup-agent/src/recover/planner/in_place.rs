@@ -36,6 +36,7 @@ const PROBE: &str = "recover-check";
 struct OpenStore {
     store: Store,
     catalogue: Option<Catalogue>,
+    /// The store's URL, if the operator typed it at a prompt.
     typed: Option<String>,
 }
 
@@ -49,17 +50,18 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     disregard_other_cluster(&mut surveyed[0], options.cluster_id.as_deref());
     let local = &local_member(&surveyed[0].survey, true)?.setup;
     let survivors = survivors(&surveyed, options.names_backup())?;
-    // The choice of the pod has ruled out a quorum, and each probe prolongs the outage.
+    // In a pod, `pods/choice.rs` has already ruled out a quorum, and each probe prolongs the
+    // outage.
     if !local.is_pod() {
         reject_healthy_cluster(&planner.operator.access_to(local)?, &survivors).await?;
     }
 
     let found = candidates(&connections, &surveyed, &survivors);
     let has_data = !found.survivors.is_empty() || !found.files.is_empty();
-    let is_needed = options.from_backup.is_some() || (!has_data && options.from_file.is_none());
+    let needs_store = options.from_backup.is_some() || (!has_data && options.from_file.is_none());
     let damage = found.unreadable.iter().map(|data| format!(" ({})", data.reason)).collect();
     let OpenStore { store, catalogue, typed } =
-        usable_store(planner, is_needed.then_some(damage)).await?;
+        usable_store(planner, needs_store.then_some(damage)).await?;
     let is_abandoned = earlier.as_ref().is_some_and(|journal| journal.phase() == Phase::Serving);
     let is_identified = is_abandoned || options.names_backup() || local.is_pod();
     if let Some(catalogue) = catalogue.as_ref().filter(|_| !is_identified) {
@@ -145,7 +147,7 @@ async fn usable_store(planner: &Planner<'_>, need: Option<String>) -> Result<Ope
 async fn read_store(
     planner: &Planner<'_>,
     typed: Option<String>,
-    is_needed: bool,
+    needs_store: bool,
 ) -> Result<OpenStore> {
     let store = match &typed {
         Some(url) => planner.operator.open_store(Some(url), true).await?,
@@ -153,11 +155,11 @@ async fn read_store(
     };
     let Some(store) = store else { return Ok(OpenStore::default()) };
     let catalogue = Catalogue::read(store.as_ref()).await?;
-    if is_needed && catalogue.backups.is_empty() {
+    if needs_store && catalogue.backups.is_empty() {
         return Err(AgentError::NotFound { what: format!("{} has no backups", store.describe()) });
     }
     // A read-only store must not fail the recovery halfway.
-    if !is_needed && !planner.options.dry_run {
+    if !needs_store && !planner.options.dry_run {
         store.put_bytes(PROBE, "written by quorate-backup-agent recover\n".into()).await?;
         // Credentials that cannot delete are enough for a recovery.
         let _ = store.delete(PROBE).await;
@@ -189,8 +191,9 @@ fn host_plan(host: &SurveyedHost, survivors: &[WithData<'_>], source: &Inventory
     }
 }
 
-/// Members may have been replaced since a backup was taken, so the hosts' own data counts too. The
-/// first backups after a recovery list one member, so the members from before it count as well.
+/// Lists every member that the lost cluster may have had. Members may have been replaced since a
+/// backup was taken, so the lists in the hosts' data are added to the source's. The first backups
+/// after a recovery list only one member, so the members from before that recovery are added too.
 fn old_members(
     source: &Inventory,
     surveyed: &[SurveyedHost],

@@ -19,7 +19,7 @@ const MANUAL_WORK_DIR: &str = "quorate-recovery";
 
 /// Reads, checks and asks, but changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
-    let is_in_place = named_mode(options).unwrap_or_else(is_installed);
+    let is_in_place = selects_in_place(options).unwrap_or_else(is_installed);
     let planner =
         Planner { options, operator, work_dir: absolute(&work_dir(options, is_in_place))? };
     let earlier = Journal::load(&planner.work_dir.join(JOURNAL)).ok();
@@ -50,7 +50,7 @@ pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task>
 /// The mode that the flags or an unfinished recovery select: `true` for in place, `false` for
 /// manual, and `None` if they leave it open. Flags that selected a manual recovery in earlier
 /// releases still do, so existing scripts never edit an installation.
-fn named_mode(options: &Options) -> Option<bool> {
+fn selects_in_place(options: &Options) -> Option<bool> {
     let texts =
         [&options.start_hook, &options.name, &options.initial_cluster, &options.client_urls];
     let has_directory = !options.from_data_dir.is_empty() || options.data_dir.is_some();
@@ -62,16 +62,17 @@ fn named_mode(options: &Options) -> Option<bool> {
     if is_asked_for || has_hosts || Pod::is_inside() {
         return Some(true);
     }
-    let open = [false, true].into_iter().find(|mode| open_request(options, *mode).is_some());
-    open.or(options.names_backup().then_some(false))
+    let pending = [false, true].into_iter().find(|mode| pending_request(options, *mode).is_some());
+    pending.or(options.names_backup().then_some(false))
 }
 
 /// The recovery of this mode that the command would continue.
-fn open_request(options: &Options, is_in_place: bool) -> Option<RecoverRequest> {
+fn pending_request(options: &Options, is_in_place: bool) -> Option<RecoverRequest> {
     let journal = Journal::load(&work_dir(options, is_in_place).join(JOURNAL)).ok()?;
-    let is_open = options.undo || !matches!(journal.phase(), Phase::Finished | Phase::RolledBack);
+    let is_pending =
+        options.undo || !matches!(journal.phase(), Phase::Finished | Phase::RolledBack);
     let request = journal.request();
-    (is_open && request.in_place.is_some() == is_in_place).then(|| request.clone())
+    (is_pending && request.in_place.is_some() == is_in_place).then(|| request.clone())
 }
 
 fn work_dir(options: &Options, is_in_place: bool) -> PathBuf {
@@ -79,16 +80,18 @@ fn work_dir(options: &Options, is_in_place: bool) -> PathBuf {
     options.work_dir.clone().unwrap_or_else(usual)
 }
 
-/// False for a manual recovery from a data directory or a file. That may be a rehearsal on a copy, so
-/// it uses a store only if the operator names one.
+/// Whether the recovery may default to the store of this host's backup service. False for a manual
+/// recovery from a data directory or a file: that may be a rehearsal on a copy, so it uses a store
+/// only if the operator names one.
 pub fn may_use_service_store(options: &Options) -> bool {
     let is_from_backup =
         |request: RecoverRequest| matches!(request.source, SourceRequest::Backup { .. });
-    named_mode(options) != Some(false)
+    selects_in_place(options) != Some(false)
         || options.from_backup.is_some()
-        || open_request(options, false).is_some_and(is_from_backup)
+        || pending_request(options, false).is_some_and(is_from_backup)
 }
 
+/// Whether this host has a member that can be recovered in place. If not, tells the operator.
 fn is_installed() -> bool {
     let (detection, is_root) = (detect_members(), rustix::process::geteuid().is_root());
     if detection.installations.iter().any(|found| is_root || found.control != Control::Unmanaged) {

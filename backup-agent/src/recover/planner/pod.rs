@@ -1,5 +1,8 @@
-//! Plans or resumes the in-place recovery in a pod of the Helm chart. The release's record decides
-//! which cluster is meant, and its pods take the place of the old members.
+//! Plans or resumes the in-place recovery in a pod of the Helm chart.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`. The record names the cluster to recover. The members of the new cluster are
+//! the release's pods, whichever members the source lists.
 
 use super::context::{Planner, Task};
 use super::in_place::plan;
@@ -19,7 +22,7 @@ pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) 
         journal.lock()?;
         unfinished = Unfinished::of(journal, pod, &record).await?;
     }
-    check_direction(unfinished, given.undo, pod)?;
+    check_undo_flag(unfinished, given.undo, pod)?;
     let mut options = Options { leave_out: Vec::new(), ..given.clone() };
     if unfinished.is_none() && !matches!(given.from_backup, Some(BackupSelector::Id(_))) {
         let recorded = record.cluster_id.map(|id| id.to_string());
@@ -33,7 +36,8 @@ pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) 
     if let Task::Recovery(recovery) = &mut task
         && let Some(in_place) = &mut recovery.workspace.request.in_place
     {
-        // The supervisor stops the release's members. Those in a snapshot may be another cluster's.
+        // `host/pod.rs` stops the release's members, so the old members need no probing. The
+        // members that a snapshot lists may even belong to another cluster.
         in_place.old_members.clear();
         in_place.pods = other_pods(pod).await?;
         in_place.pods.retain(|pod| given.leave_out.iter().all(|left| left.host() != pod.name));
@@ -41,7 +45,9 @@ pub async fn prepare(planner: Planner<'_>, pod: &Pod, earlier: Option<Journal>) 
     Ok(task)
 }
 
-fn check_direction(unfinished: Option<Unfinished>, is_undo: bool, pod: &Pod) -> Result<()> {
+/// Rejects `--undo` if nothing can be rolled back, and requires it if an interrupted recovery has
+/// left the data moved aside.
+fn check_undo_flag(unfinished: Option<Unfinished>, is_undo: bool, pod: &Pod) -> Result<()> {
     match (unfinished, is_undo) {
         (None | Some(Unfinished::Released), true) => Err(AgentError::refused(
             "there is no recovery to roll back: that is possible only until its cluster starts",

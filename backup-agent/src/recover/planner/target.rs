@@ -11,7 +11,8 @@ use crate::recover::sources::{Choice, Origin};
 use crate::recover::{Inventory, MemberTarget, RecoverRequest, ServerKind, SourceRequest};
 use crate::restore::data_dir::{BUMP, quota_for, token_for};
 
-/// `on_hosts` is the highest revision in any member's data.
+/// `members` and `data_dir` describe the new cluster. `on_hosts` is the highest revision in any old
+/// member's data. With the store's `catalogue`, it determines how far the revision is bumped.
 pub fn new_request(
     options: &Options,
     choice: &Choice,
@@ -21,19 +22,19 @@ pub fn new_request(
     let Choice { source, inventory, compared, .. } = choice;
     let exported = choice.examined.as_ref().map(|examined| examined.exported.clone());
     let is_whole = exported.iter().all(|exported| exported.missing.is_empty());
-    let usual_bump = match inventory {
+    let default_bump = match inventory {
         // The only member of a cluster has every acknowledged write. A learner may lack some.
         Inventory::Survivor(own) if own.members.len() == 1 && own.lost.is_none() && is_whole => 0,
         // Clients may have seen much higher revisions, as after an earlier recovery. Any cluster in
         // the store may be a successor of this one, and too large a bump is harmless.
         _ => {
             let stored = catalogue.iter().flat_map(|all| all.timelines().map(|name| all.tip(name)));
-            let gap = stored.fold(on_hosts, i64::max) - source.revision_max;
-            (u64::try_from(gap).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
+            let n_behind = stored.fold(on_hosts, i64::max) - source.revision_max;
+            (u64::try_from(n_behind).unwrap_or(0) + BUMP / 2).next_multiple_of(BUMP)
         }
     };
     let is_etcd = matches!(inventory, Inventory::Survivor(own) if own.server == ServerKind::Etcd);
-    let usual_binary = if is_etcd { "etcd" } else { "quorate-server" };
+    let default_binary = if is_etcd { "etcd" } else { "quorate-server" };
     let random_token = || token_for(&format!("{:016x}", rand::random::<u64>()));
     Ok(RecoverRequest {
         source: source_request(options, choice)?,
@@ -41,10 +42,10 @@ pub fn new_request(
         dropped: Vec::new(),
         data_dir,
         token: options.token.clone().unwrap_or_else(random_token),
-        bump_revision: Some(options.bump_revision.unwrap_or(usual_bump)).filter(|bump| *bump > 0),
+        bump_revision: Some(options.bump_revision.unwrap_or(default_bump)).filter(|bump| *bump > 0),
         quota_bytes: options.quota_bytes.or(quota_for(inventory.size_bytes())),
         known_revision: compared.as_ref().map_or(0, |compared| compared.revision_beyond(source)),
-        server_binary: options.server_binary.clone().unwrap_or_else(|| usual_binary.into()),
+        server_binary: options.server_binary.clone().unwrap_or_else(|| default_binary.into()),
         start_hook: options.start_hook.clone(),
         wait_seconds: options.wait_seconds,
         is_fenced: options.others_are_off,

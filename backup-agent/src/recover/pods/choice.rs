@@ -12,7 +12,7 @@ use crate::recover::preflight::pods_not_lost;
 use crate::recover::sources::{Comparison, Source};
 use crate::recover::text::list;
 
-/// What the plugin has found, and the flags that affect the choice.
+/// What `kubectl quorate` has found, and the flags that affect the choice.
 #[derive(Debug, Default, Deserialize)]
 pub struct Findings {
     surveys: Vec<PodSurvey>,
@@ -117,8 +117,8 @@ impl Findings {
     }
 }
 
-/// Fails if the volumes hold data of several clusters. That can happen in a reinstalled release,
-/// whose record names no cluster until the cluster has had a quorum.
+/// Fails if the volumes hold data of several clusters. That can happen in a reinstalled Helm
+/// release, whose ConfigMap `RELEASE-cluster` names no cluster until one has had a quorum.
 fn reject_mixed(sources: &[Source]) -> Result<()> {
     let known = sources.iter().filter(|source| !source.cluster_id.is_empty());
     if known.clone().map(|source| &source.cluster_id).collect::<BTreeSet<_>>().len() <= 1 {

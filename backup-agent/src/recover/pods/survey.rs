@@ -1,4 +1,7 @@
 //! Reports what one pod's volume could contribute to a recovery.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use serde::{Deserialize, Serialize};
 
@@ -70,7 +73,8 @@ async fn survivor(pod: &Pod) -> Result<Survivor> {
     }
 }
 
-/// Whether data may belong to the cluster that `scope` selects. Data without its log has no ID.
+/// Whether data may belong to the cluster in `scope`, a value such as that of `--cluster-id`. Data
+/// that has lost its WAL has an empty `cluster_id`, and always matches.
 pub fn is_wanted(cluster_id: &str, scope: Option<&str>) -> bool {
     cluster_id.is_empty()
         || scope.is_none_or(|scope| cluster_of(scope.trim()).eq_ignore_ascii_case(cluster_id))

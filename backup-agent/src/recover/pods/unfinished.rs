@@ -1,5 +1,8 @@
 //! Decides whether a pod's journal still applies. Pods heal automatically, so the release may have
 //! moved on since the journal was written.
+//!
+//! The record is the state that the pods of a Helm release share, in the ConfigMap
+//! `RELEASE-cluster`.
 
 use quorate_cluster::model::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -27,8 +30,10 @@ impl Unfinished {
     /// `None` if there is nothing to resume or to roll back.
     pub async fn of(journal: &Journal, pod: &Pod, record: &Record) -> Result<Option<Self>> {
         let (request, phase) = (journal.request(), journal.phase());
-        let is_open = matches!(phase, Phase::Restoring | Phase::Serving | Phase::RollingBack);
-        let Some(in_place) = request.in_place.as_ref().filter(|_| is_open) else { return Ok(None) };
+        let is_pending = matches!(phase, Phase::Restoring | Phase::Serving | Phase::RollingBack);
+        let Some(in_place) = request.in_place.as_ref().filter(|_| is_pending) else {
+            return Ok(None);
+        };
         if record.cluster_id == Some(request.cluster_id()?) {
             let is_starting = phase == Phase::Restoring
                 && read_live(&pod.data_dir()).is_ok_and(|(facts, _)| facts.members.len() == 1);

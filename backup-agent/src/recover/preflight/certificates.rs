@@ -95,6 +95,7 @@ pub async fn check_peer_connection(member: &MemberSurvey, peer_url: &str) -> Res
     }
 }
 
+/// The CAs in the file that `setting` names, and a description of that file for error messages.
 fn trusted(member: &MemberSurvey, setting: &str) -> Option<(TrustedCas, String)> {
     let (path, list) = member.certificates.get(setting)?;
     Some((TrustedCas::new(list).ok()?, format!("{} of {}", path.display(), member.setup.name())))

@@ -77,7 +77,8 @@ pub async fn returned_members<'a>(
     join_all(probes).await.into_iter().flatten().collect()
 }
 
-/// Fails if the cluster has a quorum, or if an old member runs that the recovery cannot stop. `is_fenced` skips the second check.
+/// Fails if the cluster has a quorum, or if an old member runs that the recovery cannot stop.
+/// `is_fenced` (`--others-are-off`) skips the second check.
 pub async fn check_lost(access: &Access, in_place: &InPlace, is_fenced: bool) -> Result<String> {
     if in_place.first().is_pod() {
         let has_quorum = pods_have_quorum(&Pod::current()?).await?;

@@ -39,7 +39,7 @@ pub struct Options {
     pub undo: bool,
 }
 
-/// Empty for a resumed rejoin.
+/// What the checks have found, as lines for the operator. Empty for a resumed rejoin.
 #[derive(Default)]
 pub struct Findings {
     pub found: Vec<String>,

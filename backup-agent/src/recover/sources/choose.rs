@@ -1,5 +1,9 @@
 //! Chooses the source of a recovery among the survivors, backups and snapshot files: the source
 //! that the flags name, that the operator picks, or that loses the least data.
+//!
+//! A survivor is a member whose data outlived the loss of quorum. A timeline is one history of a
+//! cluster in the backup store. A cluster that was restored or recreated under the same ID has
+//! several, and their revisions cannot be compared.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
@@ -42,7 +46,8 @@ pub struct Choice {
     /// `None` for a file, because nothing proves that it is of the same cluster as any other source.
     pub compared: Option<Comparison>,
     pub warnings: Vec<String>,
-    /// Why only a person can choose between a survivor and the store.
+    /// Set if the store was chosen over a survivor that contradicts it. Either may be right, so a
+    /// person must confirm the choice.
     pub objection: Option<AgentError>,
 }
 
@@ -67,6 +72,7 @@ pub async fn choose(
     }
     let Candidates { mut survivors, unreadable, files } = candidates;
     let mut sources: Vec<_> = survivors.iter().map(|own| own.source(&corrupt)).collect();
+    // Prefer the first exported survivor whose timeline is known for certain (`known.1`).
     let examined = survivors.iter().rev().filter(|own| own.examined.is_some());
     let stored = match (history, examined.max_by_key(|own| own.timeline().map(|known| known.1))) {
         (Some(history), Some(best)) => of_timeline(history, best, &mut warnings)?,
@@ -152,6 +158,7 @@ async fn examine_best(
         is_done |= matches!(own.source(corrupt).trust, Trust::Read | Trust::Cut);
         survivors.push(own);
     }
+    // Each item is a timeline's name, and whether the survivor is known to belong to it.
     let matched = survivors.iter().filter_map(Survivor::timeline).filter(|found| found.1);
     let names = Vec::from_iter(matched.map(|found| selector(&found.0)).collect::<BTreeSet<_>>());
     if names.len() > 1 {

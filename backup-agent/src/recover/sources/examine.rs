@@ -1,5 +1,9 @@
 //! Exports a survivor while the plan is made. Only the export shows its exact revision and its damage,
 //! and only the export can be compared with the store. The recovery then uses the same file.
+//!
+//! A survivor is a member whose data outlived the loss of quorum. A timeline is one history of a
+//! cluster in the backup store. A cluster that was restored or recreated under the same ID has
+//! several, and their revisions cannot be compared.
 
 use std::path::{Path, PathBuf};
 
@@ -26,6 +30,7 @@ pub struct Survivor {
     pub examined: Option<Examined>,
 }
 
+/// A survivor's data exported as a snapshot file, and how it compares with the store.
 pub struct Examined {
     spool: Spool,
     pub exported: Exported,
@@ -78,7 +83,8 @@ impl Survivor {
         self.examined.as_ref()?.timeline.as_ref()
     }
 
-    /// `scratch` is on the work directory's file system.
+    /// Exports the survivor, and compares the export with the store's `history`, if there is one.
+    /// `scratch` is a directory on the work directory's file system.
     pub async fn examine(
         &self,
         tail: Tail,

@@ -1,4 +1,8 @@
 //! Compares a survivor's data with what the store knows of its cluster.
+//!
+//! A survivor is a member whose data outlived the loss of quorum. A timeline is one history of a
+//! cluster in the backup store. A cluster that was restored or recreated under the same ID has
+//! several, and their revisions cannot be compared.
 
 use std::collections::BTreeSet;
 use std::path::Path;
@@ -116,8 +120,8 @@ impl History<'_> {
         Ok(())
     }
 
-    /// For a survivor whose timeline is unknown. A higher revision means newer data only within one
-    /// history.
+    /// Rejects a survivor of unknown timeline if the store has several histories and its revision,
+    /// `stored`, is higher. A higher revision means newer data only within one history.
     pub fn reject_unknown_timeline(self, stored: i64, survivor: &Source) -> Result<()> {
         let timelines = self.catalogue.timelines_of(&survivor.cluster_id).into_iter();
         let histories: BTreeSet<_> = timelines.map(|name| self.catalogue.series(name)).collect();

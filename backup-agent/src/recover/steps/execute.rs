@@ -56,8 +56,8 @@ pub async fn execute(
 pub async fn undo(steps: Vec<Step<'_>>, journal: &mut Journal) -> Result<()> {
     for step in steps.into_iter().rev() {
         let id = &step.planned.id;
-        let is_open = journal.progress(id).is_some_and(|progress| progress != Progress::Undone);
-        let Some(undo) = step.undo.filter(|_| is_open) else { continue };
+        let needs_undo = journal.progress(id).is_some_and(|progress| progress != Progress::Undone);
+        let Some(undo) = step.undo.filter(|_| needs_undo) else { continue };
         let done = undo.await?;
         journal.note(id, Progress::Undone, &done)?;
         print_line(&format!("  ✓ {done}"));

@@ -1,5 +1,8 @@
 //! The checks against split brain. One old member is harmless, because the cluster ID changes. A
 //! majority of them forms the old cluster again, and a lost host may boot at any time.
+//!
+//! In the request, `is_fenced` is `--others-are-off`, and `is_later_lost` is
+//! `--without-later-writes`.
 
 use futures::future::{join, join_all};
 use quorate_cluster::membership::is_majority;
@@ -103,7 +106,7 @@ pub async fn check_old_members(workspace: &Workspace, in_place: &InPlace) -> Res
 
 /// Fails if the old cluster is active again. For the steps before the new one accepts writes.
 pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
-    let (returned, recorded) =
+    let (returned, store_check) =
         join(returned(workspace, in_place), reject_new_writes(workspace)).await;
     match returned? {
         (names, true) => Err(AgentError::refused(
@@ -111,7 +114,7 @@ pub async fn reject_old_quorum(workspace: &Workspace, in_place: &InPlace) -> Res
             "It may have newer data than this recovery. To return to it, run `quorate-backup-agent \
              recover --undo`. To discard it, stop those members and run this command again.",
         )),
-        (names, false) if names.is_empty() || workspace.request.is_later_lost => recorded,
+        (names, false) if names.is_empty() || workspace.request.is_later_lost => store_check,
         (names, false) => Err(AgentError::refused(
             format!(
                 "old members have come back, and may have newer data than this recovery: {names}"

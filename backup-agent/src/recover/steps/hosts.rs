@@ -1,4 +1,7 @@
 //! The steps of an in-place recovery that stop, move and start the members on their hosts.
+//!
+//! A log end is the term and index of a member's last log entry. `is_later_lost` is the flag
+//! `--without-later-writes`, with which the operator gives up writes made since the plan.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

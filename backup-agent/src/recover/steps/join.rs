@@ -154,7 +154,8 @@ async fn remove_dropped(workspace: &Workspace) -> Result<()> {
     Ok(())
 }
 
-/// What an earlier run has added for a member that has since been changed or left out.
+/// The cluster's members that an earlier run added, and that the operator has since changed or left
+/// out.
 async fn dropped_members(workspace: &Workspace) -> Result<Vec<MemberFacts>> {
     let request = &workspace.request;
     if request.dropped.is_empty() {

@@ -32,7 +32,8 @@ pub fn start_first<'a>(
     step.brief(format!("restored and started {}", first.name))
 }
 
-/// Extends the goal of a wait, so that the log is named only if the member is slow.
+/// Appends `log`, the command that shows the member's log, to the `goal` of a wait. The operator
+/// thus sees the command only if the member is slow.
 pub fn with_log(goal: &str, log: Option<String>) -> String {
     log.map_or(goal.to_owned(), |log| format!("{goal} (its log: {log})"))
 }

@@ -1,5 +1,9 @@
 //! The steps that use the backup store: they compare and keep the survivor's export, take a first
 //! backup, and record which cluster is current.
+//!
+//! A survivor is a member whose data outlived the loss of quorum. A timeline is one history of a
+//! cluster in the backup store. A cluster that was restored or recreated under the same ID has
+//! several, and their revisions cannot be compared.
 
 use super::{Step, StepId};
 use crate::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
@@ -107,6 +111,7 @@ impl<'a> Rescued<'a> {
         history.compare(&timeline, &workspace.snapshot(), content, has_tail).await
     }
 
+    /// Whether the export lacks nothing because of a damaged database.
     fn is_complete(self) -> bool {
         self.workspace.request.exported.iter().all(|exported| exported.missing.is_empty())
     }
@@ -114,7 +119,8 @@ impl<'a> Rescued<'a> {
     async fn keep(self) -> Result<String> {
         let Self { workspace, store, survivor } = self;
         let catalogue = Catalogue::read(store).await?;
-        // A timeline's deltas are applied to its backups, so it may hold only states that it had.
+        // Deltas are applied on top of a timeline's backups, so store the export only if it is a
+        // state that this timeline really had.
         let timeline = workspace.source_timeline(&catalogue).await?;
         let Some(cluster_id) = timeline.filter(|id| !is_imported(id) && self.is_complete()) else {
             let text =
