@@ -47,10 +47,10 @@ impl BackupCommand {
     pub async fn run(self, output: Output) -> Result<()> {
         let Self::Now(command) = self;
         let notifier = command.notify.notifier(&command.cluster, &command.store, &command.take)?;
-        let taken = Box::pin(command.back_up(output)).await;
-        let mut events = taken.as_ref().map(Event::findings).unwrap_or_default();
+        let result = Box::pin(command.back_up(output)).await;
+        let mut events = result.as_ref().map(Event::findings).unwrap_or_default();
         let failed = |error: &AgentError| Event::of_error(Kind::BackupFailed, error);
-        events.push(match &taken {
+        events.push(match &result {
             Err(error) => failed(error),
             Ok(backup) if !backup.is_valid_backup() => failed(&disputed(backup)).about(backup),
             Ok(backup) if !backup.has_quorum() => failed(&no_quorum(backup)).about(backup),
@@ -63,7 +63,7 @@ impl BackupCommand {
             // The notifier logs its failures, and they do not change the exit code.
             let _ = notifier.send(event).await;
         }
-        let manifest = taken?;
+        let manifest = result?;
         if manifest.is_valid_backup() {
             require_complete(&manifest)
         } else {
@@ -129,6 +129,7 @@ fn print_manifest(manifest: &Manifest) {
     }
 }
 
+/// One word for the result of cross-checking the snapshot's hash with the other members.
 pub fn verdict(backup: &Manifest) -> &'static str {
     match backup.proof.verdict {
         Verdict::Confirmed => "confirmed",

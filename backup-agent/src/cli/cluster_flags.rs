@@ -97,7 +97,7 @@ impl ClusterFlags {
         Ok(self.target.get_or_try_init(choose).await?.apply(config))
     }
 
-    /// The configuration from the agent's own settings alone.
+    /// The configuration from the agent's flags alone, without `ETCDCTL_*` variables or detection of the host's member.
     pub fn own_config(&self) -> Result<Config> {
         self.access.own_config(self.endpoints())
     }
@@ -144,7 +144,7 @@ impl AccessFlags {
     /// The TLS files, if any are configured.
     fn tls(&self) -> Option<Tls> {
         let [ca, cert, key] = SYSTEMD_TLS_FILES.map(systemd_credential);
-        // The key that `setup` has added belongs only to its certificate.
+        // The `tls-key` credential matches only `tls-cert`, so `--cert` uses a different credential.
         let key = if self.cert.is_some() { systemd_credential(SYSTEMD_CLIENT_KEY) } else { key };
         let (cert, key) = (self.cert.clone().or(cert), self.key.clone().or(key));
         let ca = self.cacert.clone().or(ca);
@@ -153,7 +153,7 @@ impl AccessFlags {
 
     /// The user and password from `--user`, or else from `ETCDCTL_USER`. A temporary server needs them, because it does
     /// not accept client certificates.
-    pub fn login(&self) -> Result<Option<Credentials>> {
+    pub fn password_credentials(&self) -> Result<Option<Credentials>> {
         Ok(self.credentials()?.or_else(|| EtcdctlVariables::from_env().credentials))
     }
 

@@ -84,7 +84,7 @@ impl CopyCommand {
         if self.id.is_none() {
             for (catalogue, from) in &catalogues {
                 for (other, to) in &catalogues {
-                    n_changes += self.copy_changes(catalogue, from, other, to).await?;
+                    n_changes += self.copy_deltas(catalogue, from, other, to).await?;
                 }
             }
         }
@@ -101,8 +101,9 @@ impl CopyCommand {
         Ok(())
     }
 
-    /// Copies the deltas whose revisions the other store lacks.
-    async fn copy_changes(
+    /// Copies the deltas whose revisions the store `to` lacks, and returns their number. `catalogue` lists `from`, and
+    /// `other` lists `to`.
+    async fn copy_deltas(
         &self,
         catalogue: &Catalogue,
         from: &Arc<dyn SnapshotStore>,
@@ -121,6 +122,7 @@ impl CopyCommand {
         Ok(n_copied)
     }
 
+    /// The backups in one store's catalogue that the arguments select.
     fn requested(&self, catalogue: &Catalogue) -> Result<Vec<Manifest>> {
         let cluster_id = self.cluster_id.as_deref();
         let Some(requested) = &self.id else {

@@ -45,7 +45,8 @@ impl DrillCommand {
         let binary = &self.server_binary.clone().unwrap_or_else(default_server);
         let (report, kind, reference) = match &self.from_file {
             Some(path) => {
-                let drilled = drill_file(path, binary, spool.path(), self.access.login()?);
+                let drilled =
+                    drill_file(path, binary, spool.path(), self.access.password_credentials()?);
                 (Box::pin(drilled).await?, "file", "file")
             }
             None => (Box::pin(self.drill_backup(binary, &spool)).await?, "backup", "manifest"),
@@ -70,7 +71,7 @@ impl DrillCommand {
         let store = required_store(&self.store).await?;
         let catalogue = Catalogue::read(store.as_ref()).await?;
         let manifest = &find_backup(&catalogue, self.cluster_id.as_deref(), &self.id)?;
-        let credentials = self.access.login()?;
+        let credentials = self.access.password_credentials()?;
         let keys = &self.store.keys()?;
         let drilled =
             drill(store.as_ref(), manifest, binary, spool.path(), credentials, keys).await;

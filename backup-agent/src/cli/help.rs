@@ -39,9 +39,9 @@ pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
     let mut template = String::from("{about}\n\n{usage-heading} {usage}\n");
     for (heading, names) in GROUPS {
         let _ = writeln!(template, "\n{style}{heading}:{style:#}");
-        for below in names.iter().filter_map(|name| command.find_subcommand(name)) {
-            let about = below.get_about().cloned().unwrap_or_default();
-            let _ = writeln!(template, "  {:14}{about}", below.get_name());
+        for subcommand in names.iter().filter_map(|name| command.find_subcommand(name)) {
+            let about = subcommand.get_about().cloned().unwrap_or_default();
+            let _ = writeln!(template, "  {:14}{about}", subcommand.get_name());
         }
     }
     let _ = write!(template, "\n{style}Options:{style:#}\n{{options}}{{after-help}}");
@@ -58,7 +58,8 @@ pub fn with_layout(command: Command, arguments: &[OsString]) -> Command {
     arrange(command.help_template(template), &shared, is_long)
 }
 
-/// Corrects the headings of flags and hides details from `-h`, in this command and all its subcommands.
+/// Corrects the headings of flags and hides details from `-h`, in this command and all its subcommands. `shared`
+/// holds the flags of the groups that several commands flatten. `is_long` is true for `--help`.
 fn arrange(command: Command, shared: &[&Arg], is_long: bool) -> Command {
     let command = command.mut_args(|mut arg| {
         // clap also applies the heading of a flattened group to the command's own flags that follow it.
@@ -72,5 +73,5 @@ fn arrange(command: Command, shared: &[&Arg], is_long: bool) -> Command {
         }
         if is_long { arg } else { arg.hide_env(true) }
     });
-    command.mut_subcommands(|below| arrange(below, shared, is_long))
+    command.mut_subcommands(|subcommand| arrange(subcommand, shared, is_long))
 }

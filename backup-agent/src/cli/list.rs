@@ -80,8 +80,8 @@ fn undone(backups: &[&Manifest], catalogue: &Catalogue) -> Vec<String> {
     undone.filter(is_listed).map(str::to_owned).collect()
 }
 
-/// Which backups need which keys, in the order of the listing.
-fn encrypted<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>)> {
+/// Groups the encrypted backups by the public keys that they are encrypted to, in the order of the listing.
+fn by_recipients<'a>(backups: &[&'a Manifest]) -> Vec<(String, Vec<&'a BackupId>)> {
     let mut groups: Vec<(String, Vec<&BackupId>)> = Vec::new();
     for backup in backups {
         let stored = backup.snapshot.stored.as_ref().filter(|stored| stored.encryption.is_some());
@@ -120,7 +120,7 @@ fn print_listing(backups: &[&Manifest], timelines: &[Timeline<Origin>], catalogu
     for cluster_id in undone(backups, catalogue) {
         println!("undone: cluster {cluster_id} was rolled back by `recover --undo`");
     }
-    for (recipients, ids) in encrypted(backups) {
+    for (recipients, ids) in by_recipients(backups) {
         match ids[..] {
             [first, .., last] => {
                 println!("encrypted to {recipients}: {} backups, {first} to {last}", ids.len());

@@ -34,7 +34,7 @@ impl NotifyFlags {
         &self,
         cluster: &ClusterFlags,
         store: &StoreFlags,
-        take: &BackupFlags,
+        backup: &BackupFlags,
     ) -> Result<Notifier> {
         let file = self.notify_url_file.clone().or_else(|| systemd_credential(SYSTEMD_NOTIFY_URL));
         let webhook = file.map(|file| Webhook::new("notification", &first_line(&file)?));
@@ -44,7 +44,7 @@ impl NotifyFlags {
             on_success: self.on_success.clone(),
             host: host_name(),
             store: store.describe(),
-            failure_marker: state_file("failed", cluster, store, take),
+            failure_marker: state_file("failed", cluster, store, backup),
         })
     }
 }
@@ -59,9 +59,9 @@ pub fn state_file(
     extension: &str,
     cluster: &ClusterFlags,
     store: &StoreFlags,
-    take: &BackupFlags,
+    backup: &BackupFlags,
 ) -> PathBuf {
     let user = rustix::process::geteuid().as_raw();
     let job = format!("{user} {} {}", cluster.endpoints().join(","), store.describe());
-    take.spool_dir.join(format!("quorate-backup.{}.{extension}", hex(&Sha256::digest(job)[..8])))
+    backup.spool_dir.join(format!("quorate-backup.{}.{extension}", hex(&Sha256::digest(job)[..8])))
 }

@@ -167,7 +167,7 @@ fn member_path(own: &Path, target: &Target, name: &str) -> String {
 }
 
 /// The arguments that select `revision`, built on `base`.
-fn stored_source(base: &Manifest, revision: i64) -> Vec<String> {
+fn source_arguments(base: &Manifest, revision: i64) -> Vec<String> {
     let mut args = vec![base.id.to_string()];
     if revision != base.snapshot.revision {
         args.extend(["--revision".to_owned(), revision.to_string()]);
@@ -185,7 +185,8 @@ impl RestoreCommand {
         }
     }
 
-    /// Writes the data directory. `seed` must be the same for every member that restores this state.
+    /// Writes the data directory. `seed` yields the default cluster token, and must be the same for every member that
+    /// restores this state. `source` holds the arguments that select the state, for the other members' commands.
     async fn write<'a>(
         &self,
         state: &'a Materialized,
@@ -247,7 +248,7 @@ impl RestoreCommand {
         let (catalogue, keys) = (Catalogue::read(store.as_ref()).await?, self.store.keys()?);
         let state = self.state.materialize(store.as_ref(), &catalogue, &keys, spool.path()).await?;
         let (base, revision) = (&state.base, state.content.revision);
-        let source = stored_source(base, revision);
+        let source = source_arguments(base, revision);
         let mut restored = self.write(&state, &mut target, base.id.as_str(), &source).await?;
         record_restore(store.as_ref(), &catalogue, base, &target, &restored.member).await;
         let newest =
@@ -258,7 +259,7 @@ impl RestoreCommand {
         {
             let revision = newest.last_revision();
             let command =
-                self.target.command(&target, &target.name, &stored_source(base, revision));
+                self.target.command(&target, &target.name, &source_arguments(base, revision));
             restored.newer_changes = Some(NewerChanges { revision, command });
         }
         match output {
@@ -284,13 +285,13 @@ async fn record_restore(
     if !is_imported(&manifest.cluster_id) {
         notes.add_successor(member.cluster_id.to_string());
     }
-    let before = notes.add_restored(notes::Restored {
+    let restored_at = notes.add_restored(notes::Restored {
         id: manifest.id.to_string(),
         token: target.token.clone(),
         member: target.name.clone(),
         at: Timestamp::now(),
     });
-    if let Some(before) = before {
+    if let Some(before) = restored_at {
         tracing::warn!(
             member = target.name,
             restored_before = %print::time(before),

@@ -1,7 +1,7 @@
 //! The settings of the packaged service, for commands that are run by hand.
 //!
-//! They apply only to a command that names neither a store nor a config file. Retention rules and encryption keys belong to the
-//! service's store, and must not be applied to another one. Likewise, its endpoints, TLS files and login are not used if the
+//! These settings apply only to a command that names neither a store nor a config file. Retention rules and encryption keys belong to the
+//! service's store, and must not be applied to another one. Likewise, the service's endpoints, TLS files and credentials are not used if the
 //! command names another cluster.
 
 use std::collections::BTreeMap;
@@ -113,8 +113,8 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
 pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     let Some(settings) = &Settings::resolve(command, arguments)? else { return Ok(()) };
     let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty());
-    let own = ["store", "config"];
-    if own.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
+    let store_flags = ["store", "config"];
+    if store_flags.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
         || !uses_settings(command, settings)
     {
         return Ok(());
@@ -128,7 +128,7 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     };
     let mut variables = variables(&service)?;
     let is_other_cluster = remove_other_cluster(&mut variables, &named_endpoints(settings))?;
-    if !own.iter().any(|flag| variables.contains_key(&variable(flag))) {
+    if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
         return Ok(());
     }
     variables.retain(|name, _| !is_set(name));
@@ -148,7 +148,7 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     })
 }
 
-/// Skips the variables that systemd would not pass to the service either.
+/// Formats the variables as a dotenv file. Skips those that systemd would not pass to the service either.
 fn as_dotenv(variables: &BTreeMap<String, String>) -> String {
     let is_name = |name: &str| {
         name.starts_with(|first: char| !first.is_ascii_digit())
@@ -173,7 +173,7 @@ fn named_endpoints(settings: &Settings) -> Vec<String> {
     if own.is_empty() { EtcdctlVariables::from_env().endpoints } else { own }
 }
 
-/// Removes the service's endpoints, TLS files and login if one of the `named` endpoints is not the service's. Returns whether it did.
+/// Removes the service's endpoints, TLS files and credentials if one of the `named` endpoints is not the service's. Returns whether it did.
 fn remove_other_cluster(
     variables: &mut BTreeMap<String, String>,
     named: &[String],
@@ -201,11 +201,13 @@ fn remove_other_cluster(
     Ok(true)
 }
 
+/// The path of the running binary.
 pub fn own_program() -> Result<PathBuf> {
     std::env::current_exe().map_err(AgentError::io("find", Path::new("quorate-backup-agent")))
 }
 
-/// True for the commands that have a store, except for `setup`, which writes the settings. `rejoin` needs the service's credentials.
+/// Whether the service's settings apply to the invoked command. They apply to commands that have a store, except for
+/// `setup`, which writes the settings. `rejoin` needs the service's credentials, and for `recover` it depends on the flags.
 fn uses_settings(command: &Command, settings: &Settings) -> bool {
     match settings.subcommand.as_deref() {
         Some("setup") => false,

@@ -29,7 +29,7 @@ enum Source {
 /// The flags of the command that was invoked.
 pub struct Settings {
     pub subcommand: Option<String>,
-    /// By flag name. The values of a default are left to clap.
+    /// Each flag's layer and values, by flag name. For `Source::Default` the list is empty, and clap supplies the default.
     resolved: BTreeMap<String, (Source, Vec<OsString>)>,
     /// The whole config file, which may have keys for other commands too.
     file: Vec<Setting>,
@@ -44,6 +44,7 @@ impl Settings {
     pub fn resolve(command: &Command, arguments: &[OsString]) -> Result<Option<Self>> {
         let lenient = map_flags(command.clone(), &|arg| arg.env(None)).ignore_errors(true);
         let Ok(matches) = lenient.try_get_matches_from(arguments) else { return Ok(None) };
+        // The top-level command and each invoked subcommand, with their matches.
         let levels = std::iter::successors(Some((command, &matches)), |(command, given)| {
             let (name, below) = given.subcommand()?;
             Some((command.find_subcommand(name)?, below))
@@ -55,7 +56,7 @@ impl Settings {
                 let Some(name) = arg.get_long() else { continue };
                 let (source, values) = first_layer(arg, given, &file)?;
                 if let ("config", [path]) = (name, &values[..]) {
-                    file = known_settings(Path::new(path), command)?;
+                    file = read_known_settings(Path::new(path), command)?;
                 }
                 resolved.insert(name.to_owned(), (source, values));
             }
@@ -77,7 +78,9 @@ impl Settings {
         self.resolved.get(name).map_or(&[], |(_, values)| values)
     }
 
-    /// Has clap validate and convert the values. Variables are passed to clap as flags, and config file keys as
+    /// Passes the resolved values to clap for validation and conversion.
+    ///
+    /// Variables are passed to clap as flags, and config file keys as
     /// defaults, because `requires` and `conflicts_with` apply to variables but not to the file.
     pub fn parse(&self, command: Command) -> clap::error::Result<ArgMatches> {
         let command = map_flags(command, &|arg| {
@@ -180,7 +183,8 @@ fn map_flags(command: Command, change: &dyn Fn(Arg) -> Arg) -> Command {
     command.mut_args(change).mut_subcommands(|below| map_flags(below, change))
 }
 
-fn known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
+/// Reads the config file, and rejects a key that no command has.
+fn read_known_settings(path: &Path, command: &Command) -> Result<Vec<Setting>> {
     let settings = read(path)?;
     let mut known = Vec::from_iter(variables::flags(command).into_iter().filter_map(setting_name));
     known.sort_unstable();
@@ -217,7 +221,7 @@ fn flatten(prefix: &str, table: Table, settings: &mut Vec<Setting>) -> Result<()
         let word = |value: Value| match value {
             Value::String(text) => Ok(text),
             Value::Integer(number) => Ok(number.to_string()),
-            Value::Boolean(is_so) => Ok(is_so.to_string()),
+            Value::Boolean(boolean) => Ok(boolean.to_string()),
             other => Err(format!("{name}: a {} is not a valid value", other.type_str())),
         };
         let values = match value {
@@ -252,7 +256,7 @@ fn toml_value(values: impl Iterator<Item = impl AsRef<str>>) -> String {
 fn toml_word(text: &str) -> String {
     match (text.parse::<i64>(), text.parse::<bool>()) {
         (Ok(number), _) if number.to_string() == text => number.to_string(),
-        (_, Ok(is_so)) => is_so.to_string(),
+        (_, Ok(boolean)) => boolean.to_string(),
         _ => Value::String(text.to_owned()).to_string(),
     }
 }

@@ -97,11 +97,13 @@ impl StatusCommand {
     }
 }
 
-/// The window that is being recorded, if newer backups are ahead of it. The next delta will join them to it.
+/// The newest restore window (a backup and the deltas after it), ignoring backups that are ahead of the `recorded`
+/// revision and have no deltas yet. The next delta will join those backups to this window.
 fn catching_up(all: &[Window], recorded: i64) -> Option<Window> {
     all.iter().rfind(|window| window.has_deltas || window.from <= recorded).cloned()
 }
 
+/// Why the agent needs attention, if it does. `taken_at` is the time of the last backup.
 fn warning(agent: &ActiveAgent, taken_at: Option<Timestamp>) -> Option<String> {
     let name = &agent.name;
     if let Some(problem) = &agent.problem {

@@ -1,4 +1,7 @@
 //! The table of timelines that `list` and `recover` show.
+//!
+//! A timeline is one line of a cluster's history; a rollback, for example, starts a new one. A restore window is a backup
+//! and the deltas that follow it without a missing revision.
 
 use quorate_cluster::agent_json::Timeline;
 

@@ -1,4 +1,7 @@
 //! Collects the facts about one cluster's backups, and lists what is wrong with them.
+//!
+//! The recorder is the part of the agent that stores deltas. Its checkpoint, an object in the store, confirms up to which
+//! revision and time the deltas are complete.
 
 use std::sync::Arc;
 
@@ -57,6 +60,7 @@ pub struct Health {
     /// The store should have every change up to this position.
     pub recorded: Option<Confirmed>,
     pub key_loss: Option<KeyLoss>,
+    /// The store's notes on the timeline, such as the last passed drill and a pruning failure.
     pub notes: Notes,
     /// Empty unless there are several stores.
     pub stores: Vec<StoreSummary>,
@@ -96,7 +100,10 @@ impl Health {
             (Cause::MissingChanges, missing),
             (Cause::KeyLoss, key_loss.as_ref().map(lost)),
             (Cause::NoRecentBackup, old_backup(catalogue, &newest, taken_at, limits.max_age)),
-            (Cause::TooFewStores, too_few(&stores, store.n_needed(), limits.max_age, required)),
+            (
+                Cause::TooFewStores,
+                too_few_stores(&stores, store.n_needed(), limits.max_age, required),
+            ),
             (Cause::RecordingStopped, old_recording(catalogue, recording, limits)),
             (Cause::NoRecentDrill, limits.max_drill_age.and_then(|max| old_drill(&notes, max))),
             (Cause::PruningFails, failed_pruning(store.as_ref(), &notes)),
@@ -127,6 +134,7 @@ fn recording(catalogue: &Catalogue, timeline: &str) -> Option<Recording> {
     Some((checkpoint.confirmed.map(|confirmed| confirmed.at), checkpoint.interval?))
 }
 
+/// An error if the store cannot restore the `recorded` revision, which the checkpoint has confirmed.
 async fn missing_changes(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
@@ -196,29 +204,33 @@ fn failed_pruning(store: &dyn SnapshotStore, notes: &Notes) -> Option<AgentError
     Some(AgentError::store_failure(store.describe(), what))
 }
 
-/// Requires a recent backup and the recorded changes in `--stores-needed` stores. The combined catalogue hides a gap
-/// in one of them.
-fn too_few(
+/// Requires a recent backup and the recorded changes in `--stores-needed` stores. The combined catalogue would hide
+/// that one store lacks them.
+fn too_few_stores(
     stores: &[StoreSummary],
     n_needed: usize,
     max_age: SignedDuration,
     recorded: Option<i64>,
 ) -> Option<AgentError> {
-    let stale = require(stores, n_needed, "have a recent backup", |store| store.is_recent(max_age));
+    let stale = require_in_stores(stores, n_needed, "have a recent backup", |store| {
+        store.is_recent(max_age)
+    });
     stale.or_else(|| {
         let property = format!("can restore the recorded revision {}", recorded?);
-        require(stores, n_needed, &property, |store| store.restorable_revision >= recorded)
+        require_in_stores(stores, n_needed, &property, |store| {
+            store.restorable_revision >= recorded
+        })
     })
 }
 
-fn require(
+fn require_in_stores(
     stores: &[StoreSummary],
     n_needed: usize,
     property: &str,
-    has_it: impl Fn(&StoreSummary) -> bool,
+    has_property: impl Fn(&StoreSummary) -> bool,
 ) -> Option<AgentError> {
     let lacking: Vec<_> =
-        stores.iter().filter(|store| !has_it(store)).map(ToString::to_string).collect();
+        stores.iter().filter(|store| !has_property(store)).map(ToString::to_string).collect();
     let (n_good, n_stores) = (stores.len() - lacking.len(), stores.len());
     (n_stores > 0 && n_good < n_needed).then(|| AgentError::TooFewStores {
         what: format!(

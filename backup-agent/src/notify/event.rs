@@ -90,7 +90,7 @@ impl Event {
         Self::new(Kind::BackupSucceeded, format!("backup {} stored", backup.id)).about(backup)
     }
 
-    /// What a stored backup has revealed about the cluster.
+    /// The events that a stored backup reveals: a rollback or replacement of the cluster, and the loss of most keys.
     pub fn findings(backup: &Manifest) -> Vec<Self> {
         let timeline = backup.history_break().map(|origin| {
             let what =

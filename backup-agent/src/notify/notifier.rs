@@ -67,6 +67,7 @@ impl Notifier {
         hook_result.map_err(|error| logged(format!("the {flag} command failed: {error}")))
     }
 
+    /// The fields that the webhook and the hook receive: the event's, plus `text`, `host` and `store`.
     fn facts(&self, event: &Event) -> Map<String, Value> {
         let Ok(Value::Object(mut facts)) = serde_json::to_value(event) else { return Map::new() };
         let Self { host, store, .. } = self;

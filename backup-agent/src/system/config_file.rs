@@ -81,10 +81,10 @@ pub fn read(path: &Path) -> Result<Option<String>> {
 
 /// Replaces or creates a config file atomically.
 pub fn write(path: &Path, text: &str) -> Result<()> {
-    write_like(&resolve(path), text, Attributes::of(path))
+    write_with(&resolve(path), text, Attributes::of(path))
 }
 
-fn write_like(path: &Path, text: &str, attributes: Option<Attributes>) -> Result<()> {
+fn write_with(path: &Path, text: &str, attributes: Option<Attributes>) -> Result<()> {
     create_parent(path)?;
     // The kubelet ignores names that start with a dot.
     let name = path.file_name().unwrap_or_default().to_string_lossy();
@@ -104,7 +104,7 @@ pub fn move_file(from: &Path, to: &Path) -> Result<()> {
     match rename(from, to) {
         Err(AgentError::Io { source, .. }) if source.kind() == ErrorKind::CrossesDevices => {
             let text = fs::read_to_string(from).map_err(AgentError::io("read", from))?;
-            write_like(to, &text, Attributes::of(from))?;
+            write_with(to, &text, Attributes::of(from))?;
             remove(from)
         }
         renamed => renamed,

@@ -7,12 +7,13 @@ use std::time::Duration;
 use indicatif::{MultiProgress, ProgressBar, ProgressState, ProgressStyle};
 use quorate_cluster::text::bytes;
 
+/// The templates of the three kinds of bar.
 const BYTES: &str = "{msg} [{bar:30}] {percent:>3}% {done} of {total} ({rate}/s, {eta} left)";
 const ITEMS: &str = "{msg} [{bar:30}] {percent:>3}% {pos} of {len} ({eta} left)";
 const WORK: &str = "{msg} {spinner} {elapsed}";
 const DRAW_EVERY: Duration = Duration::from_millis(200);
 
-static LINES: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
+static BARS: LazyLock<MultiProgress> = LazyLock::new(MultiProgress::new);
 
 /// A progress bar that is shown until it is dropped.
 #[derive(Debug)]
@@ -33,7 +34,7 @@ impl Progress {
     pub fn work(what: &'static str) -> Self {
         let line = Self::begin(what, ProgressBar::new_spinner(), WORK);
         // A hidden bar does not need a ticker thread.
-        if !LINES.is_hidden() {
+        if !BARS.is_hidden() {
             line.0.enable_steady_tick(DRAW_EVERY);
         }
         line
@@ -50,10 +51,10 @@ impl Progress {
             .with_key("done", size(ProgressState::pos))
             .with_key("total", size(|state| state.len().unwrap_or_default()))
             .with_key("rate", size(|state| state.per_sec() as u64));
-        let bar = LINES.add(bar.with_style(style.progress_chars("##-").tick_chars("|/-\\ ")));
+        let bar = BARS.add(bar.with_style(style.progress_chars("##-").tick_chars("|/-\\ ")));
         bar.set_message(what);
         // Bars are drawn at most 20 times a second. Force a draw, so that short work is shown too.
-        LINES.suspend(|| ());
+        BARS.suspend(|| ());
         Self(bar)
     }
 
@@ -79,13 +80,13 @@ impl Progress {
 impl Drop for Progress {
     fn drop(&mut self) {
         self.0.finish_and_clear();
-        LINES.remove(&self.0);
+        BARS.remove(&self.0);
     }
 }
 
 /// Prints a line to standard error, above the progress bars.
 pub fn print_line(line: &str) {
-    LINES.suspend(|| eprintln!("{line}"));
+    BARS.suspend(|| eprintln!("{line}"));
 }
 
 /// A writer for log lines that keeps them apart from the progress bars.
@@ -94,7 +95,7 @@ pub struct Lines;
 
 impl Write for Lines {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
-        LINES.suspend(|| io::stderr().write(bytes))
+        BARS.suspend(|| io::stderr().write(bytes))
     }
 
     fn flush(&mut self) -> io::Result<()> {

@@ -22,7 +22,9 @@ pub struct Waiting {
     print_line: fn(&str),
     began: Instant,
     timeout: Duration,
+    /// The deadline as wall-clock time, for messages.
     until: Timestamp,
+    /// When a status was last printed, and its text.
     reported: Option<(Instant, String)>,
 }
 
@@ -40,7 +42,7 @@ impl Waiting {
         }
     }
 
-    /// Sleeps until the next poll, and prints the status if it has changed.
+    /// Sleeps until the next poll. `condition` is the current status, which is printed if a report is due.
     ///
     /// # Errors
     /// [`AgentError::Cluster`] when the timeout expires.

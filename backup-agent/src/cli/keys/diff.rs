@@ -20,7 +20,7 @@ use crate::error::Result;
 
 /// Unchanged lines shown around a changed one.
 const CONTEXT_LINES: usize = 3;
-/// The labels of a masked value that has changed.
+/// A diff hides a Secret's data. These labels mark the old and the new side of a hidden value that has changed.
 const BEFORE: &str = "before";
 const AFTER: &str = "after";
 
@@ -58,6 +58,7 @@ struct SecondPoint {
 }
 
 impl SecondPoint {
+    /// The state to compare with. `first` selects the first state, and `opened` is that state.
     fn point(self, first: &Point, opened: &Source) -> Point {
         let in_store = Point { cluster_id: first.cluster_id.clone(), ..Point::default() };
         match self {
@@ -167,6 +168,7 @@ fn print_change(word: &str, key: &[u8], old: Option<&Side>, new: Option<&Side>) 
     println!("{word:<7}  {}{leases}", printable(key));
     let before = old.map(|side| side.lines(new, BEFORE)).unwrap_or_default();
     let after = new.map(|side| side.lines(old, AFTER)).unwrap_or_default();
+    // The stored bytes differ but print identically, so a line diff would be empty.
     if let Some((old, new)) = old.zip(new)
         && let Some(value) = &new.value
         && old.value.as_ref().is_some_and(|old| old.stored != value.stored)

@@ -57,7 +57,7 @@ impl ExportCommand {
             let (name, fields) = (name(&manifest.object), manifest.lost_fields.join(", "));
             problems.push(format!("{name} has fields that this version does not know: {fields}"));
         }
-        self.check(&problems)?;
+        self.require_complete(&problems)?;
         match output {
             Output::Json => {
                 let items = Vec::from_iter(manifests.iter().map(|manifest| manifest.object.json()));
@@ -79,13 +79,13 @@ impl ExportCommand {
     ) -> Result<(Vec<Object>, Vec<String>)> {
         let selection = Selection::namespace(namespace.clone());
         let entries = source.entries(&selection).await?;
-        let (name, own_key) = (namespace.name(), namespace.key());
-        if !entries.iter().any(|entry| entry.key == own_key) {
+        let (name, namespace_key) = (namespace.name(), namespace.key());
+        if !entries.iter().any(|entry| entry.key == namespace_key) {
             return Err(AgentError::NotFound {
                 what: format!(
                     "namespace {name} does not exist at {} (no key {}). `history --namespace {name}` shows when it was deleted",
                     source.facts,
-                    printable(&own_key)
+                    printable(&namespace_key)
                 ),
             });
         }
@@ -100,7 +100,9 @@ impl ExportCommand {
             match source.encryption.decrypt(&entry.key, &value).map(|plain| Object::decode(&plain))
             {
                 Ok(Some(object)) => match object.deletion_time() {
-                    Some(since) if entry.key == own_key => return Err(partly_deleted(name, since)),
+                    Some(since) if entry.key == namespace_key => {
+                        return Err(partly_deleted(name, since));
+                    }
                     _ => objects.push(object),
                 },
                 Ok(None) => {
@@ -115,7 +117,8 @@ impl ExportCommand {
         Ok((objects, problems))
     }
 
-    fn check(&self, problems: &[String]) -> Result<()> {
+    /// Fails if there are problems. With `--allow-incomplete`, logs them as warnings instead.
+    fn require_complete(&self, problems: &[String]) -> Result<()> {
         if self.allow_incomplete || problems.is_empty() {
             for problem in problems {
                 tracing::warn!("the export is incomplete: {problem}");

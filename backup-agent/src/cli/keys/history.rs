@@ -1,4 +1,7 @@
 //! `history`: when keys were created, changed and deleted, and the command that undoes each change.
+//!
+//! In a store, the history comes in restore windows. A window is a backup and the deltas that follow it without a missing
+//! revision. The command reads the newest window first, and then works backwards.
 
 use std::ops::RangeInclusive;
 use std::path::Path;
@@ -49,12 +52,16 @@ pub struct HistoryCommand {
 struct Listing {
     /// Oldest first, each with the command that undoes it.
     events: Vec<(Event, String)>,
+    /// The number of older events that `--limit` leaves out.
     omitted: u64,
+    /// The list covers only the revisions after this one.
     starts_after: i64,
     /// The first and last revision of each gap between two windows, newest first.
     gaps: Vec<(i64, i64)>,
-    /// The newest listed revision that is dated too late, because it happened before the agent connected.
-    last_late: Option<i64>,
+    /// The newest listed revision that is dated too late. A change is dated when the agent receives it, which is late
+    /// for a change made before the agent connected.
+    last_misdated: Option<i64>,
+    /// With `--namespace`: the advice on how to bring the namespace back.
     namespace_note: Option<String>,
 }
 
@@ -117,7 +124,7 @@ impl HistoryCommand {
         selection: &Selection,
         listing: &mut Listing,
     ) -> Result<()> {
-        // Where two windows overlap, the earlier one also knows the times.
+        // Leave revisions that two windows share to the earlier window, whose deltas also have their times.
         let overlap_end = source.earlier.as_ref().and_then(|point| point.revision).unwrap_or(0);
         let after = self.since.map_or(0, |since| source.last_revision_before(since));
         let options = Options {
@@ -146,16 +153,16 @@ impl HistoryCommand {
         listing.omitted += history.omitted + n_excess as u64;
         let events = history.events.iter().skip(n_excess);
         let revisions = events.clone().map(|event| event.first_revision);
-        let last_late = revisions.filter(|at| source.late_revisions.contains(at)).max();
-        listing.last_late = listing.last_late.max(last_late);
+        let last_misdated = revisions.filter(|at| source.late_revisions.contains(at)).max();
+        listing.last_misdated = listing.last_misdated.max(last_misdated);
         let events =
             events.map(|event| (event.clone(), self.undo_command(event, &deleted, source)));
         listing.events.splice(..0, events);
         Ok(())
     }
 
-    /// The command that returns the event's keys, and no others, to their state before it. A step in the deletion of a
-    /// namespace can only be undone with the whole deletion.
+    /// The command that returns the event's keys, and no others, to their state before the event. `deletions` holds
+    /// the revisions of each deletion of the namespace. An event in such a range is undone with the whole deletion.
     fn undo_command(
         &self,
         event: &Event,
@@ -184,7 +191,8 @@ impl HistoryCommand {
         }
     }
 
-    /// How to bring the namespace back. `exists` refers to the end of the list, which may be long before now.
+    /// How to bring the namespace back. `exists` is whether the namespace exists at the last listed revision, which may
+    /// be long before now.
     fn namespace_note(
         &self,
         last_deletion: Option<&RangeInclusive<i64>>,
@@ -284,7 +292,7 @@ fn event_json(event: &Event, undo: String) -> Value {
     with_key(&event.key, fields)
 }
 
-/// Which parts of the past the list does not cover, and how to see them.
+/// Which revisions the list does not cover, and how to see them.
 fn notes(history: &Listing, source: &Source) -> Vec<String> {
     let mut notes = Vec::from_iter(history.namespace_note.clone());
     if let omitted @ 1.. = history.omitted {
@@ -310,7 +318,7 @@ fn notes(history: &Listing, source: &Source) -> Vec<String> {
             "Earlier changes are in another timeline: add --cluster-id {previous}. Changes between the two timelines were not recorded. `diff` with that flag shows what has been deleted since that timeline's last revision."
         ));
     }
-    if let Some(last) = history.last_late {
+    if let Some(last) = history.last_misdated {
         notes.push(format!(
             "Some changes up to revision {last} happened before the agent connected, and are dated too late."
         ));

@@ -114,6 +114,7 @@ impl GetCommand {
         Ok(())
     }
 
+    /// Opens the source, and finds the one key that the arguments name.
     async fn find(&self) -> Result<(Source, Entry)> {
         let namespace = self.namespace.namespace();
         let key = match (&self.key, &namespace) {

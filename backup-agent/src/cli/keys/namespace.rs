@@ -54,6 +54,7 @@ pub fn is_named(namespace: &Namespace, key: &[u8], argument: &[u8]) -> bool {
         return false;
     };
     let [directory, wanted] = [directory, wanted].map(String::from_utf8_lossy);
+    // A few resources are stored under a key directory that differs from their plural name.
     let (group, plural) = match directory.trim_end_matches('/') {
         "services/specs" => ("", "services"),
         "services/endpoints" => ("", "endpoints"),
@@ -85,7 +86,7 @@ pub async fn deletions(
         let object = decode(change.key, change.value, encryption);
         let is_terminating = object.is_some_and(|object| object.deletion_time().is_some());
         match deletions.last_mut().filter(|last| *last.end() == i64::MAX) {
-            Some(open) if !is_terminating => *open = *open.start()..=change.revision,
+            Some(last) if !is_terminating => *last = *last.start()..=change.revision,
             None if is_terminating => deletions.push(change.revision..=i64::MAX),
             _ => {}
         }

@@ -1,4 +1,7 @@
 //! `restore-keys`: writes keys from an earlier state into the live cluster. It also resumes and undoes such a restore.
+//!
+//! Before the first write, the plan is saved with the old and new values in an undo file (`Journal`). A review of the plan
+//! yields warnings, and blockers that stop the restore. `document` is the JSON output, which each stage adds to.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -131,7 +134,8 @@ impl RestoreKeysCommand {
             }
         }
         enforce(review, &mut document, output)?;
-        let left_over = if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
+        let n_unreverted =
+            if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
         if plan.steps.is_empty() {
             finish_unchanged(output, &document, "There is nothing to write.");
         } else if self.is_confirmed(output, &document)? {
@@ -143,7 +147,7 @@ impl RestoreKeysCommand {
             drop((progress, plan, source));
             self.execute(journal, &client, &safeguards, document, output).await?;
         }
-        match left_over {
+        match n_unreverted {
             0 => Ok(()),
             count => Err(AgentError::Incomplete {
                 what: format!("{} of the restore could not be reverted", count_keys(count)),
@@ -255,7 +259,7 @@ impl RestoreKeysCommand {
     ) -> Result<()> {
         let path =
             std::path::absolute(journal.path()).map_err(AgentError::io("find", journal.path()))?;
-        let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up(flag, &path));
+        let [resume, undo] = ["--resume", "--undo"].map(|flag| self.follow_up_command(flag, &path));
         // Printed before the first write, because a killed process cannot print it.
         eprintln!(
             "\nThe undo file is {}. If this is interrupted, run:\n  {resume}",
@@ -305,8 +309,8 @@ impl RestoreKeysCommand {
         }
     }
 
-    /// The command for an undo file, with the flags that its review needs.
-    fn follow_up(&self, flag: &str, undo_file: &Path) -> String {
+    /// The `--resume` or `--undo` command for an undo file. It repeats the flags that are needed to pass the review.
+    fn follow_up_command(&self, flag: &str, undo_file: &Path) -> String {
         let file = undo_file.to_string_lossy();
         let config = self.source.encryption_config.as_deref().map(Path::to_string_lossy);
         let mut words = vec!["restore-keys", flag, &*file];
@@ -317,7 +321,8 @@ impl RestoreKeysCommand {
         advice::cluster_command(words)
     }
 
-    /// Returns false for a dry run, after finishing its output.
+    /// Asks for confirmation unless `--yes` is set, and fails without it. For a dry run, prints the closing output and
+    /// returns false.
     fn is_confirmed(&self, output: Output, document: &Value) -> Result<bool> {
         if self.dry_run {
             finish_unchanged(output, document, "This was a dry run. Nothing was changed.");

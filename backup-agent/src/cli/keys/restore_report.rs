@@ -50,7 +50,7 @@ pub fn print_plan(plan: &Plan, source: Option<&Source>, endpoint: &str, shows_al
     }
 }
 
-/// Warns before the confirmation of a resume or an undo.
+/// Warns about keys that a resume or an undo will create without checking their history, which has been compacted.
 pub fn report_unverifiable(keys: &[Bytes], document: &mut Value, output: Output) {
     match output {
         Output::Json => {

@@ -1,5 +1,8 @@
 //! Selects and opens the data that a key command reads: a point in time in a store, a snapshot file, a stopped member's
 //! data directory or the live cluster.
+//!
+//! In a store, a timeline is one line of a cluster's history; a rollback, for example, starts a new one. A restore window
+//! is a backup and the deltas that follow it without a missing revision.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -81,7 +84,7 @@ pub struct Reach {
 /// An opened state: its keys, where they came from, and what is known about the history around them.
 pub struct Source {
     pub view: View,
-    /// The view at [`Reach::until`].
+    /// The view at [`Reach::until`], if that is set.
     pub later: View,
     pub facts: Facts,
     /// The ID of the cluster that the state belongs to. Snapshot files do not record it.
@@ -96,9 +99,10 @@ pub struct Source {
     pub late_revisions: BTreeSet<i64>,
     /// The `--cluster-id` that selects other revisions of the same history.
     pub scope: Option<String>,
-    /// The end of the previous restore window, if [`Reach::since`] reaches it and no break lies in between.
+    /// The end of the previous restore window, if [`Reach::since`] reaches that window and the cluster is not known
+    /// to have been rolled back or replaced in between.
     pub earlier: Option<Point>,
-    /// The newest earlier timeline that has to be named with `--cluster-id`.
+    /// The newest timeline before such a rollback or replacement. It is read only if `--cluster-id` names it.
     pub previous_timeline: Option<String>,
     pub encryption: EncryptionConfig,
     _spool: Option<Spool>,
@@ -163,7 +167,7 @@ impl SourceFlags {
         })
     }
 
-    /// Opens `point` for the selected keys, and logs why it may be older than expected.
+    /// Opens `point` for the selected keys, and logs any warnings, such as a state that is older than requested.
     pub async fn open(&self, point: &Point, selection: &Selection, reach: Reach) -> Result<Source> {
         let encryption = self.encryption()?;
         let mut source = match point.path() {
@@ -216,6 +220,8 @@ impl SourceFlags {
         let previous_timeline =
             related.take_while(|name| !unbroken.contains(name)).last().map(selector);
         let current = catalogue.current_timeline(cluster_of(timeline)).unwrap_or(timeline);
+        // Timelines share a series if they were split only because continuity could not be verified. If this timeline
+        // and the current one do, other revisions may lie in either, so the scope is the whole cluster.
         let spans_timelines = catalogue.series(current) != current
             && catalogue.series(current) == catalogue.series(timeline)
             && catalogue.key_loss(current).is_none()

@@ -71,7 +71,7 @@ impl Shown {
         Some(object)
     }
 
-    /// Lines that are safe for a terminal.
+    /// The value as lines that are safe for a terminal. In a diff, `versus` is the other side's value and this side's label.
     pub fn lines(&self, versus: Option<(&Self, &str)>) -> Vec<String> {
         match (self.object(versus), &self.content) {
             (Some(object), _) if self.flags.show_managed_fields => object.full_yaml(),

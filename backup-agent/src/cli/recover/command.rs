@@ -20,7 +20,7 @@ use crate::recover::{
     may_use_service_store, prepare,
 };
 
-/// The flags that select a manual recovery.
+/// The flags that select a manual recovery, which writes a new data directory and changes no installation.
 const MANUAL: [&str; 6] =
     ["from_data_dir", "data_dir", "start_hook", "name", "initial_cluster", "client_urls"];
 
@@ -200,6 +200,7 @@ impl RecoverCommand {
         Ok(())
     }
 
+    /// Whether the installed backup service's settings, such as its store, may apply to this recovery.
     pub fn may_use_service_store(&self) -> bool {
         may_use_service_store(&self.options())
     }
@@ -235,7 +236,8 @@ impl RecoverCommand {
         let undo = advice::rerun(["recover".into(), "--undo".into()].into_iter().chain(work_dir));
         let undo = report.is_in_place.then(|| format!("\nTo roll back: sudo {undo}"));
         let (verdict, next) = (print::wrap("", &report.verdict), next_text(&plan.next));
-        // A pod has no program that shows a file, and the other pods have left the old cluster.
+        // In a pod, omit the report's path, because the image cannot display a file. Omit the rollback command too,
+        // because the other pods have left the old cluster.
         if Pod::is_inside() {
             return format!("{details}\n{verdict}{next}");
         }

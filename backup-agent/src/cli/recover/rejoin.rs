@@ -122,7 +122,8 @@ impl RejoinCommand {
         };
         Options {
             endpoints: items(&self.endpoints),
-            // Only an operator who reads the plan can tell a failed member from one that is cut off.
+            // `None` lets the plan propose an unresponsive member for removal. `--yes` rules that out, because only an
+            // operator who reads the plan can tell a failed member from one that is cut off.
             replace: (self.yes || !self.replace.is_empty()).then(|| items(&self.replace)),
             member: self.member.clone(),
             without_later_writes: self.without_later_writes,

@@ -23,7 +23,7 @@ pub fn warnings(warnings: &[String]) -> Vec<String> {
     warnings.iter().map(|warning| format!("Warning: {warning}")).collect()
 }
 
-/// Only an entry's first line is wrapped, because the others are copied.
+/// The numbered list of next steps. Only a step's first line is wrapped, because the operator copies the other lines.
 pub fn next_text(next: &[String]) -> String {
     let entry = |(number, entry): (usize, &String)| {
         let mut lines = entry.lines();

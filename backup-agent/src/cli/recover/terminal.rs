@@ -1,4 +1,5 @@
-//! The operator, as a terminal and the flags for the store and the members.
+//! Implements `Operator`, through which a recovery asks questions and gets its credentials and its store. The answers
+//! come from prompts on the terminal, or from flags.
 
 use std::cell::RefCell;
 
@@ -13,12 +14,13 @@ use crate::format::encryption::Keys;
 use crate::pod::Pod;
 use crate::recover::{Access, Comparison, Operator, Origin, Source, Store};
 
-/// An ID is shown and confirmed by this many of its digits.
+/// The operator confirms a plan by typing this many leading digits of the cluster ID.
 const ID_DIGITS: usize = 8;
 
 pub struct Terminal<'a> {
     access: &'a AccessFlags,
     store: Option<&'a OptionalStoreFlags>,
+    /// Set by `--yes`.
     is_confirmed: bool,
     typed_credentials: RefCell<Option<Credentials>>,
 }

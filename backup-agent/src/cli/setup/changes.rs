@@ -11,8 +11,8 @@ use crate::system::config_file;
 use crate::system::durable::write_atomic;
 use crate::system::secret::read_text;
 
-const PRIVATE: u32 = 0o600;
-const PUBLIC: u32 = 0o644;
+const PRIVATE_MODE: u32 = 0o600;
+const PUBLIC_MODE: u32 = 0o644;
 
 #[derive(Default, Serialize)]
 pub(super) struct Changes(Vec<Change>);
@@ -46,12 +46,14 @@ impl Changes {
     }
 
     pub fn write_secret(&mut self, path: PathBuf, new: String) -> Result<()> {
-        self.add(path, Some(new), Some(PRIVATE), |_, _| vec!["(a secret, mode 0600)".to_owned()])
+        self.add(path, Some(new), Some(PRIVATE_MODE), |_, _| {
+            vec!["(a secret, mode 0600)".to_owned()]
+        })
     }
 
     /// Unlike [`Self::write`], does not show the old content.
     pub fn remove_secret(&mut self, path: PathBuf) -> Result<()> {
-        self.add(path, None, Some(PRIVATE), |_, _| vec!["(a secret)".to_owned()])
+        self.add(path, None, Some(PRIVATE_MODE), |_, _| vec!["(a secret)".to_owned()])
     }
 
     fn add(
@@ -66,7 +68,7 @@ impl Changes {
             fs::metadata(&path).ok().map(|metadata| metadata.permissions().mode() & 0o777);
         if old != new || (mode.is_some() && mode != old_mode) {
             let diff = describe(old.as_deref(), new.as_deref().unwrap_or_default());
-            let mode = mode.or(old_mode).unwrap_or(PUBLIC);
+            let mode = mode.or(old_mode).unwrap_or(PUBLIC_MODE);
             let action = match (&old, &new) {
                 (None, _) => "create",
                 (_, None) => "remove",
@@ -81,23 +83,26 @@ impl Changes {
         self.0.is_empty()
     }
 
-    /// Saves each replaced file as `NAME.TIME.bak` first, and returns those copies. systemd ignores files with that ending.
+    /// Applies the changes. Saves each replaced file as `NAME.TIME.bak` first, and returns those copies.
+    /// systemd ignores files with that ending.
     pub fn apply(&self) -> Result<Vec<PathBuf>> {
         let mut copies = Vec::new();
         let time = jiff::Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
         for change in &self.0 {
             if change.old.is_some() {
                 let copy = PathBuf::from(format!("{}.{time}.bak", change.path.display()));
-                put(&copy, change.old.as_deref(), change.mode)?;
+                write_or_remove(&copy, change.old.as_deref(), change.mode)?;
                 copies.push(copy);
             }
-            put(&change.path, change.new.as_deref(), change.mode)?;
+            write_or_remove(&change.path, change.new.as_deref(), change.mode)?;
         }
         Ok(copies)
     }
 
     pub fn revert(&self) -> Result<()> {
-        self.0.iter().try_for_each(|change| put(&change.path, change.old.as_deref(), change.mode))
+        self.0.iter().try_for_each(|change| {
+            write_or_remove(&change.path, change.old.as_deref(), change.mode)
+        })
     }
 
     /// One line for each file. The short form only counts the new files, and omits the diffs.
@@ -127,7 +132,7 @@ fn diff(old: &str, new: &str) -> Vec<String> {
     config_file::changed_lines(&old, &new).map(|(sign, line)| format!("{sign} {line}")).collect()
 }
 
-fn put(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
+fn write_or_remove(path: &Path, text: Option<&str>, mode: u32) -> Result<()> {
     let Some(text) = text else { return config_file::remove(path) };
     let dir = path.parent().unwrap_or(path);
     let created = fs::DirBuilder::new().recursive(true).mode(0o755).create(dir);

@@ -20,9 +20,9 @@ const V2_PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Finds a cluster that allows backups, and records how to connect to it. Prompts only if detection and the current
 /// settings do not lead to a usable cluster.
-pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<()> {
+pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<()> {
     loop {
-        let client = match reach(dialogue).await {
+        let client = match connect_and_save(dialogue).await {
             Ok(client) => client,
             Err(error) => {
                 dialogue.retry(error, &ADDRESS_FLAGS)?;
@@ -56,24 +56,24 @@ fn ask_address(dialogue: &mut Dialogue) -> Result<()> {
 }
 
 /// Connects, and records what worked in the settings.
-async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
+async fn connect_and_save(dialogue: &mut Dialogue) -> Result<Client> {
     let flags: ClusterFlags = dialogue.settings.parse()?;
-    let mut temporary = vec![on_host("/proc")];
+    let mut container_dirs = vec![on_host("/proc")];
     let config = match flags.is_configured() {
         true => flags.config().await?,
         false => {
             let target = Target::without_default(EtcdctlVariables::from_env()).await?;
-            // For a detected member, the first note only says that it was chosen.
+            // For a detected member, the first note only names that member, so it needs `-v`. Other notes always print.
             let (choice, doubts) = target.notes.split_at(usize::from(target.member.is_some()));
             choice.iter().for_each(|note| dialogue.report.detail(note));
             doubts.iter().for_each(|note| dialogue.report.line(note));
             let mounts = target.member.iter().flat_map(|member| &member.mounts);
             let image = mounts.filter(|mount| mount.container == Path::new("/"));
-            temporary.extend(image.map(|mount| mount.host.clone()));
+            container_dirs.extend(image.map(|mount| mount.host.clone()));
             target.apply(flags.own_config()?)
         }
     };
-    reject_temporary_files(&config, &temporary)?;
+    reject_temporary_files(&config, &container_dirs)?;
     let client = Client::connect(config.clone()).await;
     let client = client.map_err(|error| AgentError::request(error.to_string(), &error))?;
     let survey = Survey::make(&client).await?;
@@ -100,7 +100,7 @@ async fn reach(dialogue: &mut Dialogue) -> Result<Client> {
         true => config.endpoints.clone(),
         false => survey.states.into_iter().map(|state| state.endpoint).collect(),
     };
-    record(dialogue, Config { endpoints, ..config })?;
+    save_connection(dialogue, Config { endpoints, ..config })?;
     Ok(client)
 }
 
@@ -127,7 +127,7 @@ fn reject_temporary_files(config: &Config, directories: &[PathBuf]) -> Result<()
     ))
 }
 
-fn record(dialogue: &mut Dialogue, config: Config) -> Result<()> {
+fn save_connection(dialogue: &mut Dialogue, config: Config) -> Result<()> {
     let tls = config.tls.unwrap_or_default();
     dialogue.settings.set("endpoints", config.endpoints.join(","));
     dialogue.report.endpoints = config.endpoints;

@@ -84,8 +84,8 @@ impl SetupCommand {
             report: Report::new(output, flags.verbose),
             scratch: Spool::open(&std::env::temp_dir())?,
         };
-        Box::pin(cluster::settle(&mut dialogue)).await?;
-        let directories = Box::pin(store::settle(&mut dialogue)).await?;
+        Box::pin(cluster::configure(&mut dialogue)).await?;
+        let directories = Box::pin(store::configure(&mut dialogue)).await?;
         let Dialogue { settings, report, is_interactive, .. } = &mut dialogue;
         report.changes = files::plan(settings, &definition(), &directories)?;
         show_plan(report, settings, &directories)?;
@@ -110,11 +110,12 @@ fn show_plan(report: &Report, settings: &Settings, directories: &[PathBuf]) -> R
     for (label, text) in files::describe_policy(settings)? {
         report.item(label, [text]);
     }
-    let foreign = directories.iter().filter(|directory| !systemd::is_service_directory(directory));
-    let given = foreign.map(|directory| {
+    let not_owned =
+        directories.iter().filter(|directory| !systemd::is_service_directory(directory));
+    let chowns = not_owned.map(|directory| {
         format!("give {} to the account {}", directory.display(), systemd::ACCOUNT)
     });
-    report.item("Changes", report.changes.describe(report.is_verbose).into_iter().chain(given));
+    report.item("Changes", report.changes.describe(report.is_verbose).into_iter().chain(chowns));
     report.line("");
     Ok(())
 }
@@ -199,7 +200,7 @@ fn install(report: &mut Report, directories: &[PathBuf], settings: &Settings) ->
     installed
 }
 
-/// Returns the backup's ID.
+/// Takes a backup, verifies it if the settings can decrypt it, and returns its ID.
 fn first_backup(report: &Report, settings: &Settings) -> Result<String> {
     report.detail("  taking a backup...");
     let manifest = run_with_saved_settings(&["backup", "now"])?;

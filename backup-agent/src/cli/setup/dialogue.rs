@@ -20,10 +20,10 @@ pub(super) struct Dialogue {
 }
 
 impl Dialogue {
-    /// Asks for a setting, with its current value as the default. The answer `none` unsets it.
-    pub fn ask(&mut self, flag: &str, question: &str, unset: Option<&str>) -> Result<()> {
+    /// Asks for a setting, with its current value as the default, or else `fallback`. The answer `none` unsets the setting.
+    pub fn ask(&mut self, flag: &str, question: &str, fallback: Option<&str>) -> Result<()> {
         if self.is_interactive && self.given.get(flag).is_none() {
-            let answer = ask(question, self.settings.get(flag).or(unset))?;
+            let answer = ask(question, self.settings.get(flag).or(fallback))?;
             let answer = quorate_input::tidy(&answer).value;
             self.settings.set(flag, if answer.eq_ignore_ascii_case("none") { "" } else { answer });
         }

@@ -104,6 +104,7 @@ pub(super) fn describe_policy(settings: &Settings) -> Result<[(&'static str, Str
     Ok([("Schedule", schedule.to_owned()), ("Retention", retention), ("Deltas", deltas)])
 }
 
+/// Updates `text`, the settings file, with the settings. Files that systemd passes as credentials get no variable.
 fn with_settings(mut text: String, settings: &Settings, command: &Command) -> String {
     let managed = command.get_arguments().filter(|arg| arg.get_env().is_some());
     for flag in managed.filter_map(|arg| arg.get_long()) {
@@ -139,7 +140,8 @@ fn host_path(file: &str) -> String {
     Path::new("/").join(inside).to_string_lossy().replace('%', "%%")
 }
 
-/// `None` if the packaged unit suffices.
+/// The text of the unit's drop-in file, or `None` if the packaged unit suffices. `tls` holds each credential's name and
+/// file, and `directories` the stores that are directories.
 fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
     let (mut unit, mut service) = (String::new(), String::new());
     if !tls.is_empty() {
@@ -159,7 +161,7 @@ fn drop_in(tls: &[(&str, String)], directories: &[PathBuf]) -> Option<String> {
     (!service.is_empty()).then(|| format!("{HEADER}[Unit]\n{unit}\n[Service]\n{service}"))
 }
 
-/// The path unit and its service.
+/// The texts of the path unit that watches the TLS files, and of the service that then restarts the agent.
 fn renewal_units(tls: &[(&str, String)]) -> [String; 2] {
     let watched: String =
         tls.iter().map(|(_, file)| ["PathChanged=", file, "\n"].concat()).collect();

@@ -14,6 +14,7 @@ use crate::error::{AgentError, Result};
 use crate::store::{RequiredSetting, SnapshotStore, StoreList, replicas};
 use crate::system::mount_point::is_vacant_volume;
 
+/// The names of the two flags for the S3 key files.
 pub(super) const KEY_ID: &str = "s3-access-key-id-file";
 pub(super) const SECRET_KEY: &str = "s3-secret-access-key-file";
 const STORE_FLAGS: [&str; 5] = ["store", "s3-endpoint", "s3-region", KEY_ID, SECRET_KEY];
@@ -21,7 +22,7 @@ const STORE_FLAGS: [&str; 5] = ["store", "s3-endpoint", "s3-region", KEY_ID, SEC
 const PROBE: &str = "setup-check";
 
 /// Asks for the stores and checks them. Returns the paths of those that are directories.
-pub(super) async fn settle(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
+pub(super) async fn configure(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     adopt_aws_keys(dialogue)?;
     let directories = loop {
         match Box::pin(ask_and_check(dialogue)).await {
@@ -61,7 +62,7 @@ async fn ask_and_check(dialogue: &mut Dialogue) -> Result<Vec<PathBuf>> {
     let Some(mut urls) = dialogue.settings.get("store").map(str::to_owned) else {
         return Err(AgentError::configuration("no store is set", "Pass --store URL."));
     };
-    // Earlier releases read only URLs.
+    // Save a path as a URL, because earlier versions of the agent accept only URLs.
     if urls.starts_with('/') {
         urls = format!("file://{urls}");
     }

@@ -90,8 +90,8 @@ pub(super) async fn enable(has_new_settings: bool) -> Result<()> {
     Ok(())
 }
 
-/// Why the service does not work yet, according to its status file. An agent that has taken part in the leader election
-/// has reached both the cluster and the store.
+/// Why the service does not work yet, according to its status file. An agent that has taken part in the election of the
+/// active agent has reached both the cluster and the store.
 fn problem(pid: &str) -> Option<String> {
     let status = fs::read(STATUS_FILE).unwrap_or_default();
     let status: serde_json::Value = serde_json::from_slice(&status).unwrap_or_default();
