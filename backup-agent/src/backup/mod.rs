@@ -16,7 +16,7 @@ mod upload;
 
 pub use cross_check::hash_at;
 pub use pipeline::{
-    BackupOptions, disputed, store_import, store_snapshot, take, take_witnessed, within_deadline,
+    BackupOptions, disputed, store_import, store_snapshot, take, take_with_watch, within_deadline,
 };
 pub use position::linearizable_read;
 pub use seal::{Provenance, seal};

@@ -1,4 +1,7 @@
 //! Runs the steps of one backup. If a snapshot fails, the next member is tried. A partial backup never gets a manifest.
+//!
+//! The survey is the members' status before the backup. A placement assigns the backup to a timeline: one unbroken
+//! history of the cluster. The spool is a private temporary directory.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -29,7 +32,7 @@ use crate::snapshot::{
 use crate::store::{Replica, SnapshotStore};
 use crate::system::file_hash::hash_file;
 use crate::system::spool::Spool;
-use crate::timeline::{Capture, Evidence, Placement, Witness, mark_superseded, place};
+use crate::timeline::{Capture, Evidence, Placement, WatchLink, mark_superseded, place};
 
 #[derive(Clone, Debug)]
 pub struct BackupOptions {
@@ -52,15 +55,15 @@ pub async fn take(
     store: &dyn SnapshotStore,
     options: &BackupOptions,
 ) -> Result<Manifest> {
-    take_witnessed(client, store, options, &Witness::default()).await
+    take_with_watch(client, store, options, &WatchLink::default()).await
 }
 
-/// Like [`take`], in a process whose recorder may be watching the cluster.
-pub async fn take_witnessed(
+/// Like [`take`], but can use the recorder's unbroken watch as proof that the backup continues the timeline.
+pub async fn take_with_watch(
     client: &Client,
     store: &dyn SnapshotStore,
     options: &BackupOptions,
-    witness: &Witness,
+    watch_link: &WatchLink,
 ) -> Result<Manifest> {
     let started_at = Timestamp::now();
     let spool = Spool::open(&options.spool_dir)?;
@@ -70,7 +73,7 @@ pub async fn take_witnessed(
     // the cluster would appear to have gone back to an earlier revision.
     let catalogue = Catalogue::read(store).await?;
     let context =
-        Context { client, survey: &survey, store, catalogue: &catalogue, options, witness };
+        Context { client, survey: &survey, store, catalogue: &catalogue, options, watch_link };
     let selection = rank(&survey.states);
     for (endpoint, reason) in &selection.excluded {
         tracing::info!(%endpoint, reason, "member not used");
@@ -122,7 +125,7 @@ struct Context<'a> {
     store: &'a dyn SnapshotStore,
     catalogue: &'a Catalogue,
     options: &'a BackupOptions,
-    witness: &'a Witness,
+    watch_link: &'a WatchLink,
 }
 
 impl Context<'_> {
@@ -133,7 +136,7 @@ impl Context<'_> {
         file: &Path,
         started_at: Timestamp,
     ) -> Result<(Manifest, Placement)> {
-        let Self { client, survey, store, catalogue, options, witness } = *self;
+        let Self { client, survey, store, catalogue, options, watch_link } = *self;
         let since = tokio::time::Instant::now();
         let (kv, source) = connect_source(client, survey, state).await.map_err(|error| {
             let what = format!("snapshot of {}: {error}", state.endpoint);
@@ -161,7 +164,7 @@ impl Context<'_> {
         };
         let (captured_at, has_quorum) = (streamed.captured_at, confirmed.is_some());
         if let Some(timeline) = previous.filter(|_| has_quorum)
-            && let Some(tail) = witness.watched_since(timeline, since).await
+            && let Some(tail) = watch_link.watched_since(timeline, since).await
         {
             evidence.add_unbroken_watch(tail);
         }
@@ -248,13 +251,13 @@ async fn finish(
     options: &BackupOptions,
     spool: &Path,
 ) -> Result<Manifest> {
-    let protect = placement.apply_to(&mut manifest);
+    let to_pin = placement.apply_to(&mut manifest);
     let object = pack_snapshot(&mut manifest.snapshot, file, &options.packing, spool).await?;
     let replicas = store.replicas().iter().map(|Replica { store, .. }| store.as_ref());
     let replicas: Vec<_> = replicas.chain(store.replicas().is_empty().then_some(store)).collect();
     let (mut n_good, mut last_error) = (0, None);
     for replica in &replicas {
-        match store_at(*replica, &mut manifest, &protect, &object, options, spool).await {
+        match store_at(*replica, &mut manifest, &to_pin, &object, options, spool).await {
             Ok(()) => n_good += 1,
             Err(error) => {
                 if replicas.len() > 1 {
@@ -270,7 +273,7 @@ async fn finish(
     if let Some(origin) = manifest.history_break().filter(|_| !options.expects_new_timeline) {
         tracing::warn!(timeline = selector(&manifest.cluster_id), %origin, "started a new timeline");
     }
-    if let Some(last_good) = protect.first() {
+    if let Some(last_good) = to_pin.first() {
         tracing::error!(
             keys = manifest.snapshot.total_keys,
             keys_before = last_good.snapshot.total_keys,
@@ -290,17 +293,17 @@ async fn finish(
     Ok(manifest)
 }
 
-/// Pins the backups in `protect`, and uploads the new backup to one store. The manifest comes last: once it exists,
+/// Pins the backups in `to_pin`, and uploads the new backup to one store. The manifest comes last: once it exists,
 /// retention may delete older backups.
 async fn store_at(
     store: &dyn SnapshotStore,
     manifest: &mut Manifest,
-    protect: &[Manifest],
+    to_pin: &[Manifest],
     object: &Path,
     options: &BackupOptions,
     spool: &Path,
 ) -> Result<()> {
-    for backup in protect {
+    for backup in to_pin {
         Pin::KeyLoss.set(store, backup).await?;
     }
     upload(store, &manifest.snapshot, object, options.read_back).await?;
@@ -311,6 +314,7 @@ async fn store_at(
     Ok(())
 }
 
+/// Streams and checks a snapshot. Fails if its revision is below `at_least`.
 async fn stream_and_verify(
     source: &MaintenanceClient,
     state: &MemberState,

@@ -1,5 +1,8 @@
 //! Defines `Catalogue`, the in-memory list of a store's backups, deltas and timelines, and simple queries on it.
 //! Choosing what to restore is the job of `resolve`.
+//!
+//! A timeline is one unbroken history of a cluster. A break is a timeline that began with a known restore, wipe or new
+//! cluster ID. A key loss is the disappearance of most keys. Pins exempt backups from retention.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
@@ -47,6 +50,7 @@ pub struct Catalogue {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Timeline {
     pub(super) origin: Option<Origin>,
+    /// The highest revision of any backup or delta.
     pub(super) tip: i64,
     /// Sorted by first revision.
     pub(super) deltas: Vec<DeltaName>,
@@ -54,6 +58,7 @@ pub(super) struct Timeline {
     pub(super) unreadable: Vec<BackupId>,
     pub(super) notes: Notes,
     pub(super) checkpoint: Option<Checkpoint>,
+    /// How many manifests the index, which caches them, lacks.
     pub(super) n_unindexed: usize,
 }
 
@@ -248,7 +253,7 @@ impl Catalogue {
         self.timelines.get(timeline)?.origin.as_ref()
     }
 
-    /// See [`Origin::series`].
+    /// The timeline whose backups retention counts together with this one's. By default, this timeline itself.
     pub fn series<'a>(&'a self, timeline: &'a str) -> &'a str {
         self.origin(timeline).map_or(timeline, |origin| &origin.series)
     }

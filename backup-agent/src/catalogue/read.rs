@@ -24,6 +24,7 @@ use crate::store::{SnapshotStore, StoredObject, unreadable_directory};
 const CONCURRENT_READS: usize = 8;
 const CHECKPOINT_SIZE_MAX: u64 = 64 << 10;
 
+/// The size of every listed object, by name.
 type Sizes<'a> = BTreeMap<&'a str, u64>;
 
 impl Catalogue {
@@ -107,6 +108,7 @@ impl Catalogue {
         for object in objects.iter().filter(|object| is_index(&object.name)) {
             index.merge(Index::read(store, &object.name).await);
         }
+        // Each entry: the backup's ID, its manifest object, and the index's cached copy, if any.
         let mut manifests = Vec::new();
         for object in objects {
             if let ObjectKind::Manifest(id) = object_kind(&object.name) {
@@ -122,10 +124,10 @@ impl Catalogue {
             })
             .buffered(CONCURRENT_READS);
         let mut finished = BTreeSet::new();
-        while let Some((id, read, object, is_copy)) = reads.next().await {
+        while let Some((id, read, object, is_indexed)) = reads.next().await {
             finished.insert(id.clone());
             match read {
-                Ok(manifest) => self.add(manifest, object, is_copy, sizes),
+                Ok(manifest) => self.add(manifest, object, is_indexed, sizes),
                 // Another agent has pruned it since the listing.
                 Err(AgentError::NotFound { .. }) => {}
                 Err(error) if error.is_unreadable_object() => {
@@ -148,7 +150,13 @@ impl Catalogue {
         Ok(finished)
     }
 
-    fn add(&mut self, manifest: Manifest, object: StoredObject, is_copy: bool, sizes: &Sizes<'_>) {
+    fn add(
+        &mut self,
+        manifest: Manifest,
+        object: StoredObject,
+        is_indexed: bool,
+        sizes: &Sizes<'_>,
+    ) {
         let timeline = self.timelines.entry(manifest.cluster_id.clone()).or_default();
         if manifest.is_valid_backup() {
             timeline.tip = timeline.tip.max(manifest.snapshot.revision);
@@ -161,7 +169,7 @@ impl Catalogue {
             self.incomplete.push(manifest);
             return;
         }
-        timeline.n_unindexed += usize::from(!is_copy);
+        timeline.n_unindexed += usize::from(!is_indexed);
         self.objects.insert(manifest.id.clone(), object);
         self.backups.push(manifest);
     }

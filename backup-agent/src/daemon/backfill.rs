@@ -46,15 +46,15 @@ pub(super) async fn keep_stores_complete(
         return std::future::pending().await;
     }
     let _ = progress.wait_for(|progress| !progress.timeline.is_empty()).await;
-    let (mut pause, mut short_since) = (RETRY_PAUSE, None);
+    let (mut pause, mut too_few_since) = (RETRY_PAUSE, None);
     loop {
         let (stored, started) = (progress.borrow().clone(), Instant::now());
         let behind = backfill(all.as_ref(), &stored).await;
         let (n_stores, n_needed) = (all.replicas().len(), all.n_needed());
         let n_complete = n_stores - behind.len();
-        short_since = (n_complete < n_needed).then(|| short_since.unwrap_or(started));
+        too_few_since = (n_complete < n_needed).then(|| too_few_since.unwrap_or(started));
         let lacks = (!behind.is_empty()).then(|| behind.join("; "));
-        let shortfall = short_since.filter(|since| since.elapsed() >= outage_max).map(|_| {
+        let shortfall = too_few_since.filter(|since| since.elapsed() >= outage_max).map(|_| {
             format!(
                 "{n_complete} of {n_stores} stores have all recorded changes, but --stores-needed is {n_needed}: {}",
                 behind.join("; ")
@@ -88,7 +88,7 @@ async fn backfill(all: &dyn SnapshotStore, stored: &Progress) -> Vec<String> {
         }
     }
     for (store, catalogue) in &readable {
-        match complete(*store, catalogue, &readable, stored).await {
+        match copy_missing(*store, catalogue, &readable, stored).await {
             Ok(revision) if revision >= stored.revision => {}
             Ok(revision) => {
                 let problem = match revision {
@@ -105,7 +105,7 @@ async fn backfill(all: &dyn SnapshotStore, stored: &Progress) -> Vec<String> {
 }
 
 /// Copies the deltas that `store` lacks, and returns the newest revision that it can then restore.
-async fn complete(
+async fn copy_missing(
     store: &dyn SnapshotStore,
     catalogue: &Catalogue,
     sources: &[(&dyn SnapshotStore, Catalogue)],
@@ -136,8 +136,8 @@ async fn complete(
     Ok(restorable_revision(&catalogue, &stored.timeline))
 }
 
-/// The deltas in `offered` that fill a gap in `own`. What precedes all of its deltas is no gap: it has expired there, or
-/// predates the store.
+/// The deltas in `offered` with revisions that `own` lacks. Revisions that precede its deltas and newest backup do not count:
+/// they have expired there, or predate that store.
 fn missing<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&'a DeltaName> {
     let Some(newest) = own.newest_of(timeline) else { return Vec::new() };
     let coverage = own.coverage(timeline);

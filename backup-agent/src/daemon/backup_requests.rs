@@ -5,7 +5,7 @@ use std::sync::Arc;
 use tokio::sync::watch;
 
 use crate::format::manifest::Manifest;
-use crate::timeline::Witness;
+use crate::timeline::WatchLink;
 
 #[derive(Clone, Copy, Debug, Default)]
 struct PendingRequests {
@@ -19,18 +19,20 @@ struct PendingRequests {
 /// Clones share their state.
 #[derive(Clone, Debug, Default)]
 pub struct BackupRequests {
-    pub witness: Witness,
-    open: watch::Sender<PendingRequests>,
+    /// Lets a backup ask whether the recorder's watch stayed open during the snapshot.
+    pub watch_link: WatchLink,
+    pending: watch::Sender<PendingRequests>,
+    /// The manifest of the last backup that the scheduler stored.
     stored: watch::Sender<Option<Arc<Manifest>>>,
 }
 
 impl BackupRequests {
     pub fn request_to_resume(&self) {
-        self.open.send_modify(|open| open.to_resume = true);
+        self.pending.send_modify(|pending| pending.to_resume = true);
     }
 
     pub fn request_fresh(&self) {
-        self.open.send_modify(|open| open.fresh = true);
+        self.pending.send_modify(|pending| pending.fresh = true);
     }
 
     pub fn subscribe(&self) -> watch::Receiver<Option<Arc<Manifest>>> {
@@ -39,16 +41,17 @@ impl BackupRequests {
 
     pub async fn requested(&self) {
         // `self` holds the sender, so the channel cannot close.
-        let _ = self.open.subscribe().wait_for(|open| open.to_resume || open.fresh).await;
+        let _ =
+            self.pending.subscribe().wait_for(|pending| pending.to_resume || pending.fresh).await;
     }
 
     /// The scheduler retries failed backups itself, so starting a backup clears all requests.
     pub fn backup_started(&self) {
-        self.open.send_replace(PendingRequests::default());
+        self.pending.send_replace(PendingRequests::default());
     }
 
     pub fn backup_stored(&self, manifest: &Manifest) {
-        self.open.send_modify(|open| open.to_resume = false);
+        self.pending.send_modify(|pending| pending.to_resume = false);
         self.stored.send_replace(Some(Arc::new(manifest.clone())));
     }
 }

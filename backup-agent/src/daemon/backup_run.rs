@@ -10,7 +10,7 @@ use super::scheduled_drill::drill_if_due;
 use super::state::{Daemon, Retry};
 use super::status_file::{DaemonState, LastBackup, Status};
 use crate::backup::included::require_complete;
-use crate::backup::{disputed, take_witnessed, within_deadline};
+use crate::backup::{disputed, take_with_watch, within_deadline};
 use crate::error::{AgentError, Result};
 use crate::format::manifest::Manifest;
 use crate::health::Cause;
@@ -49,7 +49,7 @@ impl Daemon {
         }
     }
 
-    /// Gives a backup that ran into a store outage a second attempt before anyone is alerted. Returns whether it did.
+    /// Schedules one retry, without an alert, for a backup that ran into a store outage. Returns whether it did so.
     fn retry_quietly(&mut self, error: &AgentError) -> bool {
         let is_tolerated = is_store_outage(error)
             && self.retry == Retry::OnSchedule
@@ -69,12 +69,14 @@ impl Daemon {
     /// Takes a backup, or copies the previous attempt's backup to the stores that lack it.
     async fn attempt(&mut self) -> Result<Manifest> {
         self.empty_store_guard.check(&self.store).await?;
-        let manifest = match self.to_complete() {
-            Some(manifest) => self.complete(manifest).await?,
+        let manifest = match self.resumable_upload() {
+            Some(manifest) => self.resume_upload(manifest).await?,
             None => {
                 Box::pin(self.report_lost_backups()).await;
+                // `connections.take` holds the backup options. The recorder's watch, if it stays open during the
+                // snapshot, proves that the cluster was not restored in the meantime.
                 let (client, options) = (&self.connections.client, &self.connections.take);
-                take_witnessed(client, &*self.store, options, &self.requests.witness).await?
+                take_with_watch(client, &*self.store, options, &self.requests.watch_link).await?
             }
         };
         if manifest.is_valid_backup() {
@@ -100,8 +102,9 @@ impl Daemon {
         }
         (self.cluster_id, self.partial_upload) = (Some(manifest.cluster_id.clone()), None);
         self.requests.backup_stored(manifest);
-        let complete = require_complete(manifest);
-        match (manifest.has_quorum(), &complete) {
+        // Fails if a file of `--include` could not be read.
+        let included = require_complete(manifest);
+        match (manifest.has_quorum(), &included) {
             (false, _) => {
                 self.note_failure(&no_quorum(manifest), Some(manifest), Retry::WithQuorum)
             }
@@ -114,7 +117,7 @@ impl Daemon {
                 self.note_failure(error, Some(manifest), Retry::AfterPause);
             }
         }
-        self.last_failure = complete.err();
+        self.last_failure = included.err();
         // Pruning and the drill are safe to interrupt, and are repeated after the next backup.
         let maintenance = async {
             self.expect_next_backup(manifest, "pruning");
@@ -169,6 +172,7 @@ impl Daemon {
         self.status.update(|status| {
             status.state = DaemonState::Failing;
             status.last_error = Some(error.to_string());
+            // `n_failures` counts consecutive failures, and `n_failed` all failures since the agent started.
             status.n_failures += 1;
             status.n_failed += 1;
         });
@@ -193,8 +197,8 @@ impl Daemon {
         let timed_out = AgentError::Server { what: format!("not finished within {deadline:?}") };
         match tokio::time::timeout(deadline, drill).await.unwrap_or(Err(timed_out)) {
             Ok(None) => {}
-            Ok(Some(proved)) => self.status.update(|status| {
-                status.last_proved_at = Some(proved.at);
+            Ok(Some(passed)) => self.status.update(|status| {
+                status.last_proved_at = Some(passed.at);
                 status.last_drill_error = None;
             }),
             Err(error) => {

@@ -29,17 +29,17 @@ pub(super) async fn put_to_each(
     let chosen = (0..replicas.len()).filter(|at| !has_choice || !replicas[*at].is_unavailable());
     let mut writing: FuturesUnordered<_> = chosen.map(write).collect();
     let mut outcomes: Vec<Option<Result<()>>> = replicas.iter().map(|_| None).collect();
-    let mut has_one = false;
+    let mut is_stored = false;
     loop {
         // Wait without a limit until one store has the object. After that, do not wait long for the others.
-        let wait_limit = if has_one { RESPONSE_TIMEOUT } else { Duration::MAX };
+        let wait_limit = if is_stored { RESPONSE_TIMEOUT } else { Duration::MAX };
         let Ok(Some((at, outcome))) = tokio::time::timeout(wait_limit, writing.next()).await else {
             break;
         };
-        has_one |= outcome.is_ok();
+        is_stored |= outcome.is_ok();
         outcomes[at] = Some(outcome);
     }
-    let (mut failures, mut last) = (Vec::new(), None);
+    let (mut failures, mut last_error) = (Vec::new(), None);
     for (replica, outcome) in replicas.iter().zip(outcomes) {
         match outcome {
             Some(Ok(())) => {}
@@ -48,7 +48,7 @@ pub(super) async fn put_to_each(
                     replica.mark_unavailable();
                 }
                 failures.push(error.to_string());
-                last = Some(error);
+                last_error = Some(error);
             }
             None => {
                 replica.mark_unavailable();
@@ -56,9 +56,9 @@ pub(super) async fn put_to_each(
             }
         }
     }
-    match has_one {
+    match is_stored {
         true => Ok((!failures.is_empty()).then(|| failures.join("; "))),
-        false => Err(last.unwrap_or(AgentError::Cancelled)),
+        false => Err(last_error.unwrap_or(AgentError::Cancelled)),
     }
 }
 

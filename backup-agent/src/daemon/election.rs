@@ -27,9 +27,11 @@ const STORE_TIMEOUT: Duration = Duration::from_secs(8);
 pub(super) struct Decision {
     pub(super) role: Role,
     pub(super) at: Instant,
+    /// Whether this agent reaches a quorum, only a member, or nothing.
     pub(super) reach: Reachability,
     /// For a standby: the active agent's lease.
     pub(super) holder: Option<Box<Lease>>,
+    /// For a standby: it has recently seen the active agent renew the lease.
     pub(super) is_renewed: bool,
     /// Why the lease cannot be used.
     pub(super) error: Option<String>,
@@ -46,11 +48,13 @@ pub(super) struct Election {
     connections: watch::Receiver<Arc<Connections>>,
     status: StatusFile,
     duration: Duration,
+    /// The lease that this agent writes when it wins.
     own: Lease,
     cluster_id: Option<u64>,
     /// One for each store.
     candidates: Vec<Candidate>,
     failing_since: Option<Instant>,
+    /// Keeps the identity file locked.
     _identity: Identity,
 }
 

@@ -22,7 +22,7 @@ struct KnownManifests {
     /// Manifests that were written into the empty mount point while the disk was unmounted. Finding them does not mean
     /// that the disk is mounted again.
     strays: BTreeSet<String>,
-    /// See [`directory_id`].
+    /// The device and inode of the store's directory when it had `newest`.
     directory: Option<(u64, u64)>,
 }
 

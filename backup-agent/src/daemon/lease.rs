@@ -29,7 +29,7 @@ const DURATION_MAX: Duration = Duration::from_secs(86_400);
 pub(super) struct Lease {
     /// The host and the process ID, for display.
     pub(super) holder: String,
-    /// See `Identity`.
+    /// Identifies the agent across restarts, so that a restarted agent can take its old lease at once.
     pub(super) agent: String,
     /// Random for each process.
     pub(super) process: String,
@@ -81,6 +81,7 @@ pub(super) struct Candidate {
 struct LeaseObservation {
     bytes: Bytes,
     since: Instant,
+    /// These bytes replaced others that this agent had seen, so the holder was alive at `since`.
     is_renewal: bool,
 }
 

@@ -22,7 +22,7 @@ impl Daemon {
     }
 
     /// The partially stored backup, unless the next backup is already due.
-    pub(super) fn to_complete(&self) -> Option<&Manifest> {
+    pub(super) fn resumable_upload(&self) -> Option<&Manifest> {
         let backup = self.partial_upload.as_ref()?;
         let next =
             self.options.schedule.next_delayed(backup.started_at, self.options.jitter).ok()?;
@@ -30,7 +30,7 @@ impl Daemon {
     }
 
     /// Copies the backup to every store that lacks it.
-    pub(super) async fn complete(&self, backup: &Manifest) -> Result<Manifest> {
+    pub(super) async fn resume_upload(&self, backup: &Manifest) -> Result<Manifest> {
         let object = backup.object();
         let (mut having, mut lacking) = (Vec::new(), Vec::new());
         let mut failed = None;

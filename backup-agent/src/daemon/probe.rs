@@ -28,6 +28,7 @@ pub(super) enum Reachability {
     Quorum,
 }
 
+/// The result of one probe.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Contact {
     pub(super) reach: Reachability,
@@ -41,29 +42,29 @@ pub(super) async fn keep_probing(
     contact: watch::Sender<Option<Contact>>,
     every: Duration,
 ) {
-    let mut known = None;
+    let mut known_id = None;
     loop {
         let client = connections.borrow().client.clone();
         let had_quorum =
             contact.borrow().is_some_and(|contact| contact.reach == Reachability::Quorum);
         let started = tokio::time::Instant::now();
-        let mut found = probe(&client, known).await;
+        let mut found = probe(&client, known_id).await;
         while had_quorum
             && found.reach == Reachability::MemberWithoutQuorum
             && started.elapsed() < ELECTION_TIME
         {
             tokio::time::sleep(RETRY_PAUSE).await;
-            found = probe(&client, known).await;
+            found = probe(&client, known_id).await;
         }
-        known = found.cluster_id;
+        known_id = found.cluster_id;
         contact.send_replace(Some(found));
         tokio::time::sleep(every).await;
     }
 }
 
-/// Sends a linearizable read and a status request to every endpoint at once, and returns the best result. `known` is
+/// Sends a linearizable read and a status request to every endpoint at once, and returns the best result. `known_id` is
 /// the ID of the cluster that responded last.
-async fn probe(client: &Client, known: Option<u64>) -> Contact {
+async fn probe(client: &Client, known_id: Option<u64>) -> Contact {
     let mut answers = FuturesUnordered::new();
     for endpoint in client.endpoints() {
         for reach in [Reachability::Quorum, Reachability::MemberWithoutQuorum] {
@@ -71,23 +72,25 @@ async fn probe(client: &Client, known: Option<u64>) -> Contact {
             answers.push(tokio::time::timeout(TIMEOUT, answer));
         }
     }
-    let mut best = Contact { reach: Reachability::Nothing, cluster_id: known };
+    let mut best = Contact { reach: Reachability::Nothing, cluster_id: known_id };
     while let Some(answer) = answers.next().await {
         let Ok(Some(answer)) = answer else { continue };
         // If endpoints are equally healthy, prefer the known cluster, so that a stray endpoint cannot make the agent
         // alternate between two leases.
         if answer.reach == Reachability::Quorum
-            && known.is_none_or(|id| answer.cluster_id == Some(id))
+            && known_id.is_none_or(|id| answer.cluster_id == Some(id))
         {
             return answer;
         }
-        if (answer.reach, answer.cluster_id == known) > (best.reach, best.cluster_id == known) {
+        if (answer.reach, answer.cluster_id == known_id) > (best.reach, best.cluster_id == known_id)
+        {
             best = answer;
         }
     }
     best
 }
 
+/// Sends the request that tests for `reach`. `None` if it fails.
 async fn probe_endpoint(client: &Client, endpoint: String, reach: Reachability) -> Option<Contact> {
     let member = client.at(&endpoint).ok()?;
     let header = match reach {

@@ -1,7 +1,7 @@
 //! Verifies a watch that runs through `etcd grpc-proxy`.
 //!
 //! The proxy resumes its own watch without telling its clients, even if the cluster was restored in between. One stream can therefore
-//! join two histories. A second watch replays only the current history, and so reveals the joint.
+//! join two histories. A second watch replays only the current history, and so reveals such a switch.
 
 use quorate_client::{Client, WatchOptions};
 
@@ -11,6 +11,7 @@ use crate::format::delta::by_revision;
 use crate::format::fingerprint::{Fingerprint, TAIL_LENGTH};
 use crate::timeline::Recording;
 
+/// A revision that no cluster reaches, so only a proxy can put it into a response header.
 const FAR_FUTURE: i64 = 1 << 62;
 
 pub(super) struct ProxiedWatch {

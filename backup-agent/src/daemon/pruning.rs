@@ -104,7 +104,8 @@ async fn note_recording_is_off(store: &dyn SnapshotStore, catalogue: &Catalogue,
 /// site may use the same addresses.
 fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str> {
     let mut own = vec![cluster_of(timeline)];
-    let mut open: Vec<_> = replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();
+    let mut unlinked: Vec<_> =
+        replaced_by(catalogue, timeline).into_iter().map(cluster_of).collect();
     let is_source_of = |old: &str, own: &[&str]| {
         let timelines = catalogue.timelines_of(old);
         let mut successors =
@@ -112,10 +113,10 @@ fn own_clusters<'a>(catalogue: &'a Catalogue, timeline: &'a str) -> Vec<&'a str>
         successors.any(|new| own.contains(&new.as_str()))
     };
     // A cluster may have been recovered more than once.
-    while let Some(at) = open.iter().position(|old| is_source_of(old, &own)) {
-        own.push(open.swap_remove(at));
+    while let Some(at) = unlinked.iter().position(|old| is_source_of(old, &own)) {
+        own.push(unlinked.swap_remove(at));
     }
-    for cluster_id in open {
+    for cluster_id in unlinked {
         tracing::info!(
             cluster_id,
             "keeping the backups of a cluster that this one seems to have replaced; `prune --cluster-id` deletes them"

@@ -12,7 +12,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
 /// Queue limit, in messages.
-const WAITING_MAX: usize = 4096;
+const QUEUE_MAX_MESSAGES: usize = 4096;
 /// Queue limit, in KiB. It equals the maximum size of a delta.
 const QUEUE_MAX_KIB: u32 = 16 << 10;
 
@@ -31,7 +31,7 @@ pub struct ReadAhead {
 
 impl ReadAhead {
     pub fn of(watcher: Watcher) -> Self {
-        let (sender, queue) = mpsc::channel(WAITING_MAX);
+        let (sender, queue) = mpsc::channel(QUEUE_MAX_MESSAGES);
         let mut reader = JoinSet::new();
         reader.spawn(read(watcher, sender));
         Self { queue, _reader: reader }
@@ -50,9 +50,9 @@ async fn read(mut watcher: Watcher, queue: mpsc::Sender<ReceivedMessage>) {
         let n_bytes = message.as_ref().map_or(0, Message::encoded_len);
         let n_kib = u32::try_from(n_bytes / 1024).unwrap_or(QUEUE_MAX_KIB).clamp(1, QUEUE_MAX_KIB);
         // The semaphore is never closed.
-        let Ok(part) = Arc::clone(&budget).acquire_many_owned(n_kib).await else { return };
+        let Ok(permit) = Arc::clone(&budget).acquire_many_owned(n_kib).await else { return };
         let is_last = message.is_err();
-        if queue.send(ReceivedMessage { at, message, _permit: part }).await.is_err() || is_last {
+        if queue.send(ReceivedMessage { at, message, _permit: permit }).await.is_err() || is_last {
             return;
         }
     }

@@ -23,6 +23,7 @@ const CHECK_EVERY: Duration = Duration::from_secs(5);
 pub struct Connections {
     pub client: Client,
     pub store: Arc<dyn SnapshotStore>,
+    /// The options for taking a backup, including the encryption keys.
     pub take: BackupOptions,
     pub heartbeat: Option<Webhook>,
     pub notifier: Notifier,
@@ -40,6 +41,7 @@ pub trait Connect {
 #[derive(Clone)]
 pub struct Reloader {
     source: Rc<dyn Connect>,
+    /// A hash of the secret files as they were last read.
     digest: Rc<Mutex<Vec<u8>>>,
     current: watch::Sender<Arc<Connections>>,
 }

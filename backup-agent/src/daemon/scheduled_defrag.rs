@@ -39,6 +39,7 @@ impl Daemon {
         self.status.status().defrag?.next_run_at
     }
 
+    /// `term` is cancelled when this agent shuts down or stops being the active one.
     pub(super) async fn defragment_if_due(&self, term: &CancellationToken) {
         let (now, deadline) = (Timestamp::now(), self.options.deadline);
         let is_due = !term.is_cancelled() && self.next_defrag_at().is_some_and(|at| at <= now);

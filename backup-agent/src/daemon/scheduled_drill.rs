@@ -26,16 +26,16 @@ pub async fn drill_if_due(
     connections: &Connections,
     manifest: &Manifest,
 ) -> Result<Option<PassedDrill>> {
-    let (store, take) = (connections.store.as_ref(), &connections.take);
+    let (store, backup_options) = (connections.store.as_ref(), &connections.take);
     let catalogue = Catalogue::read(store).await?;
     let last = catalogue.last_drill(&manifest.cluster_id).map(|proved| proved.at);
     let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
     if matches!(due, Due::At(_)) {
         return Ok(None);
     }
-    let spool = Spool::open(&take.spool_dir)?;
+    let spool = Spool::open(&backup_options.spool_dir)?;
     let (binary, credentials) = (&options.binary, connections.client.config().credentials.clone());
-    let keys = &take.packing.keys;
+    let keys = &backup_options.packing.keys;
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
     tracing::info!(id = %report.id, seconds = report.seconds, "restore drill passed");
     let proved = PassedDrill { id: report.id, at: Timestamp::now() };

@@ -77,7 +77,7 @@ impl Daemon {
             // If backups follow each other without a pause, this is the only chance to defragment.
             Box::pin(self.defragment_if_due(term)).await;
         };
-        self.expectation.send_replace(None);
+        self.watchdog_deadline.send_replace(None);
         self.stop_recorder().await;
         result
     }

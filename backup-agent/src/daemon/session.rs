@@ -3,6 +3,9 @@
 //! The watch and the linearizable reads go to the same member. `recorded_at` advances only when a read has returned the
 //! cluster's revision and the store holds every change up to that revision. A partitioned member therefore cannot make
 //! a stalled recording look current.
+//!
+//! A timeline is one unbroken history of the cluster; a restore or a wipe starts the next. A checkpoint is a small object
+//! in the store with the recorder's position, and hashes (fingerprints) of the last revisions.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -45,7 +48,9 @@ const CONCURRENT_LEASE_LOOKUPS: usize = 16;
 
 /// State that is kept across sessions.
 pub struct SessionState {
+    /// The last full backup that the scheduler stored.
     pub backups: watch::Receiver<Option<Arc<Manifest>>>,
+    /// Set when `recorded_at` advances. The recorder then resets its failure counts.
     pub has_confirmed: bool,
     auth_revision: Option<u64>,
 }
@@ -63,6 +68,7 @@ pub struct Session<'a> {
     member: Client,
     recording: Recording,
     watch: ReadAhead,
+    /// Set if the endpoint is a gRPC proxy, whose watch needs extra checks.
     proxied: Option<ProxiedWatch>,
     opened_at: Instant,
     checkpointed_at: Option<Instant>,
@@ -95,7 +101,7 @@ impl<'a> Session<'a> {
         };
         session.report_progress(false);
         let Err(interruption) = session.follow().await;
-        session.recorder.requests.witness.report(None);
+        session.recorder.requests.watch_link.report(None);
         // Store the changes verified so far. They belong to this timeline, whatever happens to the cluster next.
         if matches!(session.flush().await, Err(Interruption::Stopped)) {
             tracing::error!("stopping although the last changes are not stored");
@@ -130,7 +136,7 @@ impl<'a> Session<'a> {
                 let received = tokio::select! {
                     () = stop.cancelled() => break,
                     () = tokio::time::sleep_until(next_round) => break,
-                    () = self.recorder.requests.witness.asked() => break,
+                    () = self.recorder.requests.watch_link.asked() => break,
                     received = self.watch.next() => received,
                 };
                 self.receive(received).await?;
@@ -186,7 +192,7 @@ impl<'a> Session<'a> {
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
         let watched = Watched { timeline, since: self.opened_at, until, tail };
-        self.recorder.requests.witness.report(self.proxied.is_none().then_some(watched));
+        self.recorder.requests.watch_link.report(self.proxied.is_none().then_some(watched));
         Ok(())
     }
 

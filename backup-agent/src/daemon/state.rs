@@ -70,7 +70,7 @@ pub(super) struct StoreWatch {
     /// How many stores did not confirm that they have `newest`.
     pub(super) n_lacking: usize,
     pub(super) failing_since: Option<Instant>,
-    /// See [`Daemon::activity`].
+    /// The states of recording and pruning at that read, from `Daemon::activity`. A change triggers another read.
     pub(super) activity: [bool; 4],
 }
 
@@ -93,9 +93,11 @@ pub struct Daemon {
     pub(super) status: StatusFile,
     pub(super) manager: ServiceManager,
     pub(super) notifications: Notifications,
+    /// The latest result of the election of the active agent.
     pub(super) decisions: watch::Receiver<Decision>,
     /// The watchdog's current deadline. `None` while this agent is a standby.
-    pub(super) expectation: watch::Sender<Option<WatchdogDeadline>>,
+    pub(super) watchdog_deadline: watch::Sender<Option<WatchdogDeadline>>,
+    /// The cluster's timeline (one unbroken history): its ID, plus `.N` from the second timeline on.
     pub(super) cluster_id: Option<String>,
     pub(super) last_run_at: Option<Timestamp>,
     pub(super) retry: Retry,
@@ -113,6 +115,7 @@ pub struct Daemon {
     /// The objects whose removal acknowledges the reported key loss.
     pub(super) key_loss_pins: Vec<String>,
     pub(super) store_watch: StoreWatch,
+    /// The task that records deltas, and the token that stops it.
     pub(super) recorder: Option<(CancellationToken, JoinSet<()>)>,
 }
 
@@ -135,7 +138,7 @@ impl Daemon {
             manager,
             notifications,
             decisions,
-            expectation: watch::Sender::new(None),
+            watchdog_deadline: watch::Sender::new(None),
             cluster_id: None,
             last_run_at: None,
             retry: Retry::OnSchedule,
@@ -156,7 +159,7 @@ impl Daemon {
     /// reports `otherwise`.
     pub(super) fn set_watchdog_deadline(&self, at: Timestamp, otherwise: String) {
         let by = at.checked_add(self.options.overdue_after).unwrap_or(Timestamp::MAX);
-        self.expectation.send_replace(Some(WatchdogDeadline { by, otherwise }));
+        self.watchdog_deadline.send_replace(Some(WatchdogDeadline { by, otherwise }));
     }
 
     /// How long the store may be unreachable or behind before the agent is unhealthy.

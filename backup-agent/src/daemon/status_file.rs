@@ -192,12 +192,12 @@ pub struct Status {
     pub recorded_at: Option<Timestamp>,
     /// The error, while no store accepts deltas.
     pub recording_error: Option<String>,
-    /// Set once that has lasted for `--overdue-after`. The recorder catches up after a shorter interruption.
+    /// Set once `recording_error` has lasted for `--overdue-after`. The recorder catches up after a shorter interruption.
     #[serde(skip)]
     pub is_recording_overdue: bool,
     /// The stores that cannot restore all recorded changes, and why.
     pub recording_lacks: Option<String>,
-    /// Set once that has left fewer than `--stores-needed` stores for some time.
+    /// Set once `recording_lacks` has left fewer than `--stores-needed` stores for some time.
     #[serde(skip)]
     pub store_shortfall: Option<String>,
     /// What the health verdict has found wrong with the store.

@@ -1,6 +1,9 @@
 //! Keeps the health verdict in the active agent's status current, and replaces backups that have disappeared.
 //!
 //! Reading the whole store is costly. Between reads, the agent only asks each store whether it has the newest backup.
+//!
+//! The verdict is the result of `Health::assess`, which `status` and `check` report too. A key loss is the disappearance
+//! of most keys; its alert lasts while the backups from before it are pinned (exempt from retention).
 
 use std::convert::Infallible;
 use std::time::Duration;
@@ -162,6 +165,7 @@ impl Daemon {
         let is_emptied = empty.len() > watch.n_empty;
         let is_gone =
             |old: &Manifest| catalogue.valid_backups(None).all(|backup| backup.id != old.id);
+        // The store was emptied, and has received a new backup since.
         let is_refilled = previous.as_ref().is_some_and(|old| has_started_over(catalogue, old));
         let lost =
             previous.filter(|old| (is_refilled || taken_at < watch.taken_at) && is_gone(old));

@@ -1,5 +1,8 @@
 //! The scheduled agent's lifecycle: starts the background tasks, alternates between the standby and active roles, and
 //! shuts down in order.
+//!
+//! Several agents elect one active agent through a lease in the store. A verdict is an agent's assessment of the store's
+//! health.
 
 use std::time::Duration;
 
@@ -46,8 +49,8 @@ impl Daemon {
         if role == Role::Starting {
             let (contact, contacts) = watch::channel(None);
             helpers.spawn(keep_probing(reloader.subscribe(), contact, options.lease_duration / 6));
-            let own = Election::new(reloader.subscribe(), status.clone(), &options);
-            election.spawn(own.run(contacts, decisions.clone(), resign.clone()));
+            let campaign = Election::new(reloader.subscribe(), status.clone(), &options);
+            election.spawn(campaign.run(contacts, decisions.clone(), resign.clone()));
         }
         let mut daemon = Self::new(
             reloader.clone(),
@@ -57,7 +60,8 @@ impl Daemon {
             notifications.clone(),
             decisions.subscribe(),
         );
-        let (deadlines, limit) = (daemon.expectation.subscribe(), daemon.options.overdue_after);
+        let (deadlines, limit) =
+            (daemon.watchdog_deadline.subscribe(), daemon.options.overdue_after);
         helpers.spawn(watchdog::run(deadlines, status.clone(), notifications, limit));
         let result = tokio::select! {
             result = Box::pin(daemon.alternate(stop)) => result,
@@ -83,10 +87,10 @@ impl Daemon {
     async fn alternate(&mut self, stop: &CancellationToken) -> Result<()> {
         while stop.run_until_cancelled(self.stand_by()).await.is_some() {
             let term = stop.child_token();
-            let mut follower = JoinSet::new();
-            follower.spawn(follow(self.decisions.clone(), self.status.clone(), term.clone()));
+            let mut tracker = JoinSet::new();
+            tracker.spawn(track_role(self.decisions.clone(), self.status.clone(), term.clone()));
             let result = self.work(&term).await;
-            follower.shutdown().await;
+            tracker.shutdown().await;
             if result.is_err() || self.has_done_all_runs() {
                 return result;
             }
@@ -96,7 +100,7 @@ impl Daemon {
 
     /// Mirrors the active agent's report until this agent has to work.
     async fn stand_by(&mut self) {
-        self.expectation.send_replace(None);
+        self.watchdog_deadline.send_replace(None);
         let mut starting_since = None;
         loop {
             let decision = self.decisions.borrow_and_update().clone();
@@ -138,7 +142,7 @@ impl Daemon {
 }
 
 /// Keeps the role in the status current, and stops this agent's active work when another agent has the lease.
-async fn follow(
+async fn track_role(
     mut decisions: watch::Receiver<Decision>,
     status: StatusFile,
     term: CancellationToken,

@@ -1,4 +1,7 @@
 //! Opens the recorder's watch, and fetches the evidence that the member continues the timeline.
+//!
+//! A timeline is one unbroken history of the cluster. The evidence is a replay of the last recorded revisions or, if too
+//! few survive compaction, HashKV or a digest of all keys.
 
 use std::time::Duration;
 

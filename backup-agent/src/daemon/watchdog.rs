@@ -25,7 +25,7 @@ pub(super) struct WatchdogDeadline {
 /// Checks the scheduler's deadline and the recorder's state every second, and updates the status. Runs until it is
 /// dropped.
 pub(super) async fn run(
-    expectations: watch::Receiver<Option<WatchdogDeadline>>,
+    deadlines: watch::Receiver<Option<WatchdogDeadline>>,
     status: StatusFile,
     notifications: Notifications,
     overdue_after: Duration,
@@ -35,8 +35,7 @@ pub(super) async fn run(
     for n_checks in 0_u64.. {
         status
             .update_if_changed(|status| time_recording(status, &mut interrupted_at, overdue_after));
-        let missed =
-            expectations.borrow().clone().filter(|expectation| Timestamp::now() > expectation.by);
+        let missed = deadlines.borrow().clone().filter(|deadline| Timestamp::now() > deadline.by);
         let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
         if let (Some(message), None) = (&overdue, &current.overdue) {
             tracing::error!("{message}");

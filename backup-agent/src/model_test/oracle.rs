@@ -3,6 +3,8 @@
 //! A promise is the agent's claim that a state can be restored. Every successful backup is a promise, and so is every
 //! value of `recorded_at`. A restore must return a state that the cluster really had, no later than the target, and no
 //! older than any promise that still holds. While a promise holds, refusing to restore is a failure too.
+//!
+//! A timeline is the agent's name for a history, while an era is the history that really happened.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -64,7 +66,9 @@ struct Promise {
 
 pub struct Oracle {
     eras: Vec<Era>,
+    /// The era in which each saved snapshot was taken.
     saved_eras: Vec<usize>,
+    /// The era of the saved snapshot that is restored next.
     source_era: Option<usize>,
     promises: Vec<Promise>,
     /// Timelines, each with a range of revisions (after, last) whose object is damaged.
@@ -405,6 +409,7 @@ impl Oracle {
             || is_clear && last.is_some_and(|last| last.timeline == due.timeline)
     }
 
+    /// Whether the agent may refuse because of a key loss, and ask the operator to name a timeline.
     fn may_ask_about_keys(&self, question: &Question, error: &str) -> bool {
         let mut backups = self.promises.iter().filter(|promise| promise.backup.is_some());
         error.contains("lost most of its keys")

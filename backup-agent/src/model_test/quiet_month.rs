@@ -20,6 +20,7 @@ const N_AGENTS: usize = 3;
 const DAY: i64 = 24 * 3600;
 const STEPS_PER_DAY: i64 = 3;
 
+/// One step's transactions. `workload` is 0 for none, 1 for a few, 2 for constant overwrites, and 3 for leased keys.
 fn writes(rng: &mut StdRng, workload: u64) -> Vec<Txn> {
     let value = Some(rng.random::<u8>());
     match workload {

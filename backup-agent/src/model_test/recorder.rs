@@ -15,6 +15,7 @@ use crate::timeline::{ClusterPosition, Evidence, KvHash, NeedsBackup, Recording,
 pub struct Agent {
     pub session: Option<Session>,
     pub is_paused: bool,
+    /// A prune that was planned before a pause, and runs when the agent wakes.
     pub late_prune: Option<PlannedPrune>,
 }
 

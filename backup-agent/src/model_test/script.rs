@@ -126,6 +126,7 @@ impl Script {
 
 struct Generator {
     rng: StdRng,
+    /// Which kinds of fault this seed uses. `op` names them.
     enabled: [bool; 8],
     n_keys: u8,
     n_agents: usize,

@@ -63,7 +63,7 @@ pub struct KeptBackup {
     pub id: String,
     /// Its timeline.
     pub cluster_id: String,
-    /// Backups of one series share the slots of each rule.
+    /// A series is a cluster's timelines with no known restore or wipe between them. Its backups share each rule's slots.
     pub series: String,
     pub taken_at: Timestamp,
     /// False if other members contradicted the backup.
@@ -156,20 +156,20 @@ pub fn plan_retention(
              --keep-monthly, --keep-within.",
         ));
     }
-    let mut clusters: BTreeMap<&str, Vec<&KeptBackup>> = BTreeMap::new();
+    let mut by_series: BTreeMap<&str, Vec<&KeptBackup>> = BTreeMap::new();
     for backup in history {
-        clusters.entry(&backup.series).or_default().push(backup);
+        by_series.entry(&backup.series).or_default().push(backup);
     }
     let mut decisions = Vec::with_capacity(history.len());
-    for mut backups in clusters.into_values() {
+    for mut backups in by_series.into_values() {
         backups.sort_by(|a, b| (b.taken_at, &b.id).cmp(&(a.taken_at, &a.id)));
-        decide_cluster(policy, &backups, now, &mut decisions);
+        decide_series(policy, &backups, now, &mut decisions);
     }
     Ok(decisions)
 }
 
-/// Decides on one cluster's backups, given newest first.
-fn decide_cluster(
+/// Decides on the backups of one series, given newest first.
+fn decide_series(
     policy: &RetentionPolicy,
     backups: &[&KeptBackup],
     now: Timestamp,

@@ -20,11 +20,14 @@ const INITIAL_AUTH_REVISION: u64 = 1;
 /// Tracks the live keys whose lease has no recorded TTL.
 #[derive(Default)]
 pub(super) struct UnknownLeases {
+    /// The IDs of the leases whose TTL is known.
     known: BTreeSet<i64>,
+    /// The other leased keys, each with its lease ID.
     keys: BTreeMap<Vec<u8>, i64>,
 }
 
 impl UnknownLeases {
+    /// Starts with the leases in the snapshot file `base`.
     pub(super) fn after(base: &Path) -> quorate_etcd_files::Result<Self> {
         let (database, mut leases) = (SnapshotFile::open(base)?.database()?, Self::default());
         if let Some(bucket) = database.bucket(bucket::LEASE)? {

@@ -39,17 +39,17 @@ impl Remnants {
             return None;
         }
         // The base must have no event that the delta lacks, and must have every event that survives a compaction.
-        let has_more = |whole: &Fingerprint| {
+        let base_has_extra = |whole: &Fingerprint| {
             let found = self.found.get(&whole.revision);
             found.is_some_and(|found| found.n_events >= whole.n_events && found != whole)
         };
-        let has_less = |kept: &Fingerprint| {
+        let base_lacks = |kept: &Fingerprint| {
             let found = self.found.get(&kept.revision);
             found.is_none_or(|found| found.n_events <= kept.n_events && found != kept)
         };
-        let differing = delta.fingerprints().find(has_more);
+        let differing = delta.fingerprints().find(base_has_extra);
         differing
-            .or_else(|| self.survivors(delta).into_iter().find(has_less))
+            .or_else(|| self.survivors(delta).into_iter().find(base_lacks))
             .map(|fingerprint| fingerprint.revision)
     }
 

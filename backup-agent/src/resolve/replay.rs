@@ -26,7 +26,9 @@ pub enum ReplayError {
 pub struct Replay {
     stop: Stop,
     revision: i64,
+    /// The fingerprints (hashes of the events) of the last revisions applied.
     tail: Tail,
+    /// What compaction has left of the base's last revisions.
     remnants: Remnants,
     as_of: Timestamp,
     /// The next change, once it is known to be dated after the stop time.

@@ -1,6 +1,8 @@
 //! The resolver: a pure function from a catalogue and a target to a restore plan or a refusal.
 //!
 //! A plan stays within one timeline, has no gap, uses nothing that is known to be damaged, and ends no later than the target.
+//!
+//! A timeline is one unbroken history of a cluster. A plan's base is the full backup that its deltas are applied to.
 
 use jiff::Timestamp;
 
@@ -279,13 +281,13 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
 /// precise.
 fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp) -> Vec<DeltaName> {
     let mut remaining = catalogue.deltas_of(&base.cluster_id).peekable();
-    let (mut at, mut chain, mut open) = (base.snapshot.revision, Vec::new(), Vec::new());
+    let (mut at, mut chain, mut usable) = (base.snapshot.revision, Vec::new(), Vec::new());
     while at < revision {
-        open.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= at)));
-        open.retain(|delta| delta.last > at);
+        usable.extend(std::iter::from_fn(|| remaining.next_if(|delta| delta.after <= at)));
+        usable.retain(|delta| delta.last > at);
         let by_then =
-            open.iter().filter(|delta| delta.until <= time).max_by_key(|delta| delta.last);
-        let Some(next) = by_then.or_else(|| open.iter().min_by_key(|delta| delta.until)) else {
+            usable.iter().filter(|delta| delta.until <= time).max_by_key(|delta| delta.last);
+        let Some(next) = by_then.or_else(|| usable.iter().min_by_key(|delta| delta.until)) else {
             break;
         };
         at = next.last;

@@ -29,7 +29,7 @@ pub struct Viewed {
     pub as_of: Timestamp,
     /// When the agent saw each revision after the base that changed a selected key, in Unix milliseconds.
     pub times: BTreeMap<i64, i64>,
-    /// Those of these revisions that the agent caught up on after connecting, and so dated too late.
+    /// The revisions in `times` that happened while no agent was watching. Their times are too late.
     pub late_revisions: BTreeSet<i64>,
     /// Why the state may be older than the operator expects.
     pub warnings: Vec<String>,

@@ -6,8 +6,8 @@ use crate::error::Result;
 use crate::format::delta::{DeltaName, join};
 use crate::store::SnapshotStore;
 
-/// Merging starts only above this many small deltas.
-const SMALL_MAX: usize = 60;
+/// Merging starts at this many small deltas.
+const SMALL_DELTAS_MIN: usize = 60;
 /// Largest merged object, in bytes.
 const JOINED_MAX: u64 = 16 << 20;
 
@@ -32,7 +32,7 @@ pub async fn merge_deltas(
 /// Runs of small deltas without a gap that fit into one object.
 fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
     names.retain(|name| name.size < JOINED_MAX / 2);
-    if names.len() < SMALL_MAX {
+    if names.len() < SMALL_DELTAS_MIN {
         return Vec::new();
     }
     names.sort();

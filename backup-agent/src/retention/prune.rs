@@ -1,4 +1,7 @@
 //! Plans and executes the deletion of expired backups and of leftovers from interrupted runs.
+//!
+//! A timeline is one unbroken history of a cluster, and a series is the timelines that share retention. A base is the
+//! full backup that deltas are applied to. A window is a range of revisions that can be restored.
 
 use std::collections::BTreeSet;
 
@@ -60,6 +63,7 @@ pub fn plan_prune(
     let history: Vec<_> =
         timelines.iter().flat_map(|timeline| history(catalogue, timeline)).collect();
     let (mut decisions, mut deltas) = (plan_retention(policy, &history, now)?, Vec::new());
+    // Backups to keep whatever the keep rules say, each as its ID and the reason.
     let mut needed = Vec::new();
     for backup in &catalogue.backups {
         let reason = |pin| if pin == Pin::KeyLoss { Reason::KeyLoss } else { Reason::Pinned };
@@ -136,6 +140,7 @@ fn reference_time(
 struct KeptRanges {
     /// The backups that the remaining deltas are applied to.
     bases: Vec<String>,
+    /// The object names of the deltas to delete.
     expired: Vec<String>,
 }
 
@@ -144,6 +149,7 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
     let scope = selector(timeline);
     let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
     let at_cutoff = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
+    // The revision ranges whose deltas stay, each from its base to its last revision.
     let mut ranges = Vec::new();
     for window in windows(catalogue, timeline) {
         if window.has_deltas && window.until >= cutoff {

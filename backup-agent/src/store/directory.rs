@@ -85,7 +85,7 @@ impl DirectoryStore {
     }
 }
 
-/// Copies all of `input` and tracks the progress. Errors name the side that failed.
+/// Copies all of `input`, and counts the bytes in `moved`. Each side comes with its path, for error messages.
 fn copy(
     input: (&mut File, &Path),
     output: (&mut impl Write, &Path),

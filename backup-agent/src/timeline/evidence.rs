@@ -1,5 +1,8 @@
 //! Decides whether a new snapshot continues a timeline. `Evidence` collects the fingerprints, hashes and Raft position
 //! that the store has for the timeline's last revisions, and compares the snapshot with them.
+//!
+//! A timeline is one unbroken history of a cluster. A fingerprint is a hash of one revision's events, and a tail is the
+//! fingerprints of the last few revisions.
 
 use std::collections::BTreeSet;
 
@@ -27,7 +30,7 @@ pub struct Evidence {
     pub kv_hashes: Vec<KvHash>,
     /// The highest backed-up revision, and its number of keys.
     n_keys: Option<(i64, u64)>,
-    /// The highest backed-up revision, and its live keys.
+    /// The highest backed-up revision, and a digest of its live keys.
     pub(super) state: Option<(i64, StateDigest)>,
     /// The newest backup's revision and Raft index.
     raft_position: Option<(i64, u64)>,
@@ -244,10 +247,10 @@ impl Evidence {
         // Two histories may differ only in revisions that a recent compaction erased, and deltas would then mix them.
         // That includes deltas that a paused agent has yet to upload. So a timeline with deltas needs either a complete
         // tail of fingerprints or an equal hash.
-        let joint = if compacted > self.tip { revision } else { self.tip };
-        let is_hashed = self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
+        let joins_at = if compacted > self.tip { revision } else { self.tip };
+        let has_hash = self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
             || self.state.is_some_and(|(at, _)| at >= compacted);
-        let is_weak = self.is_recorded && lacks_tail(compacted, joint) && !is_hashed;
+        let is_weak = self.is_recorded && lacks_tail(compacted, joins_at) && !has_hash;
         match self.watched.is_some() || ((has_tip || has_ancestor) && !is_weak) {
             true => Continuity::Continued,
             false => Continuity::Unknown,

@@ -20,4 +20,4 @@ pub use evidence::{Evidence, KvHash};
 pub use placement::{Capture, Placement, place, timeline_of_survivor};
 pub use recording::{ClusterPosition, NeedsBackup, Recording};
 pub use superseded::{is_superseded, mark_superseded};
-pub use witness::{Watched, Witness};
+pub use witness::{WatchLink, Watched};

@@ -1,4 +1,7 @@
 //! Decides which timeline a new backup belongs to. This is the only place where a timeline starts.
+//!
+//! A timeline is one unbroken history of a cluster. A key loss is the disappearance of most keys; the last backups before
+//! it are pinned, which exempts them from retention.
 
 use jiff::Timestamp;
 
@@ -28,7 +31,7 @@ pub struct Capture<'a> {
 pub struct Placement {
     timeline: String,
     lineage: Lineage,
-    protect: Vec<Manifest>,
+    to_pin: Vec<Manifest>,
 }
 
 impl Placement {
@@ -37,7 +40,7 @@ impl Placement {
     pub fn apply_to(self, manifest: &mut Manifest) -> Vec<Manifest> {
         manifest.snapshot.object = manifest.id.snapshot_object(&self.timeline);
         (manifest.cluster_id, manifest.lineage) = (self.timeline, Some(self.lineage));
-        self.protect
+        self.to_pin
     }
 }
 
@@ -54,10 +57,10 @@ impl Capture<'_> {
 
     /// Places the snapshot in an existing timeline without a check, and without treating it as evidence of a key loss.
     pub fn within(&self, catalogue: &Catalogue, timeline: &str) -> Result<Placement> {
-        self.placed(timeline.to_owned(), catalogue.origin(timeline).cloned())
+        self.build(timeline.to_owned(), catalogue.origin(timeline).cloned())
     }
 
-    fn placed(&self, timeline: String, origin: Option<Origin>) -> Result<Placement> {
+    fn build(&self, timeline: String, origin: Option<Origin>) -> Result<Placement> {
         let lineage = Lineage {
             origin,
             captured_at: self.captured_at,
@@ -69,10 +72,11 @@ impl Capture<'_> {
             state: Some(self.history.state_at(self.history.revision())?),
             keys_before_loss: None,
         };
-        Ok(Placement { timeline, lineage, protect: Vec::new() })
+        Ok(Placement { timeline, lineage, to_pin: Vec::new() })
     }
 
-    fn starting(
+    /// Places the snapshot as the first of `timeline`. `series` names an earlier timeline to share retention with.
+    fn start_timeline(
         &self,
         timeline: String,
         cause: Cause,
@@ -87,7 +91,7 @@ impl Capture<'_> {
             began_at: self.captured_at,
             series: series.unwrap_or(&timeline).to_owned(),
         };
-        self.placed(timeline, Some(origin))
+        self.build(timeline, Some(origin))
     }
 }
 
@@ -103,7 +107,7 @@ pub fn place(
     let Capture { manifest, history, has_quorum, .. } = *capture;
     let cluster_id = manifest.cluster_id.clone();
     let Some((previous, evidence)) = previous else {
-        return capture.starting(cluster_id, Cause::FirstBackup, None, None, None);
+        return capture.start_timeline(cluster_id, Cause::FirstBackup, None, None, None);
     };
     let is_same_cluster = cluster_of(previous) == cluster_id;
     // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
@@ -119,7 +123,7 @@ pub fn place(
         overlap = Overlap { shared: None, is_contradicted: true };
     }
     let start = |timeline, cause, series| {
-        capture.starting(timeline, cause, Some(previous), overlap.shared, series)
+        capture.start_timeline(timeline, cause, Some(previous), overlap.shared, series)
     };
     let mut placement = match evidence.evaluate(history, overlap, has_quorum) {
         _ if !is_same_cluster => start(cluster_id, Cause::NewCluster, None)?,
@@ -140,11 +144,11 @@ pub fn place(
         }
     };
     protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
-    let Placement { timeline, lineage, protect } = &mut placement;
+    let Placement { timeline, lineage, to_pin } = &mut placement;
     // When continuity is unknown, a new timeline only serves to keep deltas apart, so stay in the previous one if no
     // delta could join the two. After a key loss, keep the new timeline, because the cluster may have been wiped.
     let is_unknown = lineage.origin.as_ref().is_some_and(|origin| origin.cause == Cause::Unproved);
-    if is_unknown && protect.is_empty() && !evidence.can_join(history.compact_revision()) {
+    if is_unknown && to_pin.is_empty() && !evidence.can_join(history.compact_revision()) {
         (*timeline, lineage.origin) = (previous.to_owned(), catalogue.origin(previous).cloned());
     }
     // The watch supplies the fingerprints that compaction removed, so that a restore can still reject a foreign delta.
@@ -182,7 +186,7 @@ fn protect_from_key_loss(
         || (is_unrelated && (is_replaced || n_keys * 2 < before))
     {
         placement.lineage.keys_before_loss = Some(before);
-        placement.protect = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();
+        placement.to_pin = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();
     }
 }
 

@@ -3,6 +3,8 @@
 //! Every connection starts the watch a few revisions early and compares the replayed events with their recorded
 //! fingerprints. The replayed events and the new events arrive on the same stream, so the cluster cannot be replaced
 //! between the check and the recording.
+//!
+//! A timeline is one unbroken history of a cluster. A fingerprint is a hash of one revision's events.
 
 use jiff::{SignedDuration, Timestamp};
 use prost::Message;
@@ -73,11 +75,13 @@ pub struct Recording {
     tail: Tail,
     /// The last revision that this connection has delivered.
     cursor: i64,
+    /// This connection has shown that the cluster continues the timeline.
     is_proved: bool,
     /// Changes up to here happened before this connection, so their arrival time is unreliable.
     late_until: i64,
     /// When the watch was last known to be up to date.
     current_at: Option<Timestamp>,
+    /// The last linearizable read whose revision the store is known to hold.
     confirmed: Option<Confirmed>,
     /// What the previous connection, or another agent, had confirmed.
     inherited: Option<Confirmed>,

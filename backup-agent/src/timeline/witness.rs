@@ -24,14 +24,14 @@ pub struct Watched {
     pub tail: Tail,
 }
 
-/// Clones share their state.
+/// The channel on which the recorder reports its watch to backups. Clones share their state.
 #[derive(Clone, Debug, Default)]
-pub struct Witness {
+pub struct WatchLink {
     watched: watch::Sender<Option<Watched>>,
     asked: Arc<Notify>,
 }
 
-impl Witness {
+impl WatchLink {
     /// `None` once the watch has ended.
     pub fn report(&self, watched: Option<Watched>) {
         self.watched.send_replace(watched);

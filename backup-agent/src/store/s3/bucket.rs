@@ -41,18 +41,18 @@ pub(super) struct VersionCache {
 }
 
 impl HiddenVersions {
-    pub(super) fn known(&self) -> MutexGuard<'_, VersionCache> {
+    pub(super) fn cache(&self) -> MutexGuard<'_, VersionCache> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn version_of(&self, key: &str) -> Option<String> {
-        self.known().versions.get(key).cloned()
+        self.cache().versions.get(key).cloned()
     }
 
     /// `None` unless the object is hidden.
     pub(super) fn lock_end_of(&self, key: &str) -> Option<Timestamp> {
         let version = self.version_of(key)?;
-        *self.known().lock_ends.get(&(key.to_owned(), version))?
+        *self.cache().lock_ends.get(&(key.to_owned(), version))?
     }
 }
 

@@ -20,7 +20,7 @@ use crate::store::snapshot_store::StoredObject;
 
 const CONCURRENT_LOOKUPS: usize = 16;
 
-/// The key marker and version marker of a page.
+/// Where a page of a version listing starts: the key marker and the version ID marker.
 type Position = (Option<String>, Option<String>);
 
 /// The newest version of an object whose current version is a delete marker.
@@ -37,7 +37,7 @@ impl S3Store {
             return Ok(Vec::new());
         }
         let Some(deleted) = self.list_deleted().await? else {
-            self.hidden.known().may_have_locks = Some(false);
+            self.hidden.cache().may_have_locks = Some(false);
             return Ok(Vec::new());
         };
         let mut ends = Vec::new();
@@ -53,7 +53,7 @@ impl S3Store {
             }
             found.lock_ends.insert((key, version), end);
         }
-        let mut known = self.hidden.known();
+        let mut known = self.hidden.cache();
         if found.versions.len() > known.versions.len() {
             tracing::warn!(
                 store = %self.url(),
@@ -68,7 +68,7 @@ impl S3Store {
     /// Whether the bucket may have Object Lock. Without the lock flags this queries the bucket, because the operator
     /// who restores may not know that the backups were locked.
     async fn may_have_locks(&self) -> Result<bool> {
-        let known = self.hidden.known().may_have_locks;
+        let known = self.hidden.cache().may_have_locks;
         if let Some(known) = known.or(self.options.lock.map(|_| true)) {
             return Ok(known);
         }
@@ -81,7 +81,7 @@ impl S3Store {
             Err(error) if error.as_service_error().is_some() => false,
             Err(error) => return Err(store_error(&self.url(), "list", &error)),
         };
-        self.hidden.known().may_have_locks = Some(may_have_locks);
+        self.hidden.cache().may_have_locks = Some(may_have_locks);
         Ok(may_have_locks)
     }
 
@@ -130,7 +130,7 @@ impl S3Store {
     }
 
     async fn lock_end(&self, Deleted { key, version, .. }: &Deleted) -> Result<Option<Timestamp>> {
-        let known = self.hidden.known().lock_ends.get(&(key.clone(), version.clone())).copied();
+        let known = self.hidden.cache().lock_ends.get(&(key.clone(), version.clone())).copied();
         if let Some(end) = known {
             return Ok(end);
         }
@@ -170,7 +170,7 @@ fn is_part_of_backup(name: &str) -> bool {
 }
 
 /// Where the next page can start, best first. The best skips deltas, leases and checkpoints, which have thousands of versions.
-/// The store's own markers follow, in case that makes no progress.
+/// The store's own markers follow, in case skipping makes no progress.
 fn next_positions(page: &ListObjectVersionsOutput, prefix: &str) -> Vec<Position> {
     let Some(key) = page.next_key_marker().filter(|key| !key.is_empty()) else { return Vec::new() };
     let name = key.strip_prefix(prefix).unwrap_or(key);
