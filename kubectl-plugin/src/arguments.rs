@@ -1,4 +1,7 @@
 //! Splits the command line into kubectl's flags, the choice of a cluster, and the tool's arguments.
+//!
+//! The tool is the program that the plugin runs: `quoratectl` or the dashboard. The target is a
+//! `KIND/NAME` argument that selects the cluster.
 
 use std::ffi::OsString;
 

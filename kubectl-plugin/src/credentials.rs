@@ -11,6 +11,7 @@ use crate::pod_files;
 use crate::settings::Settings;
 use crate::volumes::{self, Object, Objects, Source, source};
 
+/// The hint for when the TLS files cannot be read.
 pub const OWN_FILES: &str = "pass your own --cacert, --cert and --key";
 
 /// The flags that can name a client certificate and its key, best first.
@@ -18,7 +19,8 @@ const KEY_PAIRS: [[&str; 2]; 3] =
     [["cert", "key"], ["cert-file", "key-file"], ["peer-cert-file", "peer-key-file"]];
 
 pub struct File {
-    /// Where the file is from. The tools use it as the path.
+    /// Where the file is from, such as `secret/NAME/KEY`. The tools get this as the path, and
+    /// request the text from the plugin instead of the disk.
     pub name: String,
     pub text: String,
 }
@@ -73,12 +75,12 @@ impl Search<'_> {
     /// The `user` and `password` flags from the container's variables. An unreadable Secret is an
     /// error only if no password is found elsewhere.
     async fn password_flags(&mut self) -> Result<Vec<(&'static str, String)>> {
-        let is_login = |name: &str| name.ends_with("PASSWORD") || name == "ETCDCTL_USER";
-        let secrets = volumes::of_variables(self.pod, is_login);
+        let is_credential = |name: &str| name.ends_with("PASSWORD") || name == "ETCDCTL_USER";
+        let secrets = volumes::of_variables(self.pod, is_credential);
         let failure = secrets.filter_map(|secret| self.objects.failure(&secret)).next();
         let settings = self.settings;
         let user = settings.variable("ETCDCTL_USER").unwrap_or("root");
-        let login = if let Some(path) = settings.variable("ETCD_ROOT_PASSWORD_FILE") {
+        let user_password = if let Some(path) = settings.variable("ETCD_ROOT_PASSWORD_FILE") {
             Some(("root", self.read(path).await?.text.trim_end_matches('\n').to_owned()))
         } else {
             let root = settings.variable("ETCD_ROOT_PASSWORD").map(|password| ("root", password));
@@ -86,7 +88,7 @@ impl Search<'_> {
             let joined = user.split_once(':').filter(|_| failure.is_none());
             root.or(own).or(joined).map(|(user, password)| (user, password.to_owned()))
         };
-        match (login, failure) {
+        match (user_password, failure) {
             (Some((user, password)), _) => Ok(vec![("user", user.into()), ("password", password)]),
             (None, Some(error)) => Err(error),
             (None, None) => Ok(Vec::new()),
@@ -118,12 +120,12 @@ impl Search<'_> {
     /// need not have issued the server's certificate, so `ca.crt` next to that certificate is tried
     /// first. The last resort is the server's certificate itself.
     async fn server_ca(&mut self, path: &str) -> Result<File> {
-        let (first, settings) = (self.read(path).await?, self.settings);
-        let own = settings.get("cert-file").filter(|_| settings.get("cacert").is_none());
-        let Some(own) = own else { return Ok(first) };
-        let Ok(server) = self.read(own).await else { return Ok(first) };
-        let beside = self.read(&sibling(own, "ca.crt")).await.ok();
-        let mut candidates = beside.into_iter().chain([first]);
+        let (trusted, settings) = (self.read(path).await?, self.settings);
+        let cert_path = settings.get("cert-file").filter(|_| settings.get("cacert").is_none());
+        let Some(cert_path) = cert_path else { return Ok(trusted) };
+        let Ok(server) = self.read(cert_path).await else { return Ok(trusted) };
+        let beside = self.read(&sibling(cert_path, "ca.crt")).await.ok();
+        let mut candidates = beside.into_iter().chain([trusted]);
         Ok(candidates.find(|ca| has_issued(ca, &server)).unwrap_or(server))
     }
 

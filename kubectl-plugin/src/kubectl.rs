@@ -10,7 +10,8 @@ use tokio::process::Command;
 
 use crate::error::{Error, Result};
 
-/// A kubectl that takes longer may be waiting for the user to log in.
+/// kubectl's stderr is shown after this time, because kubectl may be waiting for the user to log
+/// in.
 const LOGIN_AFTER: Duration = Duration::from_secs(2);
 
 #[derive(Clone, Debug, Default)]

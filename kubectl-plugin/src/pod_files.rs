@@ -15,26 +15,29 @@ use crate::volumes::{Source, source};
 
 const IMAGE: &str = "docker.io/library/busybox:1.37";
 
-/// Uses only builtins, because etcd's older images have a shell and nothing else.
+/// Prints a file with shell builtins only, because etcd's older images have a shell and nothing
+/// else.
 const SHELL: &[&str] =
     &["sh", "-c", r#"while IFS= read -r l || [ -n "$l" ]; do printf '%s\n' "$l"; done < "$0""#];
 const QUORATECTL: &[&str] = &["quoratectl", "print-pem"];
 
-/// Reads the files that the member's container has at `paths`.
+/// Reads the files that the member's container has at `paths`. Each path and file is paired with
+/// the name of its flag, such as `cacert`. `image` is for the temporary pod.
 pub async fn read(
     kubectl: &Kubectl,
     pod: &Pod,
     paths: &[(&'static str, String)],
     image: Option<&str>,
 ) -> Result<Vec<(&'static str, File)>> {
-    let own = Vec::from_iter(paths.iter().map(|(_, path)| path.clone()));
-    let on_node = own.iter().map(|path| match source(pod, path) {
+    let in_container = Vec::from_iter(paths.iter().map(|(_, path)| path.clone()));
+    let on_node = in_container.iter().map(|path| match source(pod, path) {
         Source::Host(path) => Some(path),
         Source::Object(..) | Source::Container => None,
     });
     let reader =
         if text(&pod.container()["image"]).contains("quorate") { QUORATECTL } else { SHELL };
-    let in_member = exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &own).await;
+    let in_member =
+        exec(kubectl, &pod.name, text(&pod.container()["name"]), reader, &in_container).await;
     let texts = match (in_member, on_node.collect::<Option<Vec<_>>>()) {
         // Without the permission to exec, another pod does not help.
         (Err(error), Some(on_node)) if !error.is_forbidden => {

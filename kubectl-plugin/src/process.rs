@@ -1,4 +1,5 @@
-//! Runs a tool as if the user had started it, and leaves no process behind.
+//! Runs a tool (`quoratectl` or the dashboard) as if the user had started it, and leaves no process
+//! behind.
 
 use std::io::{self, Write};
 use std::os::unix::process::{CommandExt, ExitStatusExt};
@@ -79,8 +80,9 @@ fn is_in_foreground() -> bool {
     terminal.is_ok_and(|terminal| rustix::termios::tcgetpgrp(terminal) == Ok(getpgrp()))
 }
 
-/// A process group that ends with the plugin, even after SIGKILL. Its leader waits for a pipe to
-/// close, because macOS has no parent-death signal. Ctrl-C does not reach the group.
+/// The process group of the `kubectl port-forward` tunnels. It ends with the plugin, even after
+/// SIGKILL: its leader is a shell that waits for a pipe from the plugin to close, because macOS has
+/// no parent-death signal. Ctrl-C does not reach the group.
 pub struct Group(Child);
 
 impl Group {

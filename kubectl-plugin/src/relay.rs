@@ -26,15 +26,18 @@ use crate::volumes::Objects;
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the other tunnels once the first is open. A tunnel to a dead node hangs.
 const START_SPREAD: Duration = Duration::from_secs(5);
+/// The minimum time between two listings of the pods.
 const LIST_PAUSE: Duration = Duration::from_secs(5);
+/// How long to keep reading from a pod after the tool's side of a connection has closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
 
 pub struct Relay {
     kubectl: Kubectl,
     /// The tunnels' process group.
     group: i32,
-    /// Arguments with addresses outside the cluster. Nothing else is dialled directly, because a
-    /// pod's address means something else on the user's network.
+    /// The tool's command-line arguments, if they may name addresses outside the cluster. Only
+    /// those addresses are dialled directly, because a pod's address means something else on the
+    /// user's network.
     outside: Vec<String>,
     cluster: watch::Sender<Cluster>,
     members: watch::Sender<Vec<Member>>,
@@ -158,7 +161,7 @@ impl Relay {
         if self.backup_address().is_some_and(|agent| agent.host == host && agent.port == port)
             && let Some(tunnel) = self.backup_tunnel(port)
         {
-            // Unlike a member's pod, the agent's returns under another name.
+            // A replaced backup agent pod has a new name, so list the pods again after a failure.
             return tunnel.connect().await.inspect_err(|_| self.unknown_address.notify_one());
         }
         if self.outside.iter().any(|word| word.contains(&format!("{host}:{port}"))) {

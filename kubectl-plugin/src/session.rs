@@ -20,7 +20,7 @@ use crate::volumes::Objects;
 
 /// Flags whose variables are removed from the tools' environment, because the user set them for
 /// some other cluster.
-const IGNORED: &str = "api endpoints discovery-srv local metrics-urls cacert cert key \
+const IGNORED_FLAGS: &str = "api endpoints discovery-srv local metrics-urls cacert cert key \
     insecure-skip-tls-verify user auth-jwt-token";
 
 /// Replaces the tools' defaults of 2 s. A tunnel adds the API server's and the kubelet's delays.
@@ -44,6 +44,7 @@ impl Session {
                 .hint("set TMPDIR to a writable directory with a short path")
         })?;
         let relay = Arc::new(Relay::new(&kubectl, cluster, &members, &group, outside(arguments)));
+        // The dashboard and `doctor` also probe the peer ports and the backup agent.
         let is_audit = matches!(arguments.command(), None | Some("doctor"));
         let credentials = Credentials::find(&kubectl, &members[0], objects.clone(), arguments);
         let (credentials, opened) = tokio::join!(credentials, relay.open(is_audit));
@@ -74,7 +75,7 @@ impl Session {
 
     pub fn tool(&self, name: &str) -> Command {
         let mut tool = process::tool(name);
-        for flag in IGNORED.split(' ').chain((!self.keeps_password).then_some("password")) {
+        for flag in IGNORED_FLAGS.split(' ').chain((!self.keeps_password).then_some("password")) {
             tool.env_remove(variable("ETCDCTL", flag)).env_remove(variable("QUORATECTL", flag));
         }
         tool.envs(self.variables.iter().cloned());
@@ -97,7 +98,8 @@ fn listen() -> std::io::Result<(TempDir, PathBuf, UnixListener, Group)> {
 
 /// The arguments of the commands that also connect to something other than the cluster.
 fn outside(arguments: &Arguments) -> Vec<String> {
-    let leaves = arguments.command() == Some("make-mirror") || arguments.has("--backup-status");
-    let words = arguments.tool.iter().filter(|_| leaves);
+    let dials_outside =
+        arguments.command() == Some("make-mirror") || arguments.has("--backup-status");
+    let words = arguments.tool.iter().filter(|_| dials_outside);
     words.map(|word| word.to_string_lossy().into_owned()).collect()
 }

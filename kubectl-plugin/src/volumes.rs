@@ -16,7 +16,8 @@ use crate::pod::Pod;
 pub struct Object(pub String);
 
 impl Object {
-    /// The object in the field `secretSUFFIX` or `configMapSUFFIX`, and that field.
+    /// Looks in `parent` for a field named `secret` or `configMap` followed by `suffix`, such as
+    /// `secretKeyRef`. Returns the object that the field names, and the field itself.
     pub fn referenced<'a>(parent: &'a Value, suffix: &str) -> Option<(Self, &'a Value)> {
         ["secret", "configMap"].into_iter().find_map(|kind| {
             let reference = &parent[format!("{kind}{suffix}")];

@@ -1,4 +1,7 @@
 //! The flags of `recover`, and its steps: survey, choose a pod, upload, and recover there.
+//!
+//! A release is one installation of Quorate's Helm chart. The backup agent in each pod's sidecar
+//! reports what its volume holds (a survey), and runs the recovery itself.
 
 use std::fs::File;
 use std::io::{self, IsTerminal};

@@ -1,5 +1,5 @@
-//! `recover`: carries messages between the sidecars of a release. They make every decision, with
-//! the backup agent's recovery library.
+//! `recover`: carries messages between the sidecar containers of a Helm release. The sidecars make
+//! every decision, with the backup agent's recovery library.
 
 mod command;
 mod sidecar;

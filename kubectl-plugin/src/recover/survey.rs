@@ -1,4 +1,6 @@
 //! Asks every pod what its volume holds, and accounts for the volumes that cannot be read.
+//!
+//! Each pod's reply is a survey. A release is one installation of Quorate's Helm chart.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -10,7 +12,8 @@ use super::sidecar::exec;
 use crate::error::{Error, Result};
 use crate::kubectl::{Kubectl, items, text};
 
-/// Pods restart after the loss of a volume, and the operator may just have brought one back.
+/// How long to wait for pods to respond. Pods restart after the loss of a volume, and the operator
+/// may just have brought a pod back.
 const START_TIMEOUT: Duration = Duration::from_secs(60);
 const RETRY_DELAY: Duration = Duration::from_secs(3);
 
@@ -57,7 +60,8 @@ pub async fn findings(kubectl: &Kubectl, release: &str, leave_out: &[String]) ->
     }
 }
 
-/// The pods that the StatefulSet should have, and those that have a volume, even if they are gone.
+/// Two lists of pod names, without those in `leave_out`: the pods that the StatefulSet should have,
+/// and the pods that have a volume, even if the pod itself is gone.
 async fn pod_names(
     kubectl: &Kubectl,
     release: &str,

@@ -12,7 +12,8 @@ pub(crate) struct Candidate {
     pub kind: Kind,
     pub server: Server,
     pub control: Control,
-    /// The first entry names the candidate in messages.
+    /// The files, containers and processes that describe the candidate. The first entry names the
+    /// candidate in messages.
     pub evidence: Vec<String>,
     pub launch: Launch,
     pub settings: Settings,
@@ -21,6 +22,7 @@ pub(crate) struct Candidate {
     pub is_enabled: bool,
     /// Nothing shows yet that it runs the server. It counts only if its process or data is found.
     pub is_tentative: bool,
+    /// The start command is not fully understood, so a missing setting may not have its default.
     pub has_unknown_settings: bool,
     /// Where its data may be if the settings do not name it, as the server sees these directories.
     pub data_roots: Vec<PathBuf>,
@@ -28,6 +30,7 @@ pub(crate) struct Candidate {
     pub container: Option<(String, u32)>,
     /// The server process.
     pub pid: Option<u32>,
+    /// Where a static pod's manifest is now, if it was moved away to stop the member.
     pub parked_manifest: Option<PathBuf>,
     /// A static pod's `metadata.name`.
     pub pod_name: Option<String>,

@@ -41,6 +41,7 @@ pub fn local_clients_in(root: &Path) -> Vec<LocalClient> {
     units.iter().filter_map(|unit| client(&host, unit)).collect()
 }
 
+/// The name of the program, if it is one of `PROGRAMS` and does not run as an agent.
 fn program(command: &[String]) -> Option<&str> {
     let is_agent = command.get(1).is_some_and(|subcommand| subcommand == "agent");
     command.first().map(file_name).filter(|name| PROGRAMS.contains(name) && !is_agent)

@@ -50,6 +50,8 @@ fn server_ca(host: &Host, member: &Candidate) -> Option<PathBuf> {
 /// The first certificate that the server would accept, preferring one whose key this user can read.
 fn client_pair(host: &Host, member: &Candidate, ca: &Path) -> Option<(PathBuf, PathBuf)> {
     let cas = read_chain(host, member, ca).ok().and_then(|roots| TrustedCas::new(roots).ok());
+    // `denied` is the first pair that this user may not read: (unreadable file, certificate, key).
+    // `rejected` is the first invalid certificate, with the reason.
     let (mut denied, mut rejected) = (None, None);
     for (cert, key) in client_pairs(host, member, ca) {
         let verdict = read_chain(host, member, &cert).map(|chain| verify(cas.as_ref(), &chain));

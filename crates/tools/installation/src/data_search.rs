@@ -18,10 +18,10 @@ const MAX_ENTRIES: usize = 2000;
 /// Reduces the candidate's settings to those that are certain. Returns false, and changes
 /// nothing, if its data directory cannot be determined.
 pub(crate) fn keep_known_settings(host: &Host, candidate: &mut Candidate) -> bool {
-    let written = candidate.launch.absolute(&candidate.data_dir_setting());
+    let configured = candidate.launch.absolute(&candidate.data_dir_setting());
     let has_known_flags = candidate.launch.has_known_flags(&candidate.settings);
-    if !has_known_flags || is_unknown(&written.to_string_lossy()) {
-        let Some((dir, owner)) = locate(host, candidate, &written) else { return false };
+    if !has_known_flags || is_unknown(&configured.to_string_lossy()) {
+        let Some((dir, owner)) = locate(host, candidate, &configured) else { return false };
         let source = SettingSource::Flag { file: None };
         candidate.settings.retain(|_, _| has_known_flags);
         let value = dir.display().to_string();
@@ -34,12 +34,12 @@ pub(crate) fn keep_known_settings(host: &Host, candidate: &mut Candidate) -> boo
     true
 }
 
-/// Searches below the known part of the configured path `written`, and then below the candidate's
+/// Searches below the known part of the path `configured`, and then below the candidate's
 /// `data_roots`. Returns a data directory, as the server sees it, and its owner only if it is the
 /// sole match of a search.
-fn locate(host: &Host, candidate: &Candidate, written: &Path) -> Option<(PathBuf, Owner)> {
-    let known_part = written.iter().take_while(|part| !is_unknown(&part.to_string_lossy()));
-    // A tentative candidate has no settings, so `written` is only etcd's default.
+fn locate(host: &Host, candidate: &Candidate, configured: &Path) -> Option<(PathBuf, Owner)> {
+    let known_part = configured.iter().take_while(|part| !is_unknown(&part.to_string_lossy()));
+    // A tentative candidate has no settings, so `configured` is only etcd's default.
     let hint = Vec::from_iter((!candidate.is_tentative).then(|| known_part.collect()));
     [hint, candidate.data_roots.clone()].iter().find_map(|roots| {
         let mut found: Vec<_> = roots.iter().flat_map(|dir| search(host, candidate, dir)).collect();

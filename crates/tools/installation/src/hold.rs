@@ -8,7 +8,8 @@ use crate::host::Host;
 pub const HELD_BY_RECOVERY: &str = "An unfinished recovery keeps this host's member stopped. \
     To resume it, run `sudo quorate-backup-agent recover` (or `rejoin`) again.";
 
-/// The files that the backup agent writes. Only root can see the first.
+/// The marker files that the backup agent writes while a recovery holds the member, that is, keeps
+/// it stopped. Only root can see the first file.
 const MARKERS: [&str; 2] =
     ["/var/lib/quorate-recovery/held-by", "/etc/systemd/system/*.d/zz-quorate-stopped.conf"];
 

@@ -14,8 +14,8 @@ pub(crate) type Settings = BTreeMap<String, Setting>;
 /// How a server is, or would be, started.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Launch {
-    /// The server's arguments, without the program. A source first stores the whole command here,
-    /// and `follow` reduces it.
+    /// The server's arguments, without the program. Until `follow` in `sources/command.rs` has
+    /// removed the wrappers, scripts and program, this is the whole command.
     pub args: Vec<String>,
     /// The file that contains `args`.
     pub file: Option<PathBuf>,
@@ -96,6 +96,7 @@ impl Launch {
         (0..self.args.len()).any(|at| self.args[at].starts_with(['$', '`']) && !is_value(&at))
     }
 
+    /// Whether the config file's path is unknown, or leads into a container's image.
     fn has_hidden_config(&self, settings: &Settings) -> bool {
         value(settings, "config-file").is_some_and(|path| !self.is_on_host(path))
     }

@@ -1,4 +1,8 @@
 //! Reduces the candidates to one per member: pairs them with running processes, and drops duplicates and leftovers.
+//!
+//! A candidate is a possible member, as one manifest, unit, container or process describes it. It
+//! is *tentative* while nothing shows that it runs the server. A leftover has no process and no
+//! data.
 
 use std::cmp::Reverse;
 
@@ -10,7 +14,7 @@ use crate::installation::{Control, Kind, Server};
 use crate::sources::Process;
 
 /// The settings that decide where a tool connects and which data it touches.
-const IDENTITY: [&str; 5] = ["name", "data-dir", "wal-dir", "listen-client-urls", "cert-file"];
+const KEY_SETTINGS: [&str; 5] = ["name", "data-dir", "wal-dir", "listen-client-urls", "cert-file"];
 
 pub(crate) fn merge(
     host: &Host,
@@ -105,11 +109,11 @@ fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
     let is_certain = candidate.launch.uncertainty(&candidate.settings).is_none();
     // A container's own settings cannot be edited, but its script can.
     if is_certain && (candidate.kind != Kind::Container || candidate.launch.script.is_some()) {
-        compare(host, candidate, &running);
+        report_differences(host, candidate, &running);
     }
     for (name, setting) in &mut running.settings {
-        if let Some(written) = candidate.settings.remove(name) {
-            setting.source = written.source;
+        if let Some(configured) = candidate.settings.remove(name) {
+            setting.source = configured.source;
         }
     }
     candidate.settings = running.settings;
@@ -129,8 +133,9 @@ fn adopt(host: &Host, candidate: &mut Candidate, mut running: Candidate) {
 }
 
 /// Reports the differences between a member's files and its process.
-fn compare(host: &Host, candidate: &mut Candidate, running: &Candidate) {
-    let changed = IDENTITY.into_iter().filter(|name| candidate.value(name) != running.value(name));
+fn report_differences(host: &Host, candidate: &mut Candidate, running: &Candidate) {
+    let changed =
+        KEY_SETTINGS.into_iter().filter(|name| candidate.value(name) != running.value(name));
     let changed = Vec::from_iter(changed).join(", ");
     if !changed.is_empty() {
         let reason = format!("the running member has different values for: {changed}");
@@ -139,19 +144,19 @@ fn compare(host: &Host, candidate: &mut Candidate, running: &Candidate) {
     let wal_dir =
         |member: &Candidate| member.file(host, "wal-dir").unwrap_or_else(|| member.data_dir(host));
     let data_dirs = (candidate.data_dir(host), running.data_dir(host));
-    for (written, used) in [data_dirs, (wal_dir(candidate), wal_dir(running))] {
+    for (configured, used) in [data_dirs, (wal_dir(candidate), wal_dir(running))] {
         // A path under /proc means that the process's volume could not be located on the host.
-        if used.starts_with(host.path("/proc")) || host.is_same_file(&written, &used) {
+        if used.starts_with(host.path("/proc")) || host.is_same_file(&configured, &used) {
             continue;
         }
         let reason = format!(
             "the running member uses {}, but would use {} after a restart; undo that edit, or restart the member",
             used.display(),
-            written.display()
+            configured.display()
         );
         host.report(ProblemKind::Conflict, candidate.origin(), reason);
         // The operator may have edited a volume's host path. Drop that mount, so that `adopt` takes the process's.
-        candidate.launch.mounts.retain(|mount| !written.starts_with(&mount.host));
+        candidate.launch.mounts.retain(|mount| !configured.starts_with(&mount.host));
     }
 }
 

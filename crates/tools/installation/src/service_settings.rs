@@ -1,4 +1,6 @@
 //! The settings that systemd gives a service, for a program that is run by hand and should behave as its service does.
+//!
+//! The trust rule: a file is read only if no ordinary user could have written it.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};

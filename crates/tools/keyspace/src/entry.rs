@@ -16,7 +16,7 @@ pub struct Entry {
     pub lease: i64,
     /// The length of the value.
     pub size: u64,
-    /// The value's hash. Values are compared by hash, because revisions are not comparable across clusters or timelines.
+    /// The value's hash. Values are compared by hash, because revisions are not comparable across clusters or after a snapshot restore.
     pub(crate) digest: [u8; 16],
     /// With `mod_revision`, locates the value in a file.
     pub(crate) sub_revision: i64,
@@ -64,7 +64,7 @@ pub enum ChangeKind {
 }
 
 impl<'a> Change<'a> {
-    /// A deletion is a pair with version 0, in a file as in a watch event.
+    /// A deletion is a `KeyValue` with version 0, in a file as in a watch event.
     pub(crate) fn of(kv: &'a KeyValue, revision: i64) -> Self {
         let kind = match kv.version {
             0 => ChangeKind::Deleted,

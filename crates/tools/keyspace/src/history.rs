@@ -34,6 +34,7 @@ pub struct Event {
     pub kind: ChangeKind,
     /// For several keys, their longest common prefix.
     pub key: Bytes,
+    /// The number of keys that the event covers.
     pub keys: u64,
     pub first_revision: i64,
     pub last_revision: i64,
@@ -70,6 +71,7 @@ struct Builder {
     options: Options,
     /// By last revision, then by order of arrival.
     events: BTreeMap<(i64, u64), Event>,
+    /// The number of events emitted so far, including those that the limit has dropped.
     count: u64,
     revision: i64,
     /// The open group: deletions from earlier revisions, which later deletions may still join.

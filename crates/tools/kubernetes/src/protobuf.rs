@@ -59,6 +59,7 @@ fn fields(mut bytes: &[u8]) -> Option<Vec<(u32, Wire<'_>)>> {
     Some(fields)
 }
 
+/// The last length-delimited field with this number.
 fn delimited<'a>(fields: &[(u32, Wire<'a>)], number: u32) -> Option<&'a [u8]> {
     fields.iter().rev().find_map(|field| match *field {
         (found, Wire::Delimited(bytes)) if found == number => Some(bytes),
@@ -66,6 +67,7 @@ fn delimited<'a>(fields: &[(u32, Wire<'a>)], number: u32) -> Option<&'a [u8]> {
     })
 }
 
+/// The last varint field with this number, or 0.
 fn integer(fields: &[(u32, Wire<'_>)], number: u32) -> i64 {
     let found = fields.iter().rev().find_map(|field| match *field {
         (found, Wire::Varint(value)) if found == number => Some(value.cast_signed()),
@@ -89,6 +91,7 @@ fn members(message: &Message, stored: &[(u32, Wire<'_>)]) -> Option<Map<String, 
     Some(object)
 }
 
+/// Whether the stored wire type is the one that the schema expects for `field`.
 fn accepts(field: &Field, wire: Wire<'_>) -> bool {
     match (field.label, field.content) {
         (Label::Single | Label::Repeated, Content::Bool | Content::Integer) => {

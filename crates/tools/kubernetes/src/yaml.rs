@@ -20,7 +20,8 @@ pub fn lines(document: &Value) -> Vec<String> {
     lines
 }
 
-/// Writes a value that starts on the current line, after `head`. Its further lines are indented by `indent`.
+/// Writes a value after `head`, the text before it on its first line, such as `- ` or `name: `. The
+/// further lines are indented by `indent`.
 fn write(value: &Value, head: &str, indent: usize, lines: &mut Vec<String>) {
     let margin = " ".repeat(indent);
     let heads = std::iter::once(head).chain(std::iter::repeat(margin.as_str()));
@@ -74,6 +75,7 @@ fn write_member(name: &str, value: &Value, head: &str, indent: usize, lines: &mu
 }
 
 /// kubectl sorts punctuation before numbers and numbers before letters, and numbers by their value.
+/// Each element is a class (0, 1 or 2, in that order) with a code point or a number.
 fn sort_key(name: &str) -> Vec<(u8, u64)> {
     let mut key: Vec<(u8, u64)> = Vec::new();
     for letter in name.chars() {

@@ -34,23 +34,23 @@ pub(super) enum Program {
 /// If that fails, or a script is not trusted, the launch keeps none of the server's settings.
 pub(super) fn follow(host: &Host, launch: &mut Launch) -> Program {
     let mut followed = launch.clone();
-    let mut objection = None;
-    let program = interpret(host, &mut followed, &mut objection);
-    if matches!(program, Program::Server(_)) && objection.is_none() {
+    let mut distrust = None;
+    let program = interpret(host, &mut followed, &mut distrust);
+    if matches!(program, Program::Server(_)) && distrust.is_none() {
         *launch = followed;
         return program;
     }
     launch.args.clear();
     launch.environment.retain(|name, _| !name.starts_with("ETCD_"));
     launch.script = followed.script;
-    launch.unsupported = objection.or_else(|| Some("its command is not understood".to_owned()));
+    launch.unsupported = distrust.or_else(|| Some("its command is not understood".to_owned()));
     if let Program::Server(_) = program { Program::Server(String::new()) } else { program }
 }
 
 /// Follows wrappers and scripts, one script per iteration, until it reaches the server's command.
-/// An untrusted script sets `objection`. It is interpreted too, but only to learn whether it runs
+/// An untrusted script sets `distrust`. It is interpreted too, but only to learn whether it runs
 /// the server.
-fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -> Program {
+fn interpret(host: &Host, launch: &mut Launch, distrust: &mut Option<String>) -> Program {
     let mut words = std::mem::take(&mut launch.args);
     let mut fallback = Program::Other;
     for _ in 0..=MAX_SCRIPTS {
@@ -76,7 +76,7 @@ fn interpret(host: &Host, launch: &mut Launch, objection: &mut Option<String>) -
                 };
             };
             if let Err(ReadError::Untrusted(reason)) = host.trusted(&file, None) {
-                objection.get_or_insert(format!("its start script is not trusted: {reason}"));
+                distrust.get_or_insert(format!("its start script is not trusted: {reason}"));
             }
             (launch.file, launch.script) = (Some(file.clone()), Some(file));
             (text, &words[at + 1..])
@@ -133,6 +133,7 @@ fn operand(words: &[String]) -> Option<(usize, bool)> {
     Some((at, shell < at))
 }
 
+/// Whether this is a shell's `-c`, alone or combined as in `-ec`.
 fn is_command_option(word: &str) -> bool {
     word.starts_with('-') && !word.starts_with("--") && word.contains('c')
 }
@@ -164,6 +165,7 @@ pub(super) fn is_launcher(name: &str) -> bool {
     SHELLS.contains(&name) || WRAPPERS.contains(&name) || name == "busybox"
 }
 
+/// Whether the server's binary runs a member with these arguments, rather than one of `OTHER_USES`.
 pub(super) fn is_member(args: &[String]) -> bool {
     args.first().is_none_or(|first| !OTHER_USES.contains(&first.as_str()))
 }

@@ -109,6 +109,7 @@ impl ProductSettings {
     }
 }
 
+/// A scalar as text, or the first entry of a list.
 fn first(value: &Value) -> Option<String> {
     match value {
         Value::String(text) => Some(text.clone()),
@@ -159,7 +160,8 @@ fn find(host: &Host, product: Product) -> Option<Candidate> {
     })
 }
 
-/// Whether a host without an etcd config file can take a cluster reset: its server has never run, or has lost its data.
+/// Whether k3s or RKE2 would run embedded etcd here, although there is no etcd config file: the
+/// server has never run, or has lost its data. A cluster reset can restore onto such a host.
 fn will_run_etcd(host: &Host, settings: &ProductSettings, data_dir: &Path) -> bool {
     if host.exists(&data_dir.join("server/db/state.db")) {
         let reason = "it stores its data in SQLite, not in etcd";

@@ -37,20 +37,20 @@ impl MountTable {
     }
 
     /// Whether this process has a different root file system than the host.
-    pub fn is_container(&self, of_host: &MountTable) -> bool {
+    pub fn is_container(&self, host_table: &MountTable) -> bool {
         let root = Path::new("/");
-        self.locate(root).zip(of_host.locate(root)).is_some_and(|(ours, theirs)| ours != theirs)
+        self.locate(root).zip(host_table.locate(root)).is_some_and(|(ours, theirs)| ours != theirs)
     }
 
     /// The mounts that the host can reach. Outside a container, those that change no path are left out.
-    pub fn translate(&self, of_host: &MountTable, host: &Host) -> Vec<Mount> {
-        let is_container = self.is_container(of_host);
+    pub fn translate(&self, host_table: &MountTable, host: &Host) -> Vec<Mount> {
+        let is_container = self.is_container(host_table);
         // Find a host path for the same directory on the same device. Try the identical path first.
         let mount = |entry: &Entry| {
             let target = self.locate(&entry.mount_point)?;
-            let leads_there = |path: &PathBuf| of_host.locate(path).as_ref() == Some(&target);
+            let leads_there = |path: &PathBuf| host_table.locate(path).as_ref() == Some(&target);
             let routes =
-                of_host.0.iter().filter(|other| other.device == target.0).filter_map(|other| {
+                host_table.0.iter().filter(|other| other.device == target.0).filter_map(|other| {
                     Some(other.mount_point.join(target.1.strip_prefix(&other.root).ok()?))
                 });
             let path = [entry.mount_point.clone()].into_iter().chain(routes).find(leads_there)?;

@@ -56,8 +56,8 @@ pub(crate) fn processes(host: &Host) -> Vec<Process> {
 
 impl Process {
     /// `None` unless the process in `dir` is a member or a k3s server. `reference` is the `/proc`
-    /// directory of a process in the host's namespaces, and `of_host` is its mount table.
-    fn read(host: &Host, dir: &Path, reference: &Path, of_host: &MountTable) -> Option<Process> {
+    /// directory of a process in the host's namespaces, and `host_table` is its mount table.
+    fn read(host: &Host, dir: &Path, reference: &Path, host_table: &MountTable) -> Option<Process> {
         let pid = file_name(dir).parse().ok()?;
         let program = program_name(dir)?;
         let server = server_named(&program);
@@ -78,8 +78,8 @@ impl Process {
         let uids = numbers("Uid:");
         let variables = null_separated(&dir.join("environ"));
         let mounts = MountTable::read(dir);
-        let is_contained = mounts.is_container(of_host);
-        let mut mounts = mounts.translate(of_host, host);
+        let is_contained = mounts.is_container(host_table);
+        let mut mounts = mounts.translate(host_table, host);
         if is_contained && mounts.iter().all(|mount| mount.container != Path::new("/")) {
             mounts.push(Mount { host: dir.join("root"), container: "/".into() });
         }

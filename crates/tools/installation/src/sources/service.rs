@@ -98,7 +98,7 @@ impl Service {
     }
 
     /// Whether the service lasts as long as its command. A service that forks counts only if it is
-    /// dedicated to the server.
+    /// dedicated to the etcd or Quorate server.
     pub fn is_supervisor(&self, is_dedicated: bool) -> bool {
         match self.values("Type").last() {
             Some(("oneshot", _)) => false,
@@ -151,7 +151,8 @@ impl Service {
         self.launch_with(host, Environment::new(), |words, lookup| expand_command(words, lookup))
     }
 
-    /// Like [`Self::launch`], but adds the variables that systemd sets, and marks unknown ones.
+    /// Like [`Self::launch`], but adds the variables that systemd sets, and replaces an unknown
+    /// variable with the marker `$(NAME)`.
     pub fn launch_server(&self, host: &Host) -> Option<Launch> {
         let environment = self.own_variables(host);
         self.launch_with(host, environment, |words, lookup| expand_or_mark(words, lookup))

@@ -88,8 +88,9 @@ fn changed_at(_: &Path) -> Option<(i64, i64)> {
     None
 }
 
-/// Reads a pod manifest, and describes its first container that runs the server. `manifest` is
-/// where the file must be for the kubelet to run it.
+/// Reads the pod manifest in `file`, and describes its first container that runs the server.
+/// `manifest` is where the file must be for the kubelet to run it. The two paths differ for a
+/// parked manifest, which was moved away to stop the member.
 fn read(host: &Host, file: &Path, manifest: &Path) -> Result<Option<Candidate>, ReadError> {
     let pod: Value = serde_yaml_ng::from_str(&host.read(file, None)?)
         .map_err(|error| ReadError::Invalid(format!("invalid YAML: {error}")))?;

@@ -43,7 +43,8 @@ fn likely_units(host: &Host) -> BTreeMap<String, Vec<String>> {
     units
 }
 
-/// Builds a candidate from a unit. It is tentative unless the unit is known to run the server.
+/// Builds a candidate from a unit. Unless the unit is known to run the server, the candidate is
+/// tentative: it counts only if its process or data is found.
 fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate> {
     let service = Service::load(host, &unit, aliases)?;
     let mut launch = service.launch_server(host)?;
@@ -85,6 +86,7 @@ fn candidate(host: &Host, unit: String, aliases: &[String]) -> Option<Candidate>
     Some(found)
 }
 
+/// Which package or installer created the unit, judging by its environment files.
 fn installer(host: &Host, unit: &Candidate, environment_files: &[PathBuf]) -> Kind {
     let reads = |file: &str| environment_files.contains(&host.path(file));
     // Handwritten units use /etc/etcd.env too, but not kubespray's certificate names.

@@ -60,7 +60,7 @@ fn read_value(chars: &mut Chars<'_>) -> String {
             }
         }
     }
-    let mut significant = value.len();
+    let mut trimmed_len = value.len();
     while let Some((_, c)) = chars.next_if(|(_, c)| !is_line_end(*c)) {
         if c == '\\' {
             value.extend(chars.next().map(|(_, c)| c).filter(|c| !is_line_end(*c)));
@@ -68,10 +68,10 @@ fn read_value(chars: &mut Chars<'_>) -> String {
             value.push(c);
         }
         if !matches!(c, ' ' | '\t') {
-            significant = value.len();
+            trimmed_len = value.len();
         }
     }
-    value.truncate(significant);
+    value.truncate(trimmed_len);
     value
 }
 

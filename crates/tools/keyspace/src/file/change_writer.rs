@@ -31,7 +31,7 @@ impl ChangeWriter {
         Ok(Self { image: create().map_err(Error::Scratch)?, last: Revision::default() })
     }
 
-    /// Adds the pair of a watch event. Events must be in order, and later than the snapshot.
+    /// Adds the `KeyValue` of a watch event. Events must be in order, and later than the snapshot.
     pub fn push(&mut self, kv: &KeyValue) -> Result<()> {
         let sub = if kv.mod_revision == self.last.main { self.last.sub + 1 } else { 0 };
         self.last = Revision { main: kv.mod_revision, sub };

@@ -41,7 +41,8 @@ impl FileView {
         Ok(None)
     }
 
-    /// Returns the revision after which the changes are complete.
+    /// Visits the selected changes after revision `after`. Returns `after`, or the compaction
+    /// revision if that is later.
     pub(crate) fn changes(
         &self,
         selection: &Selection,

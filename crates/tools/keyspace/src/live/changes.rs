@@ -11,10 +11,11 @@ use crate::{Change, Error, Progress, Result, Selection, Unit};
 const SILENCE_MAX: Duration = Duration::from_secs(30);
 
 impl LiveView {
-    /// Returns the revision after which the changes are complete.
+    /// Visits the selected changes after revision `after`, up to the view's (pinned) revision.
+    /// Returns `after`, or the compaction revision if the changes in between were compacted.
     ///
-    /// This watches all keys, because only an event of the pinned revision proves that nothing is missing. Older etcd
-    /// releases send progress notifications ahead of past events.
+    /// This watches all keys, because only an event of the pinned revision proves that nothing is
+    /// missing. Older etcd releases send progress notifications ahead of past events.
     pub(crate) async fn changes(
         &self,
         selection: &Selection,

@@ -1,4 +1,5 @@
-//! Applies a journal to the cluster in guarded batches.
+//! Applies a journal to the cluster in guarded batches. The journal is the undo file: it has one
+//! step per key to write, with the step's status.
 //!
 //! A guard is a transaction condition on the key's modification revision. Guards also make a retry safe: if a
 //! transaction was applied but its response was lost, its guards fail on the retry. Reading the keys then shows whether
@@ -41,7 +42,8 @@ pub struct Outcome {
     pub recreated: Vec<Bytes>,
     /// Set if the check for `recreated` keys was incomplete, with the reason.
     pub unchecked: Option<&'static str>,
-    /// How long after the last write the keys were checked. Zero if they were not.
+    /// How long the restore waited after its last write before it looked for `vanished` keys. Zero
+    /// if it did not look.
     pub watched: Duration,
     /// Written keys that another client has deleted again.
     pub vanished: Vec<Bytes>,
@@ -65,7 +67,7 @@ pub(super) async fn write(
             Ok(false) => return executor.finish(),
             Err(Error::Cluster(error)) if is_transient(&error) && failures < RETRIES_MAX => {
                 failures += 1;
-                executor.needs_check = true;
+                executor.needs_history_check = true;
                 tokio::time::sleep(RETRY_PAUSE).await;
             }
             Err(error) => return Err(error),
@@ -106,13 +108,13 @@ struct Executor<'a> {
     doubtful: HashSet<usize>,
     /// For each key to create, its step and a revision at which the key was absent.
     absent: HashMap<Bytes, (usize, i64)>,
-    /// Deletions up to this revision have been looked at.
-    checked: i64,
-    needs_check: bool,
+    /// The history has been searched for deletions up to this revision.
+    checked_up_to: i64,
+    needs_history_check: bool,
     batch_steps: usize,
     batch_bytes: usize,
     /// The number of bytes that may still be sent before the quota is checked again.
-    unchecked_bytes: usize,
+    quota_credit: usize,
     outcome: Outcome,
 }
 
@@ -124,29 +126,29 @@ impl<'a> Executor<'a> {
         // The operator may have raised the server's limit.
         journal.mark(&with_status(journal, Status::TooLarge), Status::Pending, 0)?;
         let mut absent = HashMap::new();
-        for index in (0..journal.len()).filter(|index| is_open(journal.status(*index))) {
+        for index in (0..journal.len()).filter(|index| is_unsettled(journal.status(*index))) {
             if let Record { key, before: None, seen_at, .. } = journal.record(index)? {
                 absent.insert(Bytes::copy_from_slice(&key), (index, seen_at));
             }
         }
         Ok(Self {
             doubtful: with_status(journal, Status::InDoubt).into_iter().collect(),
-            checked: absent.values().map(|(_, seen_at)| *seen_at).min().unwrap_or(i64::MAX),
+            checked_up_to: absent.values().map(|(_, seen_at)| *seen_at).min().unwrap_or(i64::MAX),
             journal,
             client,
             next: 0,
             absent,
-            needs_check: true,
+            needs_history_check: true,
             batch_steps: BATCH_STEPS,
             batch_bytes: BATCH_BYTES,
-            unchecked_bytes: 0,
+            quota_credit: 0,
             outcome: Outcome::default(),
         })
     }
 
     /// Sends one batch. Returns false when there is none left.
     async fn advance(&mut self, progress: &Progress) -> Result<bool> {
-        if self.needs_check {
+        if self.needs_history_check {
             self.check_history().await?;
         }
         let (steps, records) = self.next_batch()?;
@@ -187,11 +189,11 @@ impl<'a> Executor<'a> {
     async fn check_quota(&mut self, batch: &[Record]) -> Result<()> {
         let added = |record: &Record| Some(record.key.len() + record.after.as_ref()?.value.len());
         let bytes: usize = batch.iter().filter_map(added).sum();
-        if bytes > self.unchecked_bytes {
+        if bytes > self.quota_credit {
             check_room(&self.client, bytes as u64).await?;
-            self.unchecked_bytes = QUOTA_CHECK_BYTES;
+            self.quota_credit = QUOTA_CHECK_BYTES;
         }
-        self.unchecked_bytes = self.unchecked_bytes.saturating_sub(bytes);
+        self.quota_credit = self.quota_credit.saturating_sub(bytes);
         Ok(())
     }
 
@@ -203,11 +205,12 @@ impl<'a> Executor<'a> {
 
     fn next_batch(&mut self) -> Result<(Vec<usize>, Vec<Record>)> {
         let journal = &*self.journal;
-        let open =
-            |from: usize| (from..journal.len()).filter(|index| is_open(journal.status(*index)));
-        self.next = open(self.next).next().unwrap_or(journal.len());
+        let unsettled = |from: usize| {
+            (from..journal.len()).filter(|index| is_unsettled(journal.status(*index)))
+        };
+        self.next = unsettled(self.next).next().unwrap_or(journal.len());
         let (mut steps, mut records, mut bytes) = (Vec::new(), Vec::new(), 0);
-        for index in open(self.next).take(self.batch_steps) {
+        for index in unsettled(self.next).take(self.batch_steps) {
             let record = journal.record(index)?;
             bytes += weight(&record);
             if bytes > self.batch_bytes && !steps.is_empty() {
@@ -280,26 +283,27 @@ impl<'a> Executor<'a> {
             }
         };
         let all = Selection::Prefix(Bytes::new());
-        let unchecked = match cluster.changes(&all, self.checked, &Progress::default(), visit).await
-        {
-            Ok(complete_after) if complete_after == self.checked => None,
-            Ok(_) | Err(Error::Compacted(_)) => {
-                Some("the history since the plan has been compacted")
-            }
-            Err(Error::Cluster(error)) if error.etcd() == Some(EtcdError::PermissionDenied) => {
-                Some("this user may not watch all keys")
-            }
-            Err(error) => return Err(error),
-        };
+        let unchecked =
+            match cluster.changes(&all, self.checked_up_to, &Progress::default(), visit).await {
+                Ok(complete_after) if complete_after == self.checked_up_to => None,
+                Ok(_) | Err(Error::Compacted(_)) => {
+                    Some("the history since the plan has been compacted")
+                }
+                Err(Error::Cluster(error)) if error.etcd() == Some(EtcdError::PermissionDenied) => {
+                    Some("this user may not watch all keys")
+                }
+                Err(error) => return Err(error),
+            };
         self.outcome.unchecked = self.outcome.unchecked.or(unchecked);
         for (key, step, revision) in deletions {
-            if is_open(self.journal.status(step)) {
+            if is_unsettled(self.journal.status(step)) {
                 self.journal.mark(&[step], Status::Conflict, 0)?;
             } else if self.journal.written_at(step).is_some_and(|written| revision < written) {
                 self.outcome.recreated.push(key);
             }
         }
-        (self.checked, self.needs_check) = (self.checked.max(cluster.revision()), false);
+        (self.checked_up_to, self.needs_history_check) =
+            (self.checked_up_to.max(cluster.revision()), false);
         Ok(())
     }
 
@@ -321,7 +325,8 @@ impl<'a> Executor<'a> {
     }
 }
 
-fn is_open(status: Status) -> bool {
+/// Whether the step has no final status yet.
+fn is_unsettled(status: Status) -> bool {
     matches!(status, Status::Pending | Status::InDoubt)
 }
 

@@ -2,6 +2,8 @@
 //!
 //! The file holds one `Record` per step, then a `Seal` that ends the plan, then a `Mark` for each change of status.
 //! Released files must stay readable, so fields and statuses may be added but never renumbered.
+//!
+//! An undo file is the journal of a key restore. A step is the planned write of one key.
 
 use std::io::{self, Read};
 

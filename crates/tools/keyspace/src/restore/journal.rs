@@ -1,4 +1,8 @@
-//! The undo file: a whole plan with its values, and how far it has been executed. Only offsets are kept in memory.
+//! The undo file: a restore's whole plan with its values, and how far it has been executed. Only offsets are kept in memory.
+//!
+//! A step is the write of one key. The file has a record for each step, then a seal that shows the
+//! plan to be complete, then a mark for each change of a step's status. A step's guard is the
+//! modification revision that its key must still have when it is written.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, BufReader, Read, Seek, SeekFrom, Write};
@@ -30,8 +34,10 @@ pub struct Journal {
 
 #[derive(Clone, Copy, Debug)]
 struct StepState {
+    /// Where the step's record starts in the file.
     offset: u64,
     status: Status,
+    /// The revision of the write. 0 unless the step is written.
     revision: i64,
 }
 

@@ -145,8 +145,8 @@ impl Plan {
                 Difference::Added(new) => (None, Some(new)),
                 Difference::Changed { old, new } => (Some(old), Some(new)),
             };
-            let held = current.as_ref().map_or(0, |entry| entry.lease);
-            if let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.lease != held)
+            let current_lease = current.as_ref().map_or(0, |entry| entry.lease);
+            if let Some(wanted) = wanted.as_mut().filter(|wanted| wanted.lease != current_lease)
                 && options.leases == LeasePolicy::Detach
             {
                 wanted.lease = 0;
@@ -157,7 +157,7 @@ impl Plan {
                     plan.unchanged += 1;
                     continue;
                 }
-                _ if held != 0 && held != lease => Some(SkipReason::OtherOwner),
+                _ if current_lease != 0 && current_lease != lease => Some(SkipReason::OtherOwner),
                 (Some(_), Some(_)) if !options.overwrite => Some(SkipReason::Changed),
                 (None, _) if !options.delete_extra => Some(SkipReason::Extra),
                 _ if lease == 0 => None,

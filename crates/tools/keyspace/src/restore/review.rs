@@ -132,6 +132,7 @@ impl Journal {
 }
 
 impl Review {
+    /// Checks the objects to restore under one API server's key prefix, which `registry` holds.
     async fn check(&mut self, registry: &Registry, safeguards: &Safeguards) -> Result<()> {
         for item in &registry.items {
             if item.kind == "Namespace" && item.is_terminating {

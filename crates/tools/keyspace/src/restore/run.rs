@@ -1,4 +1,8 @@
-//! Runs a saved restore: reserves addresses, writes the keys, and checks that they last.
+//! Runs a saved restore: reserves the IPs and node ports of Kubernetes Services, writes the keys,
+//! waits, and checks that no other client has deleted the keys again.
+//!
+//! The journal is the undo file, with one step per key. A `Registry` holds the restored objects
+//! under one API server's key prefix.
 
 use std::collections::{HashMap, HashSet};
 use std::time::Duration;
@@ -13,7 +17,8 @@ use super::kubernetes::{Item, Registry, Writes, addresses, decode};
 use super::{Finding, Journal, Outcome, Review, Safeguards};
 use crate::{Error, Progress, Result};
 
-/// The garbage collector reacts within a second or two, and the namespace controller after five.
+/// How long to wait before checking restored Kubernetes objects. The garbage collector reacts
+/// within a second or two, and the namespace controller after five.
 const KUBERNETES_WATCH: Duration = Duration::from_secs(15);
 
 /// Executes the steps that are not done yet. After an error, calling this again resumes.
@@ -60,7 +65,8 @@ pub async fn execute(
 }
 
 impl Outcome {
-    /// Why the restore has not held, although its keys were written.
+    /// What went wrong after the keys were written: some were deleted again, or two Services share
+    /// an address.
     pub fn setback(&self) -> Option<Finding> {
         if self.vanished.is_empty() {
             let hint =
@@ -77,6 +83,7 @@ impl Outcome {
     }
 }
 
+/// Reports a cluster IP or node port of a restored Service that another Service has now.
 async fn taken_address(
     registries: &mut [Registry],
     journal: &Journal,

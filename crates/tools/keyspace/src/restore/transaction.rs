@@ -1,4 +1,7 @@
 //! Builds the guarded transaction for a batch of steps, and reads why it failed.
+//!
+//! A `Record` is one step: a key with its old and new value. Its guard is the modification revision
+//! that the key must still have.
 
 use quorate_proto::etcdserverpb::compare::{CompareResult, CompareTarget, TargetUnion};
 use quorate_proto::etcdserverpb::request_op::Request;

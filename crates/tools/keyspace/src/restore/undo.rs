@@ -38,6 +38,7 @@ impl Journal {
 }
 
 impl Plan {
+    /// Plans the writes that revert the restore saved in `journal`, its undo file.
     pub async fn undo(journal: Journal, client: &Client, progress: &Progress) -> Result<Self> {
         let is_sent =
             |index: &usize| matches!(journal.status(*index), Status::Written | Status::InDoubt);

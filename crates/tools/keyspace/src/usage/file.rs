@@ -36,22 +36,22 @@ fn measure(view: &FileView, options: &Options, progress: &Progress) -> Result<Us
 
     tree.restart();
     let (mut largest, mut most_versions) = (Ranking::new(options.top_keys), Vec::new());
-    let (mut number, mut chains) = (0, newest.most_versions.iter().peekable());
+    let (mut row_number, mut chains) = (0, newest.most_versions.iter().peekable());
     FileView::scan(&view.database, &progress.pass(1, 2), |row| {
         if !row.key.starts_with(&options.prefix) {
             return Ok(());
         }
-        if newest.contains(number) && !row.at.is_tombstone {
+        if newest.contains(row_number) && !row.at.is_tombstone {
             tree.add(row.key, Size::live(row.size()));
             largest.offer(row.size(), || row.key.to_vec());
         } else {
             tree.add(row.key, Size::history(row.size()));
         }
-        if let Some(chain) = chains.next_if(|chain| chain.row == number) {
+        if let Some(chain) = chains.next_if(|chain| chain.row == row_number) {
             let (key, bytes) = (row.key.to_vec(), Some(chain.bytes));
             most_versions.push(VersionedKey { key, versions: chain.versions, bytes });
         }
-        number += 1;
+        row_number += 1;
         Ok(())
     })?;
     most_versions.sort_by(|a, b| (b.versions, &a.key).cmp(&(a.versions, &b.key)));
@@ -85,6 +85,8 @@ fn read_other_buckets(database: &Database) -> Result<()> {
     Ok(())
 }
 
+/// `size` covers the keys under the prefix, `other_bytes` the other keys, and `used` is the bytes
+/// of all pages in use.
 fn breakdown(view: &FileView, size: Size, other_bytes: Option<u64>, used: u64) -> Breakdown {
     let digest = view.snapshot.digest().map_or(0, |_| DIGEST_BYTES);
     let data = size.total_bytes() + other_bytes.unwrap_or(0);

@@ -14,6 +14,7 @@ pub(super) struct Tree {
     capacity: usize,
     /// With each prefix, all its ancestors up to the root are present.
     prefixes: HashMap<Box<[u8]>, Slot>,
+    /// In the second pass, no prefix is added. A key counts for its nearest known ancestor.
     is_frozen: bool,
 }
 

@@ -87,6 +87,7 @@ impl Address {
     }
 }
 
+/// The addresses of the Services to restore, each with the key of its Service.
 fn wanted(registry: &Registry) -> HashMap<Address, &Bytes> {
     let items = registry.items.iter();
     items.flat_map(|item| item.addresses.iter().map(|address| (*address, &item.key))).collect()
@@ -95,9 +96,9 @@ fn wanted(registry: &Registry) -> HashMap<Address, &Bytes> {
 /// Blocks a restore that would give a Service the address of another.
 pub async fn check(registry: &Registry, review: &mut Review) -> Result<()> {
     let wanted = wanted(registry);
-    let opaque =
+    let undecrypted =
         registry.items.iter().find(|item| item.is_opaque() && registry.is_in(item, SERVICES));
-    let (mut unreadable, mut taken) = (opaque.map(|item| item.key.clone()), None);
+    let (mut unreadable, mut taken) = (undecrypted.map(|item| item.key.clone()), None);
     if !wanted.is_empty() {
         let visit = |kv: &KeyValue| match decode(&kv.key, &kv.value, &registry.encryption) {
             _ if registry.keys.contains(&kv.key) => {}

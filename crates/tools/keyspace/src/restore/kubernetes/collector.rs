@@ -21,7 +21,8 @@ use crate::{Error, Progress, Result, Selection, View};
 const OWNER_DEPTH_MAX: usize = 8;
 const LEADER_LEASE: &str = "leases/kube-system/kube-controller-manager";
 
-/// A rank for each step. In that order, controllers do not delete or duplicate the restored objects.
+/// Pairs of step index and rank. If lower ranks are written first, controllers do not delete or
+/// duplicate the restored objects.
 pub fn ranks(registry: &Registry) -> Vec<(usize, usize)> {
     let mut depths: HashMap<&str, usize> = HashMap::new();
     for _ in 0..OWNER_DEPTH_MAX {
@@ -52,17 +53,17 @@ fn owner_uids(registry: &Registry) -> HashSet<&str> {
 pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review) -> Result<()> {
     let written: HashMap<&str, &Item> =
         registry.items.iter().map(|item| (&*item.uid, item)).collect();
-    let (owners, mut others) = (owner_uids(registry), LiveOwners::default());
+    let (owners, mut live_owners) = (owner_uids(registry), LiveOwners::default());
     // The keys whose deletion a running collector must not have seen.
-    let (mut exposed, mut orphans) = (opaque_risks(registry), Vec::new());
+    let (mut exposed, mut orphans) = (undecryptable_risks(registry), Vec::new());
     for item in &registry.items {
         let mut n_missing = 0;
         for owner in &item.owners {
-            let revived = match written.get(&*owner.uid) {
+            let recreated_owner = match written.get(&*owner.uid) {
                 Some(owner) => {
-                    others.is_replaced(registry, owner).await?.then(|| owner.key.clone())
+                    live_owners.is_replaced(registry, owner).await?.then(|| owner.key.clone())
                 }
-                None => match others.find(registry, item, owner).await? {
+                None => match live_owners.find(registry, item, owner).await? {
                     // An owner that is newer than the reference to it comes from an earlier restore.
                     Presence::Created(key, at) => {
                         item.source_revision.filter(|revision| at > *revision).map(|_| key)
@@ -77,8 +78,8 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
             // The collector also examines an object when one of several owners goes, and when a reference names another
             // API version than the one that it watches.
             let may_be_examined =
-                owners.contains(&*item.uid) || item.owners.len() > 1 || !has_one_version(owner);
-            if let Some(key) = revived.filter(|_| may_be_examined) {
+                owners.contains(&*item.uid) || item.owners.len() > 1 || !has_one_api_version(owner);
+            if let Some(key) = recreated_owner.filter(|_| may_be_examined) {
                 exposed.extend([key, item.key.clone()]);
             }
         }
@@ -98,22 +99,23 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
     Ok(())
 }
 
-fn has_one_version(owner: &Owner) -> bool {
+fn has_one_api_version(owner: &Owner) -> bool {
     matches!(&*owner.api_version, "v1" | "apps/v1" | "batch/v1")
 }
 
 /// The created keys that are at risk because some object cannot be decrypted. Such an object may be
 /// owned by any other, so only the kinds that rarely own anything are exempt.
-fn opaque_risks(registry: &Registry) -> BTreeSet<Bytes> {
-    let passive = ["secrets/", "configmaps/", "serviceaccounts/", "namespaces/"];
+fn undecryptable_risks(registry: &Registry) -> BTreeSet<Bytes> {
+    let rarely_owners = ["secrets/", "configmaps/", "serviceaccounts/", "namespaces/"];
     let is_at_risk = registry.items.len() > 1 && registry.items.iter().any(Item::is_opaque);
     let created = registry.items.iter().filter(|item| is_at_risk && item.is_created);
     created
-        .filter(|item| !passive.iter().any(|directory| registry.is_in(item, directory)))
+        .filter(|item| !rarely_owners.iter().any(|directory| registry.is_in(item, directory)))
         .map(|item| item.key.clone())
         .collect()
 }
 
+/// Whether an owner exists in the target cluster.
 #[derive(Clone)]
 enum Presence {
     /// The key, and the revision that created it.
@@ -128,6 +130,7 @@ struct LiveOwners {
     /// For each directory, whether all its objects could be decoded.
     is_readable: HashMap<String, bool>,
     by_uid: HashMap<String, Presence>,
+    /// The cached results of the method `is_replaced`, by the owner's step index.
     is_replaced: HashMap<usize, bool>,
 }
 
@@ -179,7 +182,8 @@ impl LiveOwners {
     }
 }
 
-/// `None` if the current leader of the controller managers took over after the last deletion of `keys`.
+/// The finding that demands a restart of the controller manager. `None` if its current leader took
+/// over after the last deletion of `keys`.
 async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<Option<Finding>> {
     let (place, then) = match leader_at(registry, registry.live.revision).await? {
         None => (
@@ -214,6 +218,7 @@ async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<O
     )))
 }
 
+/// The holder of the controller managers' leader lease at `revision`.
 async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>> {
     let mut earlier = registry.live.clone();
     earlier.revision = revision;
@@ -224,8 +229,9 @@ async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>>
     }))
 }
 
-/// The last revision before `leader` acquired the lease, unless it has been compacted. Revisions are compared instead
-/// of the lease's times, because the clocks of the hosts may differ.
+/// Bisects for the last revision before `leader` acquired the Kubernetes lease. `None` if that
+/// revision has been compacted or has no readable lease. Revisions are compared instead of the
+/// lease's times, because the clocks of the hosts may differ.
 async fn before_term(registry: &Registry, leader: &str) -> Result<Option<i64>> {
     let (mut before, mut during, mut is_readable) = (0, registry.live.revision, false);
     while before + 1 < during {

@@ -71,8 +71,10 @@ impl Writes<'_> {
 /// An object to write. The fields from `kind` on are empty if it cannot be decrypted.
 #[derive(Default)]
 pub struct Item {
+    /// The index of the object's write in the plan or journal.
     pub step: usize,
     pub key: Bytes,
+    /// The key is absent in the target cluster, so the restore creates it.
     pub is_created: bool,
     /// When it was last changed in the source. An undo file does not record that.
     pub source_revision: Option<i64>,
@@ -111,6 +113,7 @@ impl Item {
         }
     }
 
+    /// Whether the object is encrypted, and could not be decrypted and decoded.
     pub fn is_opaque(&self) -> bool {
         self.kind.is_empty()
     }
@@ -122,6 +125,7 @@ pub fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option
 
 /// The part of a restore that is under one API server's `--etcd-prefix`.
 pub struct Registry {
+    /// Used only for its prefix and for splitting keys. Its namespace name is empty.
     layout: Namespace,
     /// Whether an API server has used this prefix in the target cluster.
     pub has_control_plane: bool,
