@@ -55,8 +55,8 @@ pub fn file(listing: Listing, world: &World) -> Vec<Request> {
     write_csv(listing, "", world)
 }
 
-/// Like [`file()`], but with a byte-order mark if a key is not ASCII, without which spreadsheets garble it. Many programs
-/// take the mark for a part of the first header, so no other export has one.
+/// Like [`file()`], but adds a byte-order mark if a key is not ASCII, so that spreadsheets decode the key correctly. No
+/// other export has the mark, because many programs read it as part of the first column name.
 pub fn key_tree(listing: Listing, world: &World) -> Vec<Request> {
     let is_ascii = listing.rows.iter().all(|row| row.text().is_ascii());
     write_csv(listing, if is_ascii { "" } else { "\u{feff}" }, world)

@@ -112,11 +112,11 @@ pub fn default_path() -> Option<PathBuf> {
 }
 
 impl FileConfig {
-    /// Reads the config file. A missing file is only an error if `is_wanted`.
-    pub fn read(path: &Path, is_wanted: bool) -> Result<Self, FileError> {
+    /// Reads the config file. A missing file is only an error if `is_required`.
+    pub fn read(path: &Path, is_required: bool) -> Result<Self, FileError> {
         let bytes = match std::fs::read(path) {
             Ok(bytes) => bytes,
-            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !is_wanted => {
+            Err(error) if error.kind() == std::io::ErrorKind::NotFound && !is_required => {
                 return Ok(Self::default());
             }
             Err(source) => return Err(FileError::Unreadable { path: path.to_owned(), source }),

@@ -111,6 +111,7 @@ const fn control(letter: char) -> Key {
     (Char(letter), true)
 }
 
+/// The fields of a `Binding`: name, action, keys and help.
 type DefaultBinding = (&'static str, Action, &'static [Key], &'static str);
 
 const TABLE: &[DefaultBinding] = &[
@@ -181,10 +182,10 @@ const TABLE: &[DefaultBinding] = &[
 
 /// Actions that were added after the config file format was released. If a config file binds the default key of one of
 /// them to another action, the config file wins, so that existing files stay valid.
-const YIELDING: &[&str] = &["load", "not-checked", "backups", "open-time", "changes"];
+const ADDED_LATER: &[&str] = &["load", "not-checked", "backups", "open-time", "changes"];
 
 /// Keys that delete or kill in other tools. They can never be bound.
-const UNBOUND: [Key; 8] = [
+const RESERVED: [Key; 8] = [
     plain(Char('d')),
     plain(Char('D')),
     plain(Char('X')),
@@ -247,7 +248,7 @@ impl Keymap {
         let rebound = keymap.bindings.iter().filter(|binding| changes.contains_key(binding.name));
         let taken: Vec<Key> = rebound.flat_map(|binding| binding.keys.clone()).collect();
         for binding in &mut keymap.bindings {
-            if YIELDING.contains(&binding.name) && !changes.contains_key(binding.name) {
+            if ADDED_LATER.contains(&binding.name) && !changes.contains_key(binding.name) {
                 binding.keys.retain(|key| !taken.contains(key));
             }
         }
@@ -263,7 +264,7 @@ impl Keymap {
     pub fn action(&self, key: KeyEvent) -> Option<Action> {
         let key = (key.code, key.modifiers.contains(KeyModifiers::CONTROL));
         let found = self.bindings.iter().find(|binding| binding.keys.contains(&key));
-        let nothing = || UNBOUND.contains(&key).then_some(Action::Nothing);
+        let nothing = || RESERVED.contains(&key).then_some(Action::Nothing);
         found.map(|binding| binding.action).or_else(nothing)
     }
 
@@ -272,12 +273,12 @@ impl Keymap {
         &self.bindings
     }
 
-    /// The display name of an action's first key, or of all its keys if `is_complete`.
-    pub fn label(&self, action: Action, is_complete: bool) -> String {
+    /// The display name of an action's first key, or of all its keys if `all_keys`.
+    pub fn label(&self, action: Action, all_keys: bool) -> String {
         let found = self.bindings.iter().find(|binding| binding.action == action);
         let keys = found.map_or(&[][..], |binding| &binding.keys);
         let names: Vec<String> =
-            keys.iter().take(if is_complete { keys.len() } else { 1 }).map(key_name).collect();
+            keys.iter().take(if all_keys { keys.len() } else { 1 }).map(key_name).collect();
         names.join(" ")
     }
 }
@@ -326,7 +327,7 @@ fn read_key(text: &str) -> Result<Key, KeymapError> {
             None => return Err(KeymapError::UnknownKey(text.to_owned())),
         },
     };
-    if UNBOUND.contains(&(code, is_control)) {
+    if RESERVED.contains(&(code, is_control)) {
         return Err(KeymapError::Unbound(text.to_owned()));
     }
     Ok((code, is_control))
@@ -344,12 +345,12 @@ mod tests {
     #[test]
     fn each_key_has_one_meaning() {
         let keymap = Keymap::default();
-        let mut seen: Vec<Key> = UNBOUND.to_vec();
+        let mut seen: Vec<Key> = RESERVED.to_vec();
         for key in keymap.bindings().iter().flat_map(|binding| &binding.keys) {
             assert!(!seen.contains(key), "{key:?} is bound twice");
             seen.push(*key);
         }
-        for (code, is_control) in UNBOUND {
+        for (code, is_control) in RESERVED {
             let modifiers = if is_control { KeyModifiers::CONTROL } else { KeyModifiers::NONE };
             assert_eq!(keymap.action(KeyEvent::new(code, modifiers)), Some(Action::Nothing));
         }

@@ -50,8 +50,8 @@ fn main() -> ExitCode {
         Err(error) => error.exit(),
     };
     let flags = Flags::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
-    let start = Start { matches, flags, target: OnceCell::new() };
-    match start.run() {
+    let launcher = Launcher { matches, flags, target: OnceCell::new() };
+    match launcher.run() {
         Ok(code) => code,
         Err(error) => {
             // Standard error may have closed along with the terminal.
@@ -62,14 +62,14 @@ fn main() -> ExitCode {
 }
 
 /// The parsed flags, and where each value came from.
-struct Start {
+struct Launcher {
     matches: ArgMatches,
     flags: Flags,
-    /// Chosen once, so that logging in again cannot change the cluster.
+    /// The detected cluster, if the flags name none. It is chosen once, so that `:login` cannot change the cluster.
     target: OnceCell<Target>,
 }
 
-impl Start {
+impl Launcher {
     fn is_typed(&self, flag: &str) -> bool {
         self.matches.value_source(flag) == Some(ValueSource::CommandLine)
     }
@@ -80,8 +80,8 @@ impl Start {
             || self.flags.etcdctl.discovery_srv.is_some()
     }
 
-    /// Completes a config that comes from the flags alone, without a profile.
-    async fn locate(&self, mut config: Config) -> anyhow::Result<Config> {
+    /// Fills in the endpoints when no profile is used: from DNS SRV records, or by detection if the flags name none.
+    async fn find_endpoints(&self, mut config: Config) -> anyhow::Result<Config> {
         let flags = &self.flags.etcdctl;
         if let Some(domain) = &flags.discovery_srv {
             let found = discover(domain, &flags.discovery_srv_name, flags.insecure_discovery).await;
@@ -214,7 +214,7 @@ impl Start {
         let mut name = flags.profile.clone();
         let mut is_choosing = name.is_none() && !self.has_endpoints() && !file.profiles.is_empty();
         // Report invalid endpoints and TLS files before switching to the alternate screen.
-        let mut first = match is_choosing {
+        let mut first_session = match is_choosing {
             true => None,
             false => Some(self.connect(file, name.as_deref(), None).await?),
         };
@@ -232,7 +232,7 @@ impl Start {
                     return Ok(ExitCode::SUCCESS);
                 }
             }
-            let mut session = match first.take() {
+            let mut session = match first_session.take() {
                 Some(session) => session,
                 None => match self.connect(file, name.as_deref(), login.clone()).await {
                     Ok(session) => session,
@@ -250,8 +250,8 @@ impl Start {
             match run::run(session, &mut screen, &mut signals).await? {
                 End::Quit(code) => return Ok(code),
                 End::Choose => (login, is_choosing) = (None, true),
-                End::Login(as_user, seen) => {
-                    (kept, is_choosing) = (Some(seen), false);
+                End::Login(as_user, retained) => {
+                    (kept, is_choosing) = (Some(retained), false);
                     // A mistyped password must not replace working credentials.
                     match self.try_login(file, name.as_deref(), &as_user).await {
                         Ok(()) => login = Some(as_user),
@@ -292,7 +292,7 @@ impl Start {
         let password = std::env::var("ETCDCTL_PASSWORD").ok();
         let mut config = flags.config(password, self.is_typed("user"))?;
         if profile.is_none() {
-            config = self.locate(config).await?;
+            config = self.find_endpoints(config).await?;
             if let Some(target) = self.target.get().filter(|_| flags.metrics_urls.is_empty()) {
                 flags.metrics_urls = target.metrics_urls().to_vec();
             }
@@ -356,8 +356,8 @@ async fn print_once(mut session: Session, flags: &Flags) -> anyhow::Result<ExitC
 }
 
 fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
-    let is_answered = app.world.cluster.cluster_id.last().is_some();
-    let mut code = if is_answered { ExitCode::SUCCESS } else { ExitCode::FAILURE };
+    let has_responded = app.world.cluster.cluster_id.last().is_some();
+    let mut code = if has_responded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let text = match flags.output {
         _ if flags.check => {
             let (line, number) = once::check(&app.world);
@@ -391,7 +391,7 @@ fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
         _ if is_plain => ThemeName::Plain,
         Some(name) => name,
         // In `15;0` the last number is the background. 7 and 9 to 15 are light colours.
-        None => match of("COLORFGBG").rsplit(';').next().and_then(|ground| ground.parse().ok()) {
+        None => match of("COLORFGBG").rsplit(';').next().and_then(|colour| colour.parse().ok()) {
             Some(7 | 9..=15) => ThemeName::Light,
             Some(_) => ThemeName::Dark,
             None => ThemeName::Neutral,

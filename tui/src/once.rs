@@ -15,11 +15,12 @@ use crate::widgets::Listing;
 /// Tall enough for the largest cluster with every finding expanded. Trailing blank lines are trimmed.
 const HEIGHT: u16 = 400;
 
-/// What was not checked is shortened to keep the `--check` line within 160 bytes, including its newline.
+/// The length limit of the `--check` line: 160 bytes with its newline. Only the "not checked" field is shortened to
+/// fit.
 const CHECK_BYTES_MAX: usize = 159;
 
-/// A cause that affects more rules is named instead of them.
-const RULES_NAMED_MAX: usize = 2;
+/// The most rule names that the "not checked" field lists for one cause. With more rules, it shows the cause instead.
+const RULE_NAMES_MAX: usize = 2;
 
 /// An app whose state holds only this snapshot.
 pub fn state(world: World, snapshot: Arc<ClusterSnapshot>) -> App {
@@ -87,12 +88,14 @@ pub fn check(world: &World) -> (String, u8) {
     (line, world.report.exit_code(&world.cluster))
 }
 
-/// The last field of the `--check` line, if any. It names the causes if they fit into `room` bytes.
+/// The "not checked" field that ends the `--check` line, or an empty string. It lists as many causes as fit into `room`
+/// bytes.
 fn not_checked(report: &Report, room: usize) -> String {
     let mut causes: Vec<String> = Vec::new();
+    // An open gap is a group of unchecked rules that could change the verdict and that no warning explains.
     for (rules, cause) in report.open_gaps() {
         let text =
-            if rules.len() > RULES_NAMED_MAX { cause.reason.clone() } else { rules.join(", ") };
+            if rules.len() > RULE_NAMES_MAX { cause.reason.clone() } else { rules.join(", ") };
         if !causes.contains(&text) {
             causes.push(text);
         }

@@ -23,7 +23,7 @@ use crate::run::{End, message_of, perform_local};
 use crate::screens;
 use crate::terminal::Screen;
 
-/// The note name under which query replies are recorded.
+/// The name of the notes (custom entries in a recording) that hold query replies.
 pub const NOTE: &str = "reply";
 
 const NOT_RECORDED: &str = "not in the recording";
@@ -49,7 +49,9 @@ pub struct Player {
     replay: Replay,
     /// The timestamps of all snapshots.
     snapshot_times: Vec<Timestamp>,
+    /// The current position, as an index into `snapshot_times`.
     at: usize,
+    /// The recorded replies and their times, by the query's JSON.
     replies: HashMap<String, Vec<(Timestamp, Reply)>>,
 }
 
@@ -129,10 +131,10 @@ pub fn moment(text: &str, last: Timestamp, zone: &TimeZone) -> Result<Timestamp,
     if let Ok(at) = text.parse() {
         return Ok(at);
     }
-    let wrong = || PlayError::Time(text.to_owned());
-    let time: Time = text.parse().map_err(|_| wrong())?;
+    let invalid = || PlayError::Time(text.to_owned());
+    let time: Time = text.parse().map_err(|_| invalid())?;
     let day = last.to_zoned(zone.clone()).date();
-    let at = day.to_datetime(time).to_zoned(zone.clone()).map_err(|_| wrong())?.timestamp();
+    let at = day.to_datetime(time).to_zoned(zone.clone()).map_err(|_| invalid())?.timestamp();
     // A time after `last` refers to the previous day.
     let day_earlier = || at.checked_sub(SignedDuration::from_hours(24)).unwrap_or(at);
     Ok(if at > last { day_earlier() } else { at })

@@ -34,7 +34,7 @@ pub(crate) const ANSWERS_MAX: usize = 64;
 const DRAWING_PAUSE: Duration = Duration::from_millis(100);
 
 /// How long the loop gets to exit after a signal. A terminal that accepts no output could block it forever.
-const END_LIMIT: Duration = Duration::from_millis(500);
+const EXIT_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Everything needed to show one cluster.
 pub struct Session {
@@ -76,6 +76,7 @@ impl RetainedState {
     }
 }
 
+/// Why a session ended.
 pub enum End {
     /// Exit with this code.
     Quit(ExitCode),
@@ -109,7 +110,7 @@ pub async fn run(
     let mut input = EventStream::new();
     effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
     planted_panic();
-    let (mut drawn, mut is_stale) = (Instant::now(), false);
+    let (mut drawn, mut is_draw_deferred) = (Instant::now(), false);
     loop {
         let message = tokio::select! {
             biased;
@@ -123,7 +124,7 @@ pub async fn run(
                 Ok(()) => Some(Message::Snapshot(snapshots.borrow_and_update().clone())),
                 Err(_) => return Err(io::Error::other("the collector has stopped")),
             },
-            () = tokio::time::sleep_until((drawn + DRAWING_PAUSE).into()), if is_stale => None,
+            () = tokio::time::sleep_until((drawn + DRAWING_PAUSE).into()), if is_draw_deferred => None,
         };
         // Keys redraw immediately. Other updates can arrive by the thousand, so they are batched.
         let is_user_input = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
@@ -135,7 +136,7 @@ pub async fn run(
         while let Ok(answer) = answers.try_recv() {
             waiting.push_back(answer);
         }
-        waiting.extend(effect_runner.write_error().map(Message::Notice));
+        waiting.extend(effect_runner.take_recording_error().map(Message::Notice));
         app.world.now = Timestamp::now();
         app.world.note = notes.as_deref().and_then(files::last_line);
         while let Some(message) = waiting.pop_front() {
@@ -152,8 +153,8 @@ pub async fn run(
             effect_runner.run_external(external, &mut app)?;
             input = EventStream::new();
         }
-        is_stale = !is_user_input && drawn.elapsed() < DRAWING_PAUSE;
-        if !is_stale {
+        is_draw_deferred = !is_user_input && drawn.elapsed() < DRAWING_PAUSE;
+        if !is_draw_deferred {
             effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
             drawn = Instant::now();
         }
@@ -214,7 +215,7 @@ impl<'a> EffectRunner<'a> {
     }
 
     /// Returns the error that stopped the recording, only once.
-    fn write_error(&mut self) -> Option<String> {
+    fn take_recording_error(&mut self) -> Option<String> {
         let write_error =
             self.collector.recorder().write_error().filter(|_| !self.is_recording_error_shown)?;
         self.is_recording_error_shown = true;
@@ -350,14 +351,14 @@ pub fn signals() -> io::Result<mpsc::Receiver<u8>> {
     let mut signals = Signals::new()?;
     tokio::spawn(async move {
         let code = loop {
-            let asked = signals.next().await;
+            let signal = signals.next().await;
             // While an external program has the terminal, Ctrl-C is meant for it.
-            if asked != ShutdownSignal::Interrupt || !is_released() {
-                break asked.exit_code();
+            if signal != ShutdownSignal::Interrupt || !is_released() {
+                break signal.exit_code();
             }
         };
         let _ = send.send(u8::try_from(code).unwrap_or(u8::MAX)).await;
-        tokio::time::sleep(END_LIMIT).await;
+        tokio::time::sleep(EXIT_TIMEOUT).await;
         restore_terminal_without_output();
         std::process::exit(code);
     });

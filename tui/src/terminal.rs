@@ -79,7 +79,7 @@ impl Screen {
     /// Copies text to the clipboard of the terminal's host with OSC 52, which also works over ssh. By default tmux
     /// ignores OSC 52 from programs, so tmux's own command is tried first.
     pub fn copy(&mut self, text: &str) -> io::Result<()> {
-        if std::env::var_os("TMUX").is_some() && tmux_copies(text).is_ok_and(|is_done| is_done) {
+        if std::env::var_os("TMUX").is_some() && copy_with_tmux(text).is_ok_and(|is_done| is_done) {
             return Ok(());
         }
         execute!(io::stdout(), CopyToClipboard::to_clipboard_from(text))
@@ -147,7 +147,7 @@ impl Drop for Screen {
 }
 
 /// Loads text into tmux's paste buffer, which tmux forwards to the terminal.
-fn tmux_copies(text: &str) -> io::Result<bool> {
+fn copy_with_tmux(text: &str) -> io::Result<bool> {
     let mut command = Command::new("tmux");
     command.args(["load-buffer", "-w", "-"]).stdin(Stdio::piped());
     let mut tmux = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn()?;

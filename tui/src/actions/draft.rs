@@ -28,8 +28,8 @@ impl Draft {
         }
         let mut requests = Vec::new();
         let mut text = was.value.clone();
-        let is_open = |draft: &Draft| draft.text != was.value;
-        if let Some(old) = world.drafts.remove(&was.key).filter(is_open) {
+        let is_unsaved = |draft: &Draft| draft.text != was.value;
+        if let Some(old) = world.drafts.remove(&was.key).filter(is_unsaved) {
             if old.was.mod_revision == was.mod_revision {
                 text.clone_from(&old.text);
                 // Keep the draft, in case the editor exits without saving.
@@ -57,7 +57,7 @@ impl Draft {
             world.drafts.remove(&self.was.key);
             return vec![Request::ShowMessage("no changes".into())];
         }
-        let act = Operation::Put {
+        let operation = Operation::Put {
             key: self.was.key.clone(),
             value: self.text.clone(),
             read_at: self.was.mod_revision,
@@ -65,7 +65,7 @@ impl Draft {
         };
         world.replaced = Some(Replaced { key: self.was.key.clone(), was: Some(self.was.clone()) });
         world.drafts.insert(self.was.key.clone(), self);
-        vec![PlanDialog::open(act, world)]
+        vec![PlanDialog::open(operation, world)]
     }
 }
 

@@ -52,7 +52,7 @@ pub struct Job {
     pub undo: Option<Undo>,
     /// Whether it saves the keys under a prefix to a file, and deletes them.
     deletes_prefix: bool,
-    /// Set for a restore of keys.
+    /// The file that holds the replaced values. Only a restore of keys has one.
     pub undo_file: Option<PathBuf>,
 }
 

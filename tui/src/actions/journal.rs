@@ -122,18 +122,18 @@ impl Interrupted {
     /// A finding that lists the finished, uncertain and remaining steps.
     pub fn finding(&self) -> Finding {
         let steps = || self.head.steps.iter().enumerate();
-        let with = |wanted: &[LoggedState]| -> Vec<&str> {
+        let steps_in = |wanted: &[LoggedState]| -> Vec<&str> {
             let fitting = steps()
                 .filter(|(at, _)| self.state(*at).is_some_and(|state| wanted.contains(&state)));
             fitting.map(|(_, (what, _))| what.as_str()).collect()
         };
-        let (done, unknown) = (with(&[Done]), with(&[Begun, Unknown]));
+        let (done, unknown) = (steps_in(&[Done]), steps_in(&[Begun, Unknown]));
         let mut evidence = format!("started by {}; done: ", self.head.by);
         evidence += &if done.is_empty() { "nothing".to_owned() } else { done.join("; ") };
         if !unknown.is_empty() {
             evidence += &format!(". Outcome unknown: {}", unknown.join("; "));
         }
-        let left = steps().filter(|(at, _)| self.state(*at) != Some(Done));
+        let remaining = steps().filter(|(at, _)| self.state(*at) != Some(Done));
         let remedy = |(at, (what, line)): (usize, &(String, String))| Remedy {
             title: format!("remaining step {}: {what}", at + 1),
             act: None,
@@ -148,7 +148,7 @@ impl Interrupted {
             evidence,
             advice: "Check the cluster's current state, then plan the remaining steps again if they are still needed. \
              :act forget dismisses this finding.".into(),
-            remedies: left.map(remedy).collect(),
+            remedies: remaining.map(remedy).collect(),
             places: vec![quorate_cluster::findings::Location::Event { at: self.head.begun }],
             since: Some(self.head.begun),
             over_since: None,

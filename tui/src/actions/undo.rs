@@ -24,8 +24,8 @@ pub struct Undo {
 
 impl Undo {
     /// Returns `None` unless the action changes exactly the key in `replaced`.
-    pub fn of(act: &Operation, replaced: Option<Replaced>) -> Option<Self> {
-        let (changed, written) = match act {
+    pub fn of(operation: &Operation, replaced: Option<Replaced>) -> Option<Self> {
+        let (changed, written) = match operation {
             Operation::Put { key, value, .. } => (key, Some(value.clone())),
             Operation::Delete { key, reach: KeyScope::One, .. } => (key, None),
             _ => return None,
@@ -41,6 +41,7 @@ impl Undo {
             (Some(was), written) => Some(Operation::Put {
                 key,
                 value: was.value.clone(),
+                // The put requires this `mod_revision`. 0 means that the key must still be absent.
                 read_at: if written.is_some() { revision } else { 0 },
                 lease: was.lease,
             }),
@@ -57,7 +58,7 @@ impl Undo {
         (revision > 0).then_some(revision)
     }
 
-    /// The state that the undo would replace in turn.
+    /// The key's state after the change. The undo replaces this state, so it is needed to undo the undo.
     pub fn now(&self) -> Replaced {
         let lease = self.replaced.was.as_ref().map_or(0, |was| was.lease);
         let key = self.replaced.key.clone();

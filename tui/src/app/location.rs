@@ -1,4 +1,6 @@
 //! Navigation targets, shared by the palette, findings, events and menus.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use quorate_cluster::findings;
 use quorate_cluster::model::{Measure, MemberId};

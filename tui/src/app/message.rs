@@ -1,4 +1,6 @@
 //! The messages that update the dashboard, the requests that its components make, and the effects it asks for.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -40,7 +42,7 @@ pub enum Message {
         id: u64,
         progress: Progress,
     },
-    /// The record of a finished action.
+    /// An action has ended. Holds its audit record, for the event timeline.
     ActEnded(Box<AuditRecord>),
     /// A status message to show, such as the result of writing a file.
     Notice(String),
@@ -56,7 +58,7 @@ pub enum Message {
     Edited(Result<Box<Draft>, String>),
 }
 
-/// A request from a screen or overlay to the dashboard.
+/// A request from a screen or overlay to the dashboard. `update` handles it, and only `Do` reaches the main loop.
 #[derive(Debug)]
 pub enum Request {
     /// Open a screen on top of the current one, to which Esc returns.

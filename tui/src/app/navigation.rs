@@ -1,10 +1,13 @@
 //! Moves between screens, closes overlays, and replaces the earlier state that is open.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use super::{App, Effect, Location, Request, Screen};
 use crate::past::{Origin, PastState};
 use crate::screens;
 
-/// Each screen is on the stack at most once, so navigating to it again pops back to it.
+/// Opens the screen for `location`. A screen is on the stack at most once, so if it is already there, the screens above
+/// it are closed.
 pub fn go(app: &mut App, location: &Location) -> Vec<Request> {
     let mut requests = close_overlays(app);
     if location.origin() == Origin::Live {

@@ -48,7 +48,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
         Message::Key(key) => press(app, key),
         Message::Click(x, y) => click(app, x, y),
         Message::Wheel { is_up } if app.overlays.is_empty() => {
-            act(app, if is_up { Action::Up } else { Action::Down })
+            dispatch(app, if is_up { Action::Up } else { Action::Down })
         }
         Message::Wheel { .. } => Vec::new(),
         Message::Paste(text) => match app.overlays.last_mut() {
@@ -110,11 +110,11 @@ fn click(app: &mut App, x: u16, y: u16) -> Vec<Request> {
         return Vec::new();
     }
     if let Some(action) = screens::tab_at(app, x, y) {
-        return act(app, action);
+        return dispatch(app, action);
     }
     let Some(screen) = app.stack.last_mut() else { return Vec::new() };
     match screen.list().and_then(|list| list.click(x, y)) {
-        Some(Clicked::Again) => act(app, Action::Open),
+        Some(Clicked::Again) => dispatch(app, Action::Open),
         Some(Clicked::Selected) => screen.on_snapshot(&mut app.world),
         None => Vec::new(),
     }
@@ -199,20 +199,20 @@ fn press(app: &mut App, key: KeyEvent) -> Vec<Request> {
             (Some(requests), _) => requests,
             (None, Some(Action::Back)) => vec![Request::Close],
             (None, Some(action @ (Action::Quit | Action::Suspend | Action::Refresh))) => {
-                act(app, action)
+                dispatch(app, action)
             }
             (None, _) => Vec::new(),
         };
     }
-    action.map_or_else(Vec::new, |action| act(app, action))
+    action.map_or_else(Vec::new, |action| dispatch(app, action))
 }
 
 /// Performs a bound key's action. Global actions are handled here, and the current screen gets the others.
-fn act(app: &mut App, action: Action) -> Vec<Request> {
+fn dispatch(app: &mut App, action: Action) -> Vec<Request> {
     if action == Action::Quit {
         return quit(app);
     }
-    if let Some(requests) = replay(app, action).or_else(|| past(app, action)) {
+    if let Some(requests) = replay_action(app, action).or_else(|| past_action(app, action)) {
         return requests;
     }
     let world = &mut app.world;
@@ -279,11 +279,13 @@ fn act(app: &mut App, action: Action) -> Vec<Request> {
     }
 }
 
-/// Handles the keys that lead to backups and earlier states, and those that cannot work on a file.
-fn past(app: &App, action: Action) -> Option<Vec<Request>> {
+/// Handles the keys for backups and for the earlier state (the backup or file that is open for browsing). Without a
+/// cluster, rejects the keys that need one. Returns `None` for all other keys.
+fn past_action(app: &App, action: Action) -> Option<Vec<Request>> {
     let (world, location) = (&app.world, app.screen().location());
     if !world.has_cluster() {
         return match action {
+            // Screen 4 is the key browser, which here shows the file's keys.
             Action::Screen(4) => Some(vec![Request::Go(Location::PastKeys(Vec::new()))]),
             _ if action.needs_cluster() => {
                 Some(vec![Request::ShowMessage(commands::NEEDS_CLUSTER.into())])
@@ -314,7 +316,7 @@ fn past(app: &App, action: Action) -> Option<Vec<Request>> {
 
 /// Handles the replay controls. On the screen that shows a key's history, the step controls move between revisions
 /// instead of seeking in the replay.
-fn replay(app: &mut App, action: Action) -> Option<Vec<Request>> {
+fn replay_action(app: &mut App, action: Action) -> Option<Vec<Request>> {
     let now = app.world.now;
     let can_seek = !matches!(app.screen().location(), Location::Key(_) | Location::Version { .. });
     let playing = app.world.playing.as_mut()?;
@@ -399,7 +401,7 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
                 Some(screen) => commands::run(&line, screen.as_ref(), &mut app.world),
                 None => Vec::new(),
             },
-            Request::Press(action) => act(app, action),
+            Request::Press(action) => dispatch(app, action),
             Request::Begin(intent, plan) => begin(app, &intent, plan),
             Request::SetPast(past) => set_past(app, past.map(|past| *past)),
             Request::ShowMessage(text) => {

@@ -20,8 +20,8 @@ pub fn verdict(world: &World) -> Verdict {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let of = |sign, label, style| Verdict { sign, label, check_label: label, style };
     let (cluster, state) = (&world.cluster, world.report.state);
-    let is_asking = cluster.members.is_empty() && world.report.findings.is_empty();
-    if cluster.round == 0 || is_asking {
+    let is_connecting = cluster.members.is_empty() && world.report.findings.is_empty();
+    if cluster.round == 0 || is_connecting {
         return Verdict { check_label: "asking", ..of(symbols.waiting, "connecting", theme.quiet) };
     }
     let critical = |label| of(symbols.critical, label, theme.critical);

@@ -18,7 +18,7 @@ use crate::query::Query;
 use crate::style::{Appearance, printable_path, short_age};
 
 /// Write mode ends after this long without a key press.
-const WRITE_LIMIT: Duration = Duration::from_mins(30);
+const WRITE_IDLE_MAX: Duration = Duration::from_mins(30);
 
 /// The length of the palette history.
 const COMMANDS_MAX: usize = 200;
@@ -42,6 +42,7 @@ pub enum Mode {
     Write,
 }
 
+/// The state that all screens and overlays share.
 #[derive(Debug)]
 pub struct World {
     pub settings: Settings,
@@ -69,7 +70,7 @@ pub struct World {
     pub playing: Option<Playing>,
     /// Runs commands on the backup store.
     pub agent: Agent,
-    /// The backup, point in time or file that is open for browsing.
+    /// The "earlier state": the backup, point in time or file that is open for browsing.
     pub past: Option<PastState>,
     pub mode: Mode,
     /// When the last key was pressed.
@@ -82,8 +83,10 @@ pub struct World {
     pub replaced: Option<Replaced>,
     /// Edited values that may not have been stored yet, by key.
     pub drafts: BTreeMap<Vec<u8>, Draft>,
+    /// Actions that an earlier dashboard process started and never finished.
     pub interrupted: Vec<Interrupted>,
-    /// The time of the last backup, or why it is unknown. `None` before the first lookup.
+    /// The time of the last backup, or why it is unknown. `None` before the first lookup, and `Ok(None)` if there is no
+    /// backup.
     pub last_backup: Option<Result<Option<Timestamp>, String>>,
     /// Whether to quit when the running action ends.
     pub is_leaving: bool,
@@ -180,7 +183,7 @@ impl World {
         self.report.sort();
     }
 
-    /// Updates the time of the last backup. A backup that we have seen is kept even if the source does not report it.
+    /// Updates the time of the last backup. The time never moves back, and an error never replaces a known time.
     pub fn note_backup(&mut self, backup_time: Result<Option<Timestamp>, String>) {
         let seen = self.last_backup.take().and_then(Result::ok).flatten();
         self.last_backup = Some(match (backup_time, seen) {
@@ -193,7 +196,7 @@ impl World {
     /// Leaves write mode after a long time without a key press.
     pub fn expire_write_mode(&mut self) {
         let idle = self.now.duration_since(self.last_key).unsigned_abs();
-        if self.mode == Mode::Write && idle > WRITE_LIMIT && self.jobs.running().is_none() {
+        if self.mode == Mode::Write && idle > WRITE_IDLE_MAX && self.jobs.running().is_none() {
             self.mode = Mode::ReadOnly;
         }
     }
@@ -335,8 +338,8 @@ impl World {
         let known = members.into_iter().filter_map(|member| member.endpoint.clone());
         let mut endpoints: Vec<String> = Vec::new();
         for endpoint in known.chain(self.settings.endpoints.iter().cloned()) {
-            let bare = |url: &str| url.trim_end_matches('/').rsplit("//").next().map(str::to_owned);
-            if !endpoints.iter().any(|other| bare(other) == bare(&endpoint)) {
+            let host = |url: &str| url.trim_end_matches('/').rsplit("//").next().map(str::to_owned);
+            if !endpoints.iter().any(|other| host(other) == host(&endpoint)) {
                 endpoints.push(endpoint);
             }
         }

@@ -39,26 +39,32 @@ pub struct Completion {
 /// The completions for a line, in table order.
 pub fn complete(line: &str, world: &World) -> Vec<Completion> {
     let Some((name, rest)) = line.split_once(' ') else {
-        let fitting = COMMANDS.iter().filter(|word| {
-            word.name.starts_with(line)
-                && (world.has_cluster() || FILE_COMMANDS.contains(&word.name))
+        let fitting = COMMANDS.iter().filter(|command| {
+            command.name.starts_with(line)
+                && (world.has_cluster() || FILE_COMMANDS.contains(&command.name))
         });
         return fitting
-            .map(|word| Completion {
-                line: format!("{}{}", word.name, if word.arguments.is_empty() { "" } else { " " }),
-                shown: word.name.into(),
-                arguments: word.arguments.into(),
-                help: word.help.into(),
-                asks: word.asks,
+            .map(|command| Completion {
+                line: format!(
+                    "{}{}",
+                    command.name,
+                    if command.arguments.is_empty() { "" } else { " " }
+                ),
+                shown: command.name.into(),
+                arguments: command.arguments.into(),
+                help: command.help.into(),
+                asks: command.asks,
             })
             .collect();
     };
-    let Some(word) = COMMANDS.iter().find(|word| word.name == name) else { return Vec::new() };
-    let (before, begun) = rest.rsplit_once(' ').unwrap_or(("", rest));
+    let Some(command) = COMMANDS.iter().find(|command| command.name == name) else {
+        return Vec::new();
+    };
+    let (before, partial) = rest.rsplit_once(' ').unwrap_or(("", rest));
     let gap = if before.is_empty() { "" } else { " " };
-    candidates(word.argument, world)
+    candidates(command.argument, world)
         .into_iter()
-        .filter(|(candidate, _)| candidate.starts_with(begun))
+        .filter(|(candidate, _)| candidate.starts_with(partial))
         .map(|(candidate, help)| Completion {
             line: format!("{name} {before}{gap}{candidate}"),
             shown: candidate,
@@ -82,9 +88,10 @@ fn candidates(argument: Argument, world: &World) -> Vec<(String, String)> {
         Argument::Theme => {
             ThemeName::ALL.iter().map(|name| (name.label().to_owned(), String::new())).collect()
         }
-        Argument::CommandName => {
-            COMMANDS.iter().map(|word| (word.name.to_owned(), word.help.to_owned())).collect()
-        }
+        Argument::CommandName => COMMANDS
+            .iter()
+            .map(|command| (command.name.to_owned(), command.help.to_owned()))
+            .collect(),
         Argument::Other => Vec::new(),
     }
 }
@@ -108,7 +115,7 @@ fn run_key_command(
     world: &mut World,
 ) -> Result<Vec<Request>, String> {
     let (origin, is_known) =
-        (screen.location().origin(), COMMANDS.iter().any(|word| word.name == name));
+        (screen.location().origin(), COMMANDS.iter().any(|command| command.name == name));
     let location = match name {
         _ if is_known && !world.has_cluster() && !FILE_COMMANDS.contains(&name) => {
             return Err(past::NEEDS_CLUSTER.into());
@@ -195,8 +202,8 @@ fn run_text_command(
         "act" if first == Some("forget") => return dismiss_interrupted(world),
         "act" => return last_action(world),
         "report" => {
-            let usual = || format!("quorate-report-{}.txt", export::stamp(world.now));
-            let path = flags::file(&first.map_or_else(usual, str::to_owned));
+            let fallback = || format!("quorate-report-{}.txt", export::stamp(world.now));
+            let path = flags::file(&first.map_or_else(fallback, str::to_owned));
             let text = report::text(world);
             return Ok(vec![Request::Do(Effect::Report { path, text })]);
         }
@@ -220,6 +227,7 @@ fn last_action(world: &World) -> Result<Vec<Request>, String> {
     Ok(vec![Request::open(Running::new(id))])
 }
 
+/// Plans the undo of the latest key change. Fails if that change deleted a prefix, which only quoratectl can undo.
 fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
     let id = world.jobs.last_undoable();
     if let Some(later) = world.jobs.last_deletion_of_many()
@@ -234,10 +242,10 @@ fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
 
 /// Restores a key to its value at a revision.
 fn restore_version(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Request>, String> {
-    let wrong = || "put-back needs a key and a revision, for example: put-back /a/b 1234";
-    let [key, revision] = arguments else { return Err(wrong().into()) };
+    let usage = || "put-back needs a key and a revision, for example: put-back /a/b 1234";
+    let [key, revision] = arguments else { return Err(usage().into()) };
     let revision = flags::revision(&String::from_utf8_lossy(revision));
-    let (key, revision) = (key.to_vec(), revision.ok_or_else(wrong)?);
+    let (key, revision) = (key.to_vec(), revision.ok_or_else(usage)?);
     let change = KeyChange::PutBack { key, revision, was: None, is_only_if_gone: false };
     Ok(KeyChangeDialog::ask(change, world))
 }
@@ -325,15 +333,16 @@ fn member_action(name: &str, arguments: &[String], world: &World) -> Result<Oper
     })
 }
 
+/// Opens the confirmation dialog for `recover` or `backup`, which run the backup agent in this terminal.
 fn run_external(name: &str, arguments: &[String], world: &World) -> Result<Vec<Request>, String> {
     if name == "recover" {
         // Reuse the store from the profile's backup command, unless the operator passed one.
-        let of_profile = agent_for(&world.settings.backup, &["recover"])
+        let from_profile = agent_for(&world.settings.backup, &["recover"])
             .filter(|_| !arguments.iter().any(|argument| argument.starts_with("--store")));
-        let usual = || vec!["quorate-backup-agent".to_owned(), "recover".to_owned()];
-        let of_plugin = quorate_cluster::plugin::Plugin::current()
+        let fallback = || vec!["quorate-backup-agent".to_owned(), "recover".to_owned()];
+        let from_plugin = quorate_cluster::plugin::Plugin::current()
             .and_then(|plugin| shlex::split(&format!("{} recover", plugin.command)));
-        let mut program = of_plugin.or(of_profile).unwrap_or_else(usual);
+        let mut program = from_plugin.or(from_profile).unwrap_or_else(fallback);
         program.extend(arguments.iter().cloned());
         return Ok(vec![Request::open(RunExternal::recover(program))]);
     }
@@ -396,6 +405,7 @@ fn change_key(
     Ok(KeyChangeDialog::ask(change, world))
 }
 
+/// A member name for the example in an error message.
 fn example(world: &World) -> String {
     world.selected().map_or_else(|| "n1".into(), |member| quoted(&member.label()))
 }
@@ -406,11 +416,11 @@ fn compare_data() -> Vec<Request> {
 }
 
 fn unknown(name: &str) -> String {
-    let begun = COMMANDS.iter().find(|word| {
-        name.len() >= 2 && (word.name.starts_with(name) || name.starts_with(word.name))
+    let similar = COMMANDS.iter().find(|command| {
+        name.len() >= 2 && (command.name.starts_with(name) || name.starts_with(command.name))
     });
-    match begun {
-        Some(word) => format!("unknown command {name}; did you mean {}?", word.name),
+    match similar {
+        Some(command) => format!("unknown command {name}; did you mean {}?", command.name),
         None => format!("unknown command {name}; press : to list the commands"),
     }
 }

@@ -1,4 +1,6 @@
 //! The commands that open an earlier state and restore keys from it. Their flags are those of the backup agent.
+//!
+//! An earlier state is a backup, point in time or snapshot file that is open for browsing.
 
 use std::time::Duration;
 
@@ -52,17 +54,18 @@ pub(super) fn open(arguments: &[Vec<u8>], world: &mut World) -> Result<Vec<Reque
             "the profile runs the agent through {wrapper}, so the dashboard cannot read its downloads. Run its `fetch` yourself, then use :open --from-file FILE"
         ));
     }
-    let (name, mut words) = point(&arguments, world)?;
+    let (name, mut words) = fetch_target(&arguments, world)?;
     // A backup's ID is unique. A time or a revision must not select another cluster that shares the store.
-    let own = world.newest().cluster_id.last().filter(|_| !arguments.has("--from-backup"));
-    let scope = arguments.value("--cluster-id").map(str::to_owned).or(own.map(ToString::to_string));
+    let live_id = world.newest().cluster_id.last().filter(|_| !arguments.has("--from-backup"));
+    let scope =
+        arguments.value("--cluster-id").map(str::to_owned).or(live_id.map(ToString::to_string));
     words.extend(scope.map(|scope| format!("--cluster-id={scope}")));
     let query = PastQuery::Fetch { agent: world.agent.clone(), arguments: words };
     Ok(ProgressDialog::open(&printable(name.as_bytes()), query, world))
 }
 
 /// The name of the state to open, and the arguments of the agent's `fetch` that select it.
-fn point(arguments: &Arguments, world: &World) -> Result<(String, Vec<String>), String> {
+fn fetch_target(arguments: &Arguments, world: &World) -> Result<(String, Vec<String>), String> {
     let words = arguments.words.iter().map(|word| text(word)).collect::<Result<Vec<_>, _>>()?;
     let time = Vec::from_iter(arguments.value("--time").into_iter().chain(words)).join(" ");
     let revision =
@@ -82,7 +85,8 @@ fn point(arguments: &Arguments, world: &World) -> Result<(String, Vec<String>), 
     }
 }
 
-/// The dashboard shows times of day in the operator's zone, so it reads them the same way. The agent parses all others.
+/// Converts a time of day to a full timestamp, in the operator's zone, in which the dashboard also shows times. Any
+/// other form is returned unchanged, for the agent to parse.
 fn with_zone(time: &str, world: &World) -> String {
     let is_time_of_day =
         time.contains(':') && time.chars().all(|letter| letter.is_ascii_digit() || letter == ':');
@@ -183,6 +187,7 @@ pub fn restore_entries(
         ],
     };
     let revision = revision.map(|at| format!(" --revision {at}")).unwrap_or_default();
+    // The confirmation and the flags for each of `texts`. "typed" means typing the cluster's name.
     let modes = [
         (if is_kubernetes { "typed" } else { "y" }, ""),
         ("typed", " --overwrite"),

@@ -73,7 +73,8 @@ fn escaped(letters: &mut Peekable<Chars<'_>>) -> Result<Vec<u8>, String> {
     Ok(bytes)
 }
 
-/// Parses the following digits as one byte.
+/// Parses up to `n_max` more digits of a numeric escape as one byte. `first` is the value of the digit already read, or
+/// 0.
 fn number(first: u8, radix: u8, n_max: usize, letters: &mut Peekable<Chars<'_>>) -> u8 {
     let mut value = first;
     for _ in 0..n_max {

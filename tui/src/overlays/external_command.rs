@@ -18,8 +18,8 @@ pub struct RunExternal {
     title: &'static str,
     text: &'static str,
     program: Vec<String>,
-    /// Whether the cluster's name has to be typed.
-    is_typed: bool,
+    /// Whether the operator confirms by typing the cluster's name instead of `y`. Such a command also needs write mode.
+    needs_name: bool,
     input: Input,
 }
 
@@ -44,8 +44,13 @@ impl RunExternal {
         Self::new("Plan: recover from permanent quorum loss", text, program, true)
     }
 
-    fn new(title: &'static str, text: &'static str, program: Vec<String>, is_typed: bool) -> Self {
-        Self { title, text, program, is_typed, input: Input::default() }
+    fn new(
+        title: &'static str,
+        text: &'static str,
+        program: Vec<String>,
+        needs_name: bool,
+    ) -> Self {
+        Self { title, text, program, needs_name, input: Input::default() }
     }
 
     fn line(&self) -> String {
@@ -69,17 +74,17 @@ fn last_backup(world: &World) -> String {
 
 impl Overlay for RunExternal {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
-        let is_allowed = !self.is_typed || world.mode == Mode::Write;
+        let is_allowed = !self.needs_name || world.mode == Mode::Write;
         let is_plain = !key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
             KeyCode::Enter
-                if self.is_typed && is_allowed && self.input.text().trim() == world.name() =>
+                if self.needs_name && is_allowed && self.input.text().trim() == world.name() =>
             {
                 return Some(self.begin());
             }
             KeyCode::Enter | KeyCode::Esc => return Some(vec![Request::Close]),
-            KeyCode::Char('y') if !self.is_typed && is_plain => return Some(self.begin()),
-            _ if self.is_typed && is_allowed => {
+            KeyCode::Char('y') if !self.needs_name && is_plain => return Some(self.begin()),
+            _ if self.needs_name && is_allowed => {
                 self.input.press(key);
                 return Some(Vec::new());
             }
@@ -101,16 +106,16 @@ impl Overlay for RunExternal {
         let theme = &world.look.theme;
         let width = text_width(buffer.area, WIDTH);
         let mut lines = paragraph(self.text, width, theme.text, &world.look.symbols);
-        if !self.is_typed {
+        if !self.needs_name {
             lines.extend(paragraph(&last_backup(world), width, theme.text, &world.look.symbols));
         }
         lines.push(Line::default());
         lines.extend(paragraph(&self.line(), width, theme.quiet, &world.look.symbols));
-        let footer = if self.is_typed && world.mode == Mode::ReadOnly {
+        let footer = if self.needs_name && world.mode == Mode::ReadOnly {
             let reason = Span::styled("read-only: type :write to enable actions", theme.warning);
             vec![Span::styled(CANCEL, theme.button), reason]
         } else {
-            confirmation(self.is_typed.then_some(&self.input), world)
+            confirmation(self.needs_name.then_some(&self.input), world)
         };
         let dialog = Dialog::new(self.title, &lines, WIDTH);
         dialog.footer(footer).draw(&world.look, buffer);

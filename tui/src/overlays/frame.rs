@@ -72,10 +72,10 @@ impl<'a> Dialog<'a> {
         let footer: Vec<Line<'_>> = footer.flatten().collect();
         let count = |lines: &[Line<'_>]| u16::try_from(lines.len()).unwrap_or(u16::MAX);
         let (n_lines, footer_lines) = (count(&lines), count(&footer).min(whole.height / 2));
-        let most = whole.height.saturating_sub(LINES_ABOVE + LINES_BELOW);
-        let height = n_lines.saturating_add(2 + footer_lines).min(most);
+        let height_max = whole.height.saturating_sub(LINES_ABOVE + LINES_BELOW);
+        let height = n_lines.saturating_add(2 + footer_lines).min(height_max);
         // A third of the spare rows go above the dialog.
-        let top = whole.y + LINES_ABOVE + (most - height) / 3;
+        let top = whole.y + LINES_ABOVE + (height_max - height) / 3;
         let rect = Rect { x: whole.x + (whole.width - width) / 2, y: top, width, height };
         let room = usize::from(height.saturating_sub(2 + footer_lines));
         let at_top = Scroll::default();
@@ -87,12 +87,12 @@ impl<'a> Dialog<'a> {
             }
             None => scroll.text_window(lines.len(), room),
         };
-        let more = if lines.len() > room {
+        let position = if lines.len() > room {
             format!(" {} to {} of {} ", window.start + 1, window.end, lines.len())
         } else {
             String::new()
         };
-        let behind = Rect { y: whole.y + LINES_ABOVE, height: most, ..whole };
+        let behind = Rect { y: whole.y + LINES_ABOVE, height: height_max, ..whole };
         buffer.set_style(behind, look.theme.behind);
         Clear.render(rect, buffer);
         // A wide character that reaches under the left border would be drawn instead of the border.
@@ -107,7 +107,7 @@ impl<'a> Dialog<'a> {
             .border_set(look.symbols.border)
             .border_style(look.theme.key)
             .title(Span::styled(title, look.theme.title))
-            .title_bottom(Span::styled(more, look.theme.key))
+            .title_bottom(Span::styled(position, look.theme.key))
             .render(rect, buffer);
         let inner = Rect {
             x: rect.x + 2,

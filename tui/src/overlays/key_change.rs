@@ -1,4 +1,7 @@
 //! Reads a key's current state before planning a change to it, so that a concurrent write is never lost.
+//!
+//! Most changes need one read. `PutBack` needs up to three, in this order: the old value, the current value and, if the
+//! key is deleted, its old lease.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use ratatui::buffer::Buffer;
@@ -91,7 +94,7 @@ impl KeyChangeDialog {
 
     /// Handles the reply with the old value to restore, then queries the current value. Returns `None` for any other
     /// reply.
-    fn read_past(
+    fn on_old_value(
         &mut self,
         reply: &Response,
         world: &mut World,
@@ -141,7 +144,7 @@ impl KeyChangeDialog {
     }
 
     /// The operation to plan, given the reply with the current state. The error says why there is nothing to do.
-    fn act(&self, reply: &Reply) -> Result<Operation, String> {
+    fn operation(&self, reply: &Reply) -> Result<Operation, String> {
         Ok(match (&self.change, reply) {
             (KeyChange::Put { key, value }, Reply::Value(found)) => {
                 let read_at = found.mod_revision();
@@ -193,7 +196,7 @@ impl Overlay for KeyChangeDialog {
         if query_id != self.query_id {
             return Vec::new();
         }
-        match self.read_past(reply, world) {
+        match self.on_old_value(reply, world) {
             Some(Ok(requests)) => return requests,
             Some(Err(error)) => {
                 self.error = Some(error);
@@ -218,7 +221,7 @@ impl Overlay for KeyChangeDialog {
             (KeyChange::Edit { .. }, Ok(Reply::Value(Found::Value(value)))) => {
                 Draft::begin(value.clone(), world)
             }
-            _ => reply.clone().and_then(|reply| self.act(&reply)).map(|act| {
+            _ => reply.clone().and_then(|reply| self.operation(&reply)).map(|act| {
                 world.replaced = self.replaced(reply);
                 let warning = self.warning();
                 let plan = PlanDialog::open(act, world);

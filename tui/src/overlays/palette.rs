@@ -144,6 +144,7 @@ impl Overlay for Palette {
 fn row(completion: &Completion, is_chosen: bool, world: &World, area: &mut Area<'_>) {
     let theme = &world.look.theme;
     let width = area.width();
+    // `asks`, `name` and `arguments` are column widths. The `asks` column shows the confirmation that a command needs.
     let (wide, asks) = (width >= 100, 7);
     let (name, arguments) = (18, if wide { 26 } else { 18 });
     area.cell(3, name, Align::Left, &completion.shown, theme.text);

@@ -116,7 +116,7 @@ impl PlanDialog {
 
     /// Whether a key press copies the commands, instead of being typed into the confirmation field. It copies only
     /// while the field is empty and the cluster name does not start with that letter.
-    fn copies(&self, letter: char, key: KeyEvent, world: &World) -> bool {
+    fn is_copy_key(&self, letter: char, key: KeyEvent, world: &World) -> bool {
         matches!(world.keymap.action(key), Some(Action::Copy | Action::CopyRow))
             && self.input.text().is_empty()
             && !world.name().starts_with(letter)
@@ -132,7 +132,8 @@ impl PlanDialog {
         }
     }
 
-    /// The plan for the latest snapshot. Only the checks of a put can change, so its value is not quoted again.
+    /// The plan for the latest snapshot. For a put, only the checks can change. So it is planned with an empty value
+    /// and keeps its old steps, which avoids shell-quoting a large value on every poll.
     fn replanned(&self, world: &World) -> Plan {
         let Intent::Operation(Operation::Put { key, read_at, lease, .. }) = &self.intent else {
             return self.intent.plan(world);
@@ -150,7 +151,8 @@ impl PlanDialog {
             return String::new();
         }
         let commands: Vec<&str> = self.plan.steps.iter().map(|step| self.command(step)).collect();
-        // The plan stops or waits at a step that changes nothing. Pasted commands would carry on.
+        // A checkpoint is a step that changes nothing, at which the plan may stop or wait. A pasted script would not
+        // stop there, so such a plan is copied as comments.
         let has_checkpoint =
             commands.len() > 1 && self.plan.steps.iter().any(|step| !step.action.changes_cluster());
         let text = match has_checkpoint {
@@ -173,18 +175,19 @@ impl PlanDialog {
         let theme = &world.look.theme;
         let mut lines = Vec::new();
         let room = width.saturating_sub(LABEL_WIDTH);
-        let mut push = |label: &str, first: (&str, Style), text: &str, style: Style| {
+        // Appends wrapped `text`, after a section `label` and a `marker` such as a verdict or a step number.
+        let mut push = |label: &str, marker: (&str, Style), text: &str, style: Style| {
             if !label.is_empty() && !lines.is_empty() && world.size.1 >= SPACED_HEIGHT_MIN {
                 lines.push(Line::default());
             }
             let parts =
-                wrap(text, room.saturating_sub(first.0.width()).max(20), &world.look.symbols);
+                wrap(text, room.saturating_sub(marker.0.width()).max(20), &world.look.symbols);
             for (at, part) in parts.into_iter().enumerate() {
                 let label = if at == 0 { label } else { "" };
-                let word = if at == 0 { first.0.to_owned() } else { " ".repeat(first.0.width()) };
+                let word = if at == 0 { marker.0.to_owned() } else { " ".repeat(marker.0.width()) };
                 lines.push(Line::from(vec![
                     Span::styled(format!("{label:<LABEL_WIDTH$}"), theme.title),
-                    Span::styled(word, first.1),
+                    Span::styled(word, marker.1),
                     Span::styled(part, style),
                 ]));
             }
@@ -244,7 +247,8 @@ impl Overlay for PlanDialog {
             (KeyCode::Char('y'), Confirmation::Simple) if is_plain => {
                 return Some(self.confirm(world));
             }
-            (KeyCode::Char(letter), Confirmation::Typed) if self.copies(letter, key, world) => {}
+            (KeyCode::Char(letter), Confirmation::Typed)
+                if self.is_copy_key(letter, key, world) => {}
             (KeyCode::Char(_) | KeyCode::Backspace, Confirmation::Typed)
                 if self.why_unconfirmable(world).is_none() =>
             {

@@ -1,4 +1,6 @@
 //! The dialog shown while an earlier state is opened or a restore is planned. Closing it cancels the work.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use std::path::PathBuf;
 
@@ -44,7 +46,8 @@ impl ProgressDialog {
         Self::open(&printable_path(&path), PastQuery::OpenFile(path), world)
     }
 
-    /// The undo file is in the working directory by default, and has the name that the agent would give it.
+    /// Starts planning a restore. By default, the undo file is in the working directory, and has the name that the
+    /// backup agent would give it.
     pub fn plan(
         restore: Restore,
         undo_file: Option<PathBuf>,

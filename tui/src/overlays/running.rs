@@ -72,7 +72,8 @@ pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &act
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
     {
-        // The key's lease may have expired since.
+        // This recreates a deleted key that had a lease. The lease may have expired since, so the dialog checks it
+        // first.
         let change =
             KeyChange::PutBack { key: key.clone(), revision, was: None, is_only_if_gone: true };
         return Some(KeyChangeDialog::ask(change, world));

@@ -18,8 +18,8 @@ pub struct Agent {
 }
 
 impl Agent {
-    /// Uses the store of the profile's backup command. Without one, the agent finds its store in its variables or in
-    /// the settings of its service.
+    /// Uses the store of the profile's backup command. Without such a command, the agent finds its store in its
+    /// environment variables or its service's settings.
     pub fn of_profile(backup: &[String]) -> Self {
         match agent_for(backup, &[]) {
             Some(_) => Self { backup: backup.to_vec() },

@@ -1,5 +1,7 @@
 //! The parts of the JSON output of `quorate-backup-agent list` that the backups screen needs, and the alerts derived
 //! from them.
+//!
+//! A timeline is one unbroken history of a cluster. Its ID is the cluster ID and a number, such as `ID.1`.
 
 use std::cmp::Reverse;
 
@@ -36,6 +38,7 @@ pub struct KeyLoss {
 
 /// The backups of a timeline, newest first.
 pub fn backups_of<'a>(timeline: &Timeline, all: &'a Backups) -> Vec<&'a Backup> {
+    // Backups of the first timeline carry the cluster ID without the `.1`.
     let names = [timeline.id.as_str(), timeline.id.strip_suffix(".1").unwrap_or_default()];
     let is_in = |backup: &&Backup| names.contains(&backup.cluster_id.as_str());
     let mut backups: Vec<&Backup> = all.backups.iter().filter(is_in).collect();

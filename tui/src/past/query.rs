@@ -1,4 +1,6 @@
 //! The queries about backups and earlier states, and their replies. Unlike live queries, they are never recorded.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use std::path::PathBuf;
 use std::sync::Arc;

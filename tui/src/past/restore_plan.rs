@@ -102,6 +102,7 @@ impl PreparedRestore {
 
     fn checks(&self, cluster: &ClusterSnapshot) -> Vec<Check> {
         let mut checks = write_checks(cluster);
+        // Adds a failed check: what should hold, what was found instead, and whether that warns or blocks.
         let mut fail = |wanted, found: &str, verdict| {
             checks.push(Check::new(wanted, found, false, verdict));
         };

@@ -1,4 +1,6 @@
 //! The earlier state that is open, and whether a screen shows it or the live cluster.
+//!
+//! The "earlier state", or "past", is the backup, point in time or snapshot file that is open for browsing.
 
 use std::path::PathBuf;
 

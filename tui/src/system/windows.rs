@@ -21,7 +21,7 @@ const TERMINATE: i32 = 15;
 
 /// The console events that request an exit.
 pub struct Signals {
-    c: CtrlC,
+    interrupt: CtrlC,
     stop: CtrlBreak,
     close: CtrlClose,
 }
@@ -29,14 +29,14 @@ pub struct Signals {
 impl Signals {
     /// Installs the handlers, so these events no longer terminate the process.
     pub fn new() -> io::Result<Self> {
-        Ok(Self { c: ctrl_c()?, stop: ctrl_break()?, close: ctrl_close()? })
+        Ok(Self { interrupt: ctrl_c()?, stop: ctrl_break()?, close: ctrl_close()? })
     }
 
     pub async fn next(&mut self) -> ShutdownSignal {
         tokio::select! {
             _ = self.stop.recv() => ShutdownSignal::End(TERMINATE),
             _ = self.close.recv() => ShutdownSignal::End(HANG_UP),
-            _ = self.c.recv() => ShutdownSignal::Interrupt,
+            _ = self.interrupt.recv() => ShutdownSignal::Interrupt,
         }
     }
 }

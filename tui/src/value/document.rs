@@ -5,10 +5,12 @@ use std::ops::Range;
 use super::Token;
 use crate::style::wrapped_ranges;
 
-/// The text, split into coloured runs and rows. It has three allocations whatever its size, so it is quick to drop.
+/// The text, split into rows and runs. A run is a stretch of text in one colour. A document has three allocations
+/// whatever its size, so it is quick to drop.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct Document {
     text: String,
+    /// Each run's byte range in `text`, and the token that selects its colour.
     runs: Vec<(Range<usize>, Token)>,
     /// Each row's part of `runs`.
     rows: Vec<Range<usize>>,
@@ -24,18 +26,19 @@ impl Document {
         runs.map(|(range, token)| (&self.text[range.clone()], *token))
     }
 
-    /// Appends a line, wrapped to `width`. `sign` starts each of its rows, and has the token of the first run.
+    /// Appends a line, wrapped to `width`. Each row starts with `prefix`, such as the `+ ` of a diff, in the colour of
+    /// the first run. `runs` holds the byte offset in `line` at which each run ends, and its token.
     pub(super) fn push(
         &mut self,
-        sign: &str,
+        prefix: &str,
         line: &str,
         mut runs: &[(usize, Token)],
         width: usize,
     ) {
-        let sign_token = runs.first().map_or(Token::Plain, |(_, token)| *token);
-        for Range { mut start, end } in wrapped_ranges(line, width.saturating_sub(sign.len())) {
+        let prefix_token = runs.first().map_or(Token::Plain, |(_, token)| *token);
+        for Range { mut start, end } in wrapped_ranges(line, width.saturating_sub(prefix.len())) {
             let first = self.runs.len();
-            self.push_run(sign, sign_token);
+            self.push_run(prefix, prefix_token);
             while start < end {
                 runs = &runs[runs.iter().take_while(|(run_end, _)| *run_end <= start).count()..];
                 let (run_end, token) = runs.first().copied().unwrap_or((end, Token::Plain));

@@ -99,17 +99,17 @@ impl RenderJob {
 
     fn diff(&self, new_lines: &[String], view: View) -> Document {
         let (old, new) = (self.old.as_deref(), self.new.as_deref());
-        let is_blank =
+        let is_unchanged =
             |changes: &[Change]| changes.iter().all(|change| matches!(change, Change::Same(_)));
         let mut changes = difference(&self.lines(old, view), new_lines);
         let mut document = Document::default();
         // A view can hide differences, such as line endings, managedFields, the encryption or a truncated end.
-        if old.map(|pair| &pair.value) != new.map(|pair| &pair.value) && is_blank(&changes) {
+        if old.map(|pair| &pair.value) != new.map(|pair| &pair.value) && is_unchanged(&changes) {
             let mut note = "The stored bytes differ, but this view does not show how.";
             if !view.is_object() {
                 let raw =
                     difference(&self.lines(old, View::Stored), &self.lines(new, View::Stored));
-                if !is_blank(&raw) {
+                if !is_unchanged(&raw) {
                     (changes, note) =
                         (raw, "The versions differ only in invisible characters. Raw bytes:");
                 }
@@ -117,13 +117,13 @@ impl RenderJob {
             document.push("", note, &[], self.width);
         }
         for change in &changes {
-            let (sign, line, token) = match change {
+            let (prefix, line, token) = match change {
                 Change::Same(line) => ("  ", line, Token::Quiet),
                 Change::Removed(line) => ("- ", line, Token::Removed),
                 Change::Added(line) => ("+ ", line, Token::Added),
             };
             let line = self.symbols().displayed(line);
-            document.push(sign, &line, &[(line.len(), token)], self.width);
+            document.push(prefix, &line, &[(line.len(), token)], self.width);
         }
         document
     }

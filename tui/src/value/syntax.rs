@@ -17,7 +17,7 @@ pub enum Token {
 /// The byte offset at which each run of a line ends, with its token. Text after the last run is plain.
 pub type Runs = Vec<(usize, Token)>;
 
-/// Splits the lines of one value, in order.
+/// The language of a value. It carries state between lines, so `runs` must get the lines in order.
 #[derive(Debug)]
 pub enum Syntax {
     Plain,
@@ -101,6 +101,7 @@ fn field_end(text: &str) -> Option<usize> {
     }
 }
 
+/// Splits one line of YAML. `block` is the state in `Syntax::Yaml`, and is updated for the next line.
 fn yaml(line: &str, block: &mut Option<usize>) -> Runs {
     let offset = |rest: &str| line.len() - rest.len();
     let content = line.trim_start_matches(' ');

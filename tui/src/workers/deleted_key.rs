@@ -92,22 +92,23 @@ async fn sample_history(
     key: &[u8],
     before: i64,
 ) -> Result<Option<Deleted>, ReadError> {
-    // `floor` is just below the oldest readable revision. `gone` is the oldest revision at which the key was absent.
-    let (mut floor, mut gone, mut step) = (0, before, 1);
-    while gone - step > floor {
-        match key_state_at(source, key, gone - step).await? {
+    // Step back at doubling distances. `absent` is the oldest revision at which the key was seen to be absent. `floor`
+    // is the newest revision known to be compacted, or 0.
+    let (mut floor, mut absent, mut step) = (0, before, 1);
+    while absent - step > floor {
+        match key_state_at(source, key, absent - step).await? {
             Found::Value(value) => {
-                return find_deletion(source, key, value, gone - step, gone).await;
+                return find_deletion(source, key, value, absent - step, absent).await;
             }
-            Found::Nothing => (gone, step) = (gone - step, step * 2),
-            Found::Compacted => floor = gone - step,
+            Found::Nothing => (absent, step) = (absent - step, step * 2),
+            Found::Compacted => floor = absent - step,
         }
         if floor > 0 {
             break;
         }
     }
     // Bisect for the oldest readable revision, in case the key exists there or on the way.
-    let mut lowest = gone;
+    let mut lowest = absent;
     while lowest - floor > 1 {
         let middle = floor + (lowest - floor) / 2;
         match key_state_at(source, key, middle).await? {
@@ -136,18 +137,18 @@ async fn find_deletion(
     key: &[u8],
     mut value: KeyValue,
     mut present: i64,
-    mut gone: i64,
+    mut absent: i64,
 ) -> Result<Option<Deleted>, ReadError> {
-    while gone - present > 1 {
-        let middle = present + (gone - present) / 2;
+    while absent - present > 1 {
+        let middle = present + (absent - present) / 2;
         match key_state_at(source, key, middle).await? {
             Found::Value(later) => (value, present) = (later, middle),
-            Found::Nothing => gone = middle,
+            Found::Nothing => absent = middle,
             // A compaction just ran, so keep what was found so far.
             Found::Compacted => break,
         }
     }
-    Ok(Some(Deleted { value, at: gone, is_last: false }))
+    Ok(Some(Deleted { value, at: absent, is_last: false }))
 }
 
 async fn key_state_at(source: &mut Source, key: &[u8], revision: i64) -> Result<Found, ReadError> {

@@ -16,11 +16,11 @@ const CONCURRENCY: usize = 8;
 /// The maximum number of keys listed per lease.
 const KEYS_MAX: usize = 100;
 /// The timeout of each request.
-const LIMIT: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The leases, sorted by remaining TTL.
 pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
-    let client = client.with_timeout(Some(LIMIT));
+    let client = client.with_timeout(Some(TIMEOUT));
     let list = client.lease().list().await?;
     let n_total = list.leases.len() as u64;
     let ids = list.leases.into_iter().take(LEASES_MAX).map(|lease| lease.id);
@@ -45,7 +45,7 @@ pub async fn leases(client: &Client) -> Result<Leases, ClientError> {
 
 /// Users, roles and their permissions.
 pub async fn auth(client: &Client) -> Result<Auth, ClientError> {
-    let client = client.with_timeout(Some(LIMIT));
+    let client = client.with_timeout(Some(TIMEOUT));
     let calls = client.auth();
     let is_on = match calls.status().await {
         Ok(answer) => Some(answer.enabled),

@@ -2,6 +2,8 @@
 //!
 //! etcd counts all keys in a range regardless of the limit, so the difference of two counts is the size of the branch
 //! between them. No request uses sorting, which would make etcd load the whole range.
+//!
+//! A branch, or folder, is the keys that share the next path segment. A gap is a range that was counted but not listed.
 
 use std::time::{Duration, Instant};
 
@@ -14,9 +16,10 @@ use crate::query::{Entry, KeyRow};
 
 /// Entries per reply: a few screens' worth.
 const ENTRIES_MAX: usize = 200;
-/// The page sizes for runs of plain keys and for branches.
-const KEYS_MANY: i64 = 200;
-const KEYS_FEW: i64 = 4;
+/// Keys per request: many within a run of direct children, and few after a branch, since the next branch is skipped
+/// too.
+const PAGE_LARGE: i64 = 200;
+const PAGE_SMALL: i64 = 4;
 /// Any range not yet read after this long becomes a gap, which the screen requests again if it is visible.
 const TIME_MAX: Duration = Duration::from_millis(700);
 /// The maximum search depth, in bytes beyond the prefix. etcd itself only limits keys by the request size.
@@ -44,7 +47,7 @@ pub async fn folder(
     }
     let (n_all, first) = reader.read(from.clone(), 1).await?;
     let Some(first) = first.into_iter().next() else { return Ok(Vec::new()) };
-    let mut start = reader.last_keys(prefix, first.key, n_all).await?;
+    let mut start = reader.last_page_start(prefix, first.key, n_all).await?;
     // Never split a branch: list it from its start.
     let (_, first) = reader.read(start.clone(), 1).await?;
     if let Some(branch) = first.first().and_then(|first| branch_of(prefix, &first.key)) {
@@ -120,7 +123,7 @@ impl Reader<'_> {
     async fn forward(&mut self, prefix: &[u8], from: Vec<u8>) -> Result<Vec<Entry>, ReadError> {
         let begun = Instant::now();
         let mut entries = Vec::new();
-        let mut limit = KEYS_FEW;
+        let mut limit = PAGE_SMALL;
         let (mut n_left, mut keys) = self.read(from, limit).await?;
         while let Some(first) = keys.first() {
             if entries.len() >= ENTRIES_MAX || begun.elapsed() > TIME_MAX {
@@ -129,7 +132,7 @@ impl Reader<'_> {
                 break;
             }
             let next = if let Some(branch) = branch_of(prefix, &first.key) {
-                limit = KEYS_FEW;
+                limit = PAGE_SMALL;
                 let end = prefix_end(&branch).to_vec();
                 // A zero byte means the end of the key space, so nothing follows.
                 if end == [0] {
@@ -149,7 +152,7 @@ impl Reader<'_> {
                 let last = keys.last().map(|row| row.key.clone()).unwrap_or_default();
                 entries.extend(keys.into_iter().map(Entry::Key));
                 if rest.is_empty() && n_left > 0 {
-                    limit = KEYS_MANY;
+                    limit = PAGE_LARGE;
                     (n_left, rest) = self.read(after(last), limit).await?;
                 }
                 rest
@@ -161,23 +164,24 @@ impl Reader<'_> {
 
     /// Finds a start key with at most one page of keys after it. The cost of a count grows with the number of keys
     /// after the start key, so the search works from the end, where most counts are small.
-    async fn last_keys(
+    async fn last_page_start(
         &mut self,
         prefix: &[u8],
         first: Vec<u8>,
         n_all: u64,
     ) -> Result<Vec<u8>, ReadError> {
         let wanted = ENTRIES_MAX as u64;
-        // All remaining candidates start with `base`. `first` is the first of them, and `n_after` keys follow them
-        // all.
-        let (mut base, mut first, mut n_here, mut n_after) = (prefix.to_vec(), first, n_all, 0);
-        while n_here > wanted && base.len() < prefix.len() + DEPTH_MAX && first.starts_with(&base) {
+        // The search extends `base` byte by byte. The candidates for the start key are the keys that begin with `base`.
+        // `first` is the lowest candidate, `n_left` counts the keys from `first` to the end of the range, and
+        // `n_after` counts the keys after the last candidate.
+        let (mut base, mut first, mut n_left, mut n_after) = (prefix.to_vec(), first, n_all, 0);
+        while n_left > wanted && base.len() < prefix.len() + DEPTH_MAX && first.starts_with(&base) {
             let Some(next) = first.get(base.len()).copied() else {
                 // The base is itself a key, and the others follow it.
                 let from = joined(&base, 0);
                 let (n_keys, keys) = self.read(from, 1).await?;
                 let Some(key) = keys.into_iter().next() else { break };
-                (n_here, first) = (n_keys, key.key);
+                (n_left, first) = (n_keys, key.key);
                 continue;
             };
             let lowest = u16::from(next) + 1;
@@ -188,30 +192,30 @@ impl Reader<'_> {
                 continue;
             }
             // `last` is the highest next byte of any candidate. If more than a page of keys start there, descend into
-            // it. Otherwise find `few`, the lowest byte from which at most a page of keys remain.
+            // it. Otherwise find `page_byte`, the lowest byte from which at most a page of keys remain.
             let last =
                 self.last_byte_where(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
             let n_last = self.count_from(&base, last).await?;
-            let under = if n_last > wanted {
+            let next_byte = if n_last > wanted {
                 last
             } else {
                 let is_more = |n_keys| n_keys > wanted;
-                let few = match is_more(n_lowest) {
+                let page_byte = match is_more(n_lowest) {
                     true => self.last_byte_where(&base, (lowest, last), is_more).await? + 1,
                     false => lowest,
                 };
-                let n_few = self.count_from(&base, few).await?;
-                if n_few * 4 >= wanted {
-                    return Ok(joined(&base, few));
+                let n_page = self.count_from(&base, page_byte).await?;
+                if n_page * 4 >= wanted {
+                    return Ok(joined(&base, page_byte));
                 }
                 // Too few keys follow, so descend into the preceding byte.
-                n_after = n_few;
-                few - 1
+                n_after = n_page;
+                page_byte - 1
             };
-            let (n_keys, keys) = self.read(joined(&base, under), 1).await?;
+            let (n_keys, keys) = self.read(joined(&base, next_byte), 1).await?;
             let Some(key) = keys.into_iter().next() else { break };
-            base = joined(&base, under);
-            (n_here, first) = (n_keys, key.key);
+            base = joined(&base, next_byte);
+            (n_left, first) = (n_keys, key.key);
         }
         Ok(base)
     }

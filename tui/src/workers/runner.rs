@@ -58,7 +58,7 @@ impl Runner {
 
     /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
     pub fn begin(&mut self, id: u64, plan: Plan, world: &World) {
-        let Run { config, is_read_only, progress, stopped, finish } =
+        let RunContext { config, is_read_only, progress, stopped, sink } =
             self.prepare(id, &plan, world);
         let metrics_urls = self.metrics_urls.clone();
         tokio::spawn(async move {
@@ -75,7 +75,7 @@ impl Runner {
             let runner = if is_read_only { runner.read_only() } else { runner };
             match plan.confirm() {
                 Ok(confirmed) => {
-                    finish.record(runner.run(confirmed, progress, stopped).await.0).await
+                    sink.record(runner.run(confirmed, progress, stopped).await.0).await
                 }
                 Err(error) => {
                     let _ = progress.send(stop(error.to_string())).await;
@@ -86,7 +86,7 @@ impl Runner {
 
     /// Like [`Runner::begin`], for the single step of a restore.
     pub fn restore(&mut self, id: u64, plan: Plan, writes: Option<PlannedWrites>, world: &World) {
-        let Run { config, is_read_only, progress, stopped, finish } =
+        let RunContext { config, is_read_only, progress, stopped, sink } =
             self.prepare(id, &plan, world);
         tokio::spawn(async move {
             let began = Timestamp::now();
@@ -108,12 +108,12 @@ impl Runner {
             for report in reports {
                 let _ = progress.send(report).await;
             }
-            finish.record(restore_record(plan, began, result)).await;
+            sink.record(restore_record(plan, began, result)).await;
         });
     }
 
     /// Starts the task that logs and forwards an action's progress.
-    fn prepare(&mut self, id: u64, plan: &Plan, world: &World) -> Run {
+    fn prepare(&mut self, id: u64, plan: &Plan, world: &World) -> RunContext {
         let (stop, stopped) = watch::channel(false);
         self.stop = stop;
         let mut audit_writer = AuditWriter {
@@ -149,13 +149,13 @@ impl Runner {
                 let _ = answers.send(Message::Operation { id, progress }).await;
             }
         });
-        Run {
+        RunContext {
             // Use all endpoints, since any member may be the one that survives.
             config: Config { endpoints: world.readers(), ..self.client.config().clone() },
             is_read_only: world.mode == Mode::ReadOnly,
             progress,
             stopped,
-            finish: Finish { answers: self.answers.clone(), recorder: self.recorder.clone() },
+            sink: RecordSink { answers: self.answers.clone(), recorder: self.recorder.clone() },
         }
     }
 
@@ -190,21 +190,21 @@ impl Runner {
 }
 
 /// What the task of an action needs.
-struct Run {
+struct RunContext {
     config: Config,
     is_read_only: bool,
     progress: mpsc::Sender<Progress>,
     stopped: watch::Receiver<bool>,
-    finish: Finish,
+    sink: RecordSink,
 }
 
 /// Where the record of a finished action goes.
-struct Finish {
+struct RecordSink {
     answers: mpsc::Sender<Message>,
     recorder: Recorder,
 }
 
-impl Finish {
+impl RecordSink {
     async fn record(self, record: AuditRecord) {
         self.recorder.act(&record);
         let _ = self.answers.send(Message::ActEnded(Box::new(record))).await;
@@ -231,7 +231,9 @@ struct AuditWriter {
     audit: Audit,
     journal: Option<Journal>,
     plan: Plan,
+    /// The latest audit line, which is the template for the next.
     line: AuditLine,
+    /// When the current step began.
     begun: Option<Timestamp>,
     n_done: usize,
     in_flight: InFlight,
@@ -253,6 +255,7 @@ impl AuditWriter {
         }
     }
 
+    /// Writes a progress report to the journal and the audit log.
     fn note(&mut self, progress: &Progress) {
         let (step, state, error) = match progress {
             Progress::Begun { step } => (*step, LoggedState::Begun, None),

@@ -11,7 +11,7 @@ use quorate_client::{Client, ClientError, EtcdError};
 const HEDGE_DELAY: Duration = Duration::from_millis(500);
 
 /// The timeout for one member.
-const READ_LIMIT: Duration = Duration::from_secs(5);
+const READ_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The members in the order in which they are tried. The member that served the latest read moves to the front.
 pub struct Source {
@@ -37,8 +37,8 @@ impl From<ReadError> for String {
 impl Source {
     /// Invalid endpoints are skipped.
     pub fn new(client: &Client, endpoints: &[String]) -> Self {
-        let patient = client.with_timeout(Some(READ_LIMIT));
-        Self { members: endpoints.iter().filter_map(|url| patient.at(url).ok()).collect() }
+        let with_deadline = client.with_timeout(Some(READ_TIMEOUT));
+        Self { members: endpoints.iter().filter_map(|url| with_deadline.at(url).ok()).collect() }
     }
 
     /// A responding member, for a series of requests.

@@ -7,8 +7,8 @@ use super::Source;
 use super::tasks::{Replier, throttled};
 use crate::query::{Reply, Response};
 
-/// These limits keep the result small enough to draw and to record. The operator can measure any prefix again for more
-/// detail.
+/// Limits on the result: levels of prefixes, prefixes in total, and largest keys. They keep it small enough to draw and
+/// to record. The operator can measure any prefix again for more detail.
 const DEPTH: usize = 8;
 const PREFIXES_MAX: usize = 4000;
 const TOP_KEYS: usize = 200;

@@ -11,7 +11,7 @@ use super::tasks::Replier;
 use crate::query::{Change, Reply, WatchUpdate};
 
 /// The delay before restarting a watch after a compaction.
-const PAUSE: Duration = Duration::from_millis(200);
+const RESTART_DELAY: Duration = Duration::from_millis(200);
 
 /// The interval between progress requests.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
@@ -22,18 +22,19 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Sends changes until the task is cancelled. A slow screen applies backpressure instead of growing
 /// a queue.
 pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: &Replier) {
-    let (mut next, mut is_silent) = (from, true);
+    // `is_silent` is true until the first message, and again while the member does not respond.
+    let (mut start_at, mut is_silent) = (from, true);
     loop {
         let options = WatchOptions {
             key: if prefix.is_empty() { vec![0] } else { prefix.clone() }.into(),
             range_end: prefix_end(&prefix),
-            start_revision: next,
+            start_revision: start_at,
             fragment: true,
             ..WatchOptions::default()
         };
         let mut watcher = client.watch().start(options);
         // A watch that starts in the past may need a long time for its first message.
-        let mut may_switch = next == 0;
+        let mut may_switch = start_at == 0;
         while let Some(message) =
             next_message(&mut watcher, replier, &mut is_silent, may_switch).await
         {
@@ -50,7 +51,7 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: 
                     message.events.into_iter().filter_map(change).collect(),
                 ))),
                 Err(ClientError::Compacted { compact_revision }) => {
-                    next = compact_revision;
+                    start_at = compact_revision;
                     Ok(Reply::Watch(WatchUpdate::Missed { from: compact_revision }))
                 }
                 Err(error) => Err(error.message()),
@@ -60,11 +61,12 @@ pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: 
                 return;
             }
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RESTART_DELAY).await;
     }
 }
 
-/// The next message, switching members if necessary.
+/// Waits for the next message. After `IDLE_TIMEOUT` without one, sets `is_silent`, notifies the screen and, if
+/// `may_switch`, moves the watch to another member.
 async fn next_message(
     watcher: &mut Watcher,
     replier: &Replier,

@@ -30,6 +30,7 @@ pub(super) async fn write_sample(member: &Client) -> Result<WriteSample, String>
     let created = timeout(CREATE_TIMEOUT, watcher.next()).await.ok().flatten();
     created.ok_or("the member did not create the watch")?.map_err(|error| error.message())?;
     let start = Instant::now();
+    // The number of writes and their bytes, by prefix.
     let mut groups = BTreeMap::<Vec<u8>, (u64, u64)>::new();
     let (mut writes, mut bytes) = (0, 0);
     while writes < WRITES_MAX && bytes < BYTES_MAX {
@@ -46,7 +47,8 @@ pub(super) async fn write_sample(member: &Client) -> Result<WriteSample, String>
     }
     let row = |(prefix, (writes, bytes))| SampledPrefix { prefix, writes, bytes };
     let mut prefixes: Vec<_> = groups.into_iter().map(row).collect();
-    // A prefix with few but large writes is as interesting as one with many.
+    // Rank by the larger of two shares, of all writes and of all bytes (cross-multiplied to avoid division). A prefix
+    // with few but large writes is as interesting as one with many.
     prefixes.sort_by_key(|row| Reverse((row.writes * bytes).max(row.bytes * writes)));
     prefixes.truncate(PREFIXES_MAX);
     Ok(WriteSample { at: Timestamp::now(), duration: start.elapsed(), writes, bytes, prefixes })

@@ -30,7 +30,8 @@ pub struct Index {
 }
 
 impl Index {
-    /// Opens a file or a stopped member, verifies it, and lists its keys.
+    /// Opens a file or a stopped member's data directory, verifies it, and lists its keys. `scratch` is the temporary
+    /// directory for a download or an export. It is deleted as soon as the file is open.
     pub async fn open(path: &Path, scratch: Scratch, reporter: &Reporter) -> Result<Self, String> {
         reporter.phase(if path.is_dir() { "reading the member's data and log" } else { "opening" });
         let (path, dir) = (path.to_owned(), scratch.path().to_owned());
@@ -48,6 +49,7 @@ impl Index {
         View::File(self.file.clone())
     }
 
+    /// Answers a key query from the file.
     pub async fn answer(&self, query: Query, reporter: &Reporter) -> Response {
         let reply = match query {
             Query::Folder { prefix, from, to, is_from_end } => {

@@ -1,4 +1,7 @@
 //! Plans and executes restores with `quorate-keyspace`, exactly as the agent's `restore-keys` does.
+//!
+//! The undo file, whose type is `Journal`, holds the replaced values and the progress, so a restore can be undone or
+//! resumed.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -48,6 +51,7 @@ impl Steps {
         Ok(Self::New { plan: Box::new(plan), undo_file })
     }
 
+    /// Plans the reversal of the restore whose undo file is `undone`. The reversal saves a new undo file, `undo_file`.
     pub(super) async fn of_undo(
         undone: &Path,
         undo_file: PathBuf,
@@ -58,6 +62,7 @@ impl Steps {
         Ok(Self::New { plan: Box::new(plan), undo_file })
     }
 
+    /// Runs the safety checks, and summarises the writes for the plan dialog.
     pub(super) async fn review(
         &mut self,
         client: &Client,
@@ -86,8 +91,8 @@ impl Steps {
     }
 }
 
-/// Saves the undo file and writes the keys, until `stop` is set. Returns a summary, which is an error unless every key
-/// was written and has lasted.
+/// Saves the undo file and writes the keys, until `stop` is set. Returns a summary. The summary is an error if a key
+/// was not written, another client deleted a restored key again, or two Kubernetes Services now share an address.
 pub async fn execute(
     writes: PlannedWrites,
     client: &Client,

@@ -1,4 +1,5 @@
-//! Runs each query about the past in a cancellable task, and owns the open files and the planned restores.
+//! Runs each query about backups or an earlier state (a backup or file that is open for browsing) in a cancellable
+//! task. Owns the open files and the planned restores.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};
@@ -28,8 +29,8 @@ enum Resource {
     Writes(PlannedWrites),
 }
 
-/// Resources by the ID of the query that made them. An ID is entered before its task starts, and is removed
-/// when it is forgotten. A task that finishes at the moment it is cancelled therefore leaves nothing behind.
+/// Resources by the ID of the query that made them. An empty slot is added before the task starts, and `forget` removes
+/// it. `keep` fills only an existing slot, so a task that finishes just as it is cancelled leaves nothing behind.
 #[derive(Clone, Default)]
 struct Resources(Arc<Mutex<HashMap<u64, Option<Resource>>>>);
 
