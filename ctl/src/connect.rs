@@ -1,4 +1,4 @@
-//! Builds a client from the global flags: endpoints, TLS and credentials, including the login
+//! Builds a client from the global flags: endpoints, TLS and credentials, including the password
 //! prompt.
 
 use crate::cli::Global;
@@ -60,6 +60,8 @@ pub async fn connect(config: Config) -> Outcome<Client> {
     Ok(Client::connect(config).await?)
 }
 
+/// Selects this host's member with `--local`, or may do so for a command that detects it (`doctor`,
+/// `du`). The default `Target` leaves the connection flags as they are.
 async fn target(flags: &Global, config: &Config) -> Outcome<Target> {
     let chosen = match (flags.local, flags.has_endpoints) {
         (true, true) => {
@@ -138,6 +140,7 @@ fn tls(flags: &Global, endpoints: &[String]) -> Outcome<Option<Tls>> {
 fn readable(path: &Path) -> Outcome {
     match std::fs::File::open(path) {
         Ok(_) => Ok(()),
+        // Under `kubectl quorate`, the file may exist only in the plugin's memory.
         Err(_) if quorate_client::relay::read(path).is_ok() => Ok(()),
         Err(error) => {
             let text = format!("open {}: {}", path.display(), crate::go::io_text(&error));
@@ -165,7 +168,7 @@ pub fn user_password(user: &str, password: &str) -> Outcome<Option<Credentials>>
     } else {
         (user.to_owned(), crate::password::read_from_user("Password: ")?)
     };
-    // With an empty password, etcd's client skips the login and sends anonymous requests.
+    // With an empty password, etcd's client skips authentication and sends anonymous requests.
     if password.is_empty() {
         return Ok(None);
     }

@@ -25,6 +25,7 @@ pub fn files_failure(error: quorate_etcd_files::Error) -> Failure {
 pub fn stopped_failure(error: StoppedError) -> Failure {
     match error {
         StoppedError::Files(error) => files_failure(error),
+        // `Files` errors come from etcd's file formats, and `State` errors from Quorate's storage.
         StoppedError::State(error) if error.is_in_use() => {
             let text = "the data directory is in use: stop the server that has it open";
             Failure::new(exit::ERROR, text)

@@ -11,7 +11,7 @@ use std::ffi::{OsStr, OsString};
 const PREFIXES: [&str; 2] = ["QUORATECTL_", "ETCDCTL_"];
 
 /// Known variables that are not flags: commands read them, or older versions did.
-const OTHERS: [&str; 3] = ["API", "WATCH_KEY", "WATCH_RANGE_END"];
+const NOT_FLAGS: [&str; 3] = ["API", "WATCH_KEY", "WATCH_RANGE_END"];
 
 /// Returns `arguments` plus the flags that are set in the environment.
 pub(super) fn complete(
@@ -19,7 +19,7 @@ pub(super) fn complete(
     matches: &ArgMatches,
     arguments: &[OsString],
 ) -> Result<Vec<OsString>, CliError> {
-    let mut complete = arguments.to_vec();
+    let mut extended = arguments.to_vec();
     let mut deepest = matches;
     while let Some((_, below)) = deepest.subcommand() {
         deepest = below;
@@ -35,14 +35,15 @@ pub(super) fn complete(
         }
         let mut word = OsString::from(format!("--{name}="));
         word.push(clean_value(name, &value));
-        // Like etcdctl, ignore a value that is invalid for the flag.
+        // Like etcdctl, ignore a value that is invalid for the flag. To find out, parse the flag
+        // alone, with `version` as a placeholder command.
         let trial = [arguments[0].clone(), word.clone(), OsString::from("version")];
         if definition.clone().try_get_matches_from(trial).is_ok() {
-            complete.insert(1, word);
+            extended.insert(1, word);
         }
     }
     warn_about_unknown(definition);
-    Ok(complete)
+    Ok(extended)
 }
 
 /// Strips the quotes and whitespace that environment files leave around a value. Secrets lose only
@@ -73,7 +74,7 @@ fn lookup(flag: &str) -> Option<(String, OsString)> {
 
 fn warn_about_unknown(definition: &Command) {
     let known = |name: &str| {
-        OTHERS.contains(&name)
+        NOT_FLAGS.contains(&name)
             || definition.get_arguments().any(|flag| {
                 flag.get_long().is_some_and(|long| long.to_uppercase().replace('-', "_") == name)
             })

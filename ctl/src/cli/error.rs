@@ -107,9 +107,9 @@ fn find_command(definition: &Command, arguments: &[OsString]) -> (Command, bool)
     for word in arguments.iter().skip(1).filter_map(|word| word.to_str()) {
         let exact = command.find_subcommand(word).cloned();
         let next = exact.or_else(|| {
-            let mut started =
+            let mut prefixed =
                 command.get_subcommands().filter(|item| item.get_name().starts_with(word));
-            match (started.next(), started.next()) {
+            match (prefixed.next(), prefixed.next()) {
                 (Some(only), None) if !word.is_empty() => Some(only.clone()),
                 _ => None,
             }
@@ -135,7 +135,7 @@ fn unknown_flag(flag: &str, arguments: &[OsString]) -> String {
     format!("unknown shorthand flag: '{letter}' in {}", word.unwrap_or(flag))
 }
 
-/// Go's message for a trailing flag that lacks its value.
+/// Go's message for a trailing flag that lacks its value. `shown` is the flag as clap shows it.
 fn missing_value(command: &Command, shown: &str, arguments: &[OsString]) -> String {
     let long = long_name(shown);
     match (short_name(command, long), arguments.last().and_then(|word| word.to_str())) {

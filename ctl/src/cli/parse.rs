@@ -20,11 +20,12 @@ pub fn definition(program: &'static str) -> clap::Command {
 const OWN_COMMANDS: [&str; 7] =
     ["detect", "doctor", "du", "hashkv", "migrate", "generate", "repair"];
 
-/// Quorate's own read-only commands use this host's member if the default endpoint fails. etcdctl's
-/// commands need `--local`, so that an old script never gains access to a cluster that it could not
-/// reach before.
+/// The commands that detect and use this host's member if the default endpoint fails. Only
+/// Quorate's own read-only commands do. etcdctl's commands need `--local`, so that an old script
+/// never gains access to a cluster that it could not reach before.
 const DETECTING: [&str; 2] = ["doctor", "du"];
 
+/// A copy of `command` without the subcommands in `names`.
 fn without(command: clap::Command, names: &[&str]) -> clap::Command {
     let about = command.get_about().cloned().unwrap_or_default();
     let after = command.get_after_help().cloned().unwrap_or_default();

@@ -18,7 +18,9 @@ pub struct Candidate {
     lease: i64,
     key: Bytes,
     create_revision: i64,
-    keeper: JoinHandle<()>,
+    /// The task that renews the lease.
+    renewer: JoinHandle<()>,
+    /// Closes when `renewer` exits.
     alive: watch::Receiver<()>,
 }
 
@@ -34,16 +36,16 @@ impl Candidate {
         let client = session.client.clone();
         let lease = client.lease().grant(ttl, 0).await?.id;
         let mut renewals = client.lease().keep_alive(lease);
-        let (keeps, alive) = watch::channel(());
-        let keeper = tokio::spawn(async move {
+        let (alive_tx, alive) = watch::channel(());
+        let renewer = tokio::spawn(async move {
             while let Ok(Some(_)) = renewals.next().await {}
-            drop(keeps);
+            drop(alive_tx);
         });
         let key: Bytes = [name, format!("/{lease:x}").as_bytes()].concat().into();
         let put = pb::PutRequest { key: key.clone(), value, lease, ..Default::default() };
         let response = client.kv().put(put).await?;
         let create_revision = response.header.unwrap_or_default().revision;
-        Ok(Candidate { client, lease, key, create_revision, keeper, alive })
+        Ok(Candidate { client, lease, key, create_revision, renewer, alive })
     }
 
     /// Waits until this candidate wins. On a signal or an error it deletes its key, which would
@@ -83,7 +85,7 @@ impl Candidate {
 
     /// Deletes the key and revokes the lease.
     pub async fn leave(self) -> Outcome {
-        self.keeper.abort();
+        self.renewer.abort();
         let request = pb::DeleteRangeRequest { key: self.key.clone(), ..Default::default() };
         self.client.kv().delete(request).await?;
         self.client.lease().revoke(self.lease).await?;

@@ -76,13 +76,14 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
 }
 
-/// Returns the number of clients, and the writes per second (`perf`) or key count (`datascale`).
-fn load(name: &str, models: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
+/// Picks the preset that `--load` names, from s, m, l and xl. A preset is the number of clients,
+/// and the writes per second (`perf`) or the key count (`datascale`).
+fn load(name: &str, presets: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
     match name.to_lowercase().as_str() {
-        "s" | "small" => Ok(models[0]),
-        "m" | "medium" => Ok(models[1]),
-        "l" | "large" => Ok(models[2]),
-        "xl" | "xlarge" => Ok(models[3]),
+        "s" | "small" => Ok(presets[0]),
+        "m" | "medium" => Ok(presets[1]),
+        "l" | "large" => Ok(presets[2]),
+        "xl" | "xlarge" => Ok(presets[3]),
         _ => Err(Failure::new(exit::BAD_FEATURE, format!("unknown load option {name}"))),
     }
 }
@@ -130,9 +131,9 @@ impl Verdict {
     fn of(stats: &Stats, rate: u64) -> Verdict {
         Verdict {
             min_throughput: rate as f64 * THROUGHPUT_MIN,
-            throughput: stats.times.len() as f64 / stats.total.as_secs_f64(),
-            slowest: stats.times.iter().copied().fold(0.0, f64::max),
-            deviation: deviation(&stats.times),
+            throughput: stats.latencies.len() as f64 / stats.elapsed.as_secs_f64(),
+            slowest: stats.latencies.iter().copied().fold(0.0, f64::max),
+            deviation: deviation(&stats.latencies),
             errors: stats.errors,
         }
     }
@@ -142,8 +143,8 @@ impl Verdict {
     }
 
     fn is_good(&self) -> bool {
-        let is_even = self.slowest <= SLOWEST_MAX && self.deviation <= DEVIATION_MAX;
-        self.errors == 0 && self.is_fast() && is_even
+        let is_steady = self.slowest <= SLOWEST_MAX && self.deviation <= DEVIATION_MAX;
+        self.errors == 0 && self.is_fast() && is_steady
     }
 
     fn lines(&self, stats: &Stats) -> Vec<String> {
@@ -191,15 +192,15 @@ fn error_lines(stats: &Stats) -> Vec<String> {
     vec!["FAIL: too many errors".to_owned(), count]
 }
 
-fn deviation(times: &[f64]) -> f64 {
-    let count = times.len().max(1) as f64;
-    let mean = times.iter().sum::<f64>() / count;
-    (times.iter().map(|time| (time - mean).powi(2)).sum::<f64>() / count).sqrt()
+fn deviation(latencies: &[f64]) -> f64 {
+    let count = latencies.len().max(1) as f64;
+    let mean = latencies.iter().sum::<f64>() / count;
+    (latencies.iter().map(|time| (time - mean).powi(2)).sum::<f64>() / count).sqrt()
 }
 
 async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome {
-    let models = [(50, 10_000), (200, 100_000), (500, 1_000_000), (1000, 3_000_000)];
-    let (clients, keys) = load(&common.load, models)?;
+    let presets = [(50, 10_000), (200, 100_000), (500, 1_000_000), (1000, 3_000_000)];
+    let (clients, keys) = load(&common.load, presets)?;
     require_empty_prefix(prefix, session).await?;
     let before = resident_bytes(session).await?;
     if !session.printer.is_structured() {
@@ -303,6 +304,7 @@ async fn clean_up(common: &Common, prefix: &str, session: &Session) -> Outcome {
 struct Work {
     next: AtomicU64,
     count: u64,
+    /// The time between the starts of two puts, if the rate is limited.
     interval: Option<Duration>,
     start: Instant,
 }
@@ -310,10 +312,11 @@ struct Work {
 /// Latencies and errors of the puts.
 #[derive(Default)]
 struct Stats {
-    times: Vec<f64>,
+    /// In seconds, one for each successful put.
+    latencies: Vec<f64>,
     errors: u64,
     last_error: String,
-    total: Duration,
+    elapsed: Duration,
     is_interrupted: bool,
 }
 
@@ -336,14 +339,14 @@ impl Work {
             let client = Client::connect(session.client.config().clone()).await?;
             tasks.spawn(async move { work.put_all(&client, &prefix, limit).await });
         }
-        let mut whole = Stats::default();
+        let mut merged = Stats::default();
         let stop = interrupted();
         tokio::pin!(stop);
         loop {
             let part = tokio::select! {
                 part = tasks.join_next() => part,
-                () = &mut stop, if !whole.is_interrupted => {
-                    whole.is_interrupted = true;
+                () = &mut stop, if !merged.is_interrupted => {
+                    merged.is_interrupted = true;
                     // Start no more puts, but let those in flight finish.
                     self.next.store(self.count, Ordering::Relaxed);
                     continue;
@@ -351,14 +354,14 @@ impl Work {
             };
             let Some(part) = part else { break };
             let part = part.map_err(|error| Failure::new(exit::ERROR, error.to_string()))?;
-            whole.times.extend(part.times);
-            whole.errors += part.errors;
+            merged.latencies.extend(part.latencies);
+            merged.errors += part.errors;
             if !part.last_error.is_empty() {
-                whole.last_error = part.last_error;
+                merged.last_error = part.last_error;
             }
         }
-        whole.total = self.start.elapsed();
-        Ok(whole)
+        merged.elapsed = self.start.elapsed();
+        Ok(merged)
     }
 
     async fn put_all(&self, client: &Client, prefix: &[u8], limit: Option<Duration>) -> Stats {
@@ -379,7 +382,7 @@ impl Work {
                 pb::PutRequest { key: key.into(), value: value.clone(), ..Default::default() };
             let start = Instant::now();
             match client.kv().put(put).await {
-                Ok(_) => stats.times.push(start.elapsed().as_secs_f64()),
+                Ok(_) => stats.latencies.push(start.elapsed().as_secs_f64()),
                 Err(error) => {
                     stats.errors += 1;
                     stats.last_error = crate::failure::error_text(&error);

@@ -37,11 +37,11 @@ pub struct MigrateArgs {
 pub fn run_defrag(args: &DefragArgs, files: &OfflineContext) -> Outcome {
     let Some(data_dir) = &args.data_dir else { return Err(missing(&["data-dir"])) };
     let stopped = StoppedMember::new(data_dir, None, files.lock_timeout);
-    let named = |failure: Failure| {
+    let in_context = |failure: Failure| {
         failure.within(&format!("Failed to defragment etcd data[{}] (", data_dir.display()), ")")
     };
-    require_database(&stopped).map_err(named)?;
-    let sizes = stopped.defragment().map_err(stopped_failure).map_err(named)?;
+    require_database(&stopped).map_err(in_context)?;
+    let sizes = stopped.defragment().map_err(stopped_failure).map_err(in_context)?;
     let fields: [(&str, &str); 3] = [
         ("data-dir", &data_dir.display().to_string()),
         ("db-size-before-bytes", &sizes.before.to_string()),

@@ -82,7 +82,7 @@ fn rows(member: &Installation) -> Vec<(&'static str, String)> {
     ]
 }
 
-/// How to stop and start the member.
+/// The shell commands that stop and start the member, in that order.
 fn commands(member: &Installation) -> (String, String) {
     let both = |program: &str, name: &str| {
         let name = shell_word(name.as_bytes());
@@ -90,6 +90,8 @@ fn commands(member: &Installation) -> (String, String) {
     };
     match &member.control {
         Control::StaticPod { manifest } => {
+            // The kubelet stops a static pod when its manifest is moved (parked) outside the
+            // manifest directory.
             let beside = manifest.parent().unwrap_or(manifest).with_file_name("etcd.yaml");
             let parked = quote(member.parked_manifest.as_ref().unwrap_or(&beside));
             let manifest = quote(manifest);

@@ -22,7 +22,8 @@ pub struct Guard {
 }
 
 impl Guard {
-    /// Inspects the cluster and builds the plan. Prints its warnings, or for a dry run prints all of it and returns `None`.
+    /// Inspects the cluster, builds the plan and prints its warnings. A dry run prints the whole plan
+    /// and returns `None`. There is no prompt: a plan is confirmed if no check blocks it.
     ///
     /// # Errors
     /// The cluster is unreachable, or a check blocks the change.
@@ -34,7 +35,7 @@ impl Guard {
         self.confirm_comparing(session, |_| false, plan).await
     }
 
-    /// Like [`Guard::confirm`], but compares the voters' data first if `is_needed` says so.
+    /// Like [`Guard::confirm`], but first compares the voters' hashes if `is_needed` returns true.
     pub async fn confirm_comparing(
         self,
         session: &Session,
@@ -86,7 +87,8 @@ pub async fn run_steps(confirmed: ConfirmedPlan, session: &Session) -> Outcome {
     session.printer.print(&Output::Plain { lines: Vec::new(), fields: vec![("done", done.into())] })
 }
 
-/// Takes a snapshot of the cluster to plan with, and compares the voters' data if `needs_comparison` says so.
+/// Collects the cluster's current state to plan with. Also compares the voters' hashes if
+/// `needs_comparison` returns true.
 pub async fn inspect(
     session: &Session,
     needs_comparison: impl FnOnce(&ClusterSnapshot) -> bool,

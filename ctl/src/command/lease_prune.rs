@@ -1,7 +1,7 @@
 //! `lease prune`: revokes the leases that a client has leaked.
 //!
-//! Revoking a lease deletes its keys, and no request revokes a lease only if it has none. So each lease is inspected
-//! twice, some seconds apart, and the second time immediately before it is revoked.
+//! Revoking a lease deletes its keys, and etcd has no conditional revoke. So each lease is
+//! checked for keys twice, some seconds apart, the second time immediately before it is revoked.
 
 use crate::connect::Session;
 use crate::failure::Outcome;
@@ -15,7 +15,7 @@ use std::time::Duration;
 /// A client attaches its first key right after the grant, so a lease that is still empty after this long is unused.
 const OBSERVATION: Duration = Duration::from_secs(5);
 
-/// Few enough not to slow down other clients.
+/// The limit on concurrent requests, low enough not to slow down other clients.
 const REQUESTS_AT_ONCE: usize = 16;
 
 /// Revokes leases that have no keys, to clean up after a client that leaked them

@@ -83,7 +83,8 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             let id = only_id(&id)?;
             if guard.is_enabled() {
                 let plan = |cluster: &_| plan::member_remove(cluster, MemberId(id));
-                // The removal of a failed member is urgent, and loses no data that could be compared.
+                // Compare the voters' data only before removing a voter that responds. Removing a
+                // failed member is urgent, and its data cannot be compared.
                 let is_responding_voter = |cluster: &ClusterSnapshot| {
                     let member = cluster.member(MemberId(id));
                     member.is_some_and(|member| !member.is_learner && member.state.is_reached())
@@ -205,18 +206,19 @@ fn print_added(
     Ok(())
 }
 
-/// Applies a plan, unless this is a dry run, and prints the usual output. `added` holds the name and
-/// peer URLs of a new member.
+/// Applies a plan, unless this is a dry run, and prints the usual output. `added` is `[name, peer
+/// URLs]` for `member add`, and otherwise empty.
 async fn apply(
     confirmed: Option<plan::ConfirmedPlan>,
     session: &Session,
     added: &[&str],
 ) -> Outcome {
     let Some(confirmed) = confirmed else { return Ok(()) };
-    let mut made = Vec::new();
-    let run = confirmed.run(&session.client, |step, reply| made.push((step.action.clone(), reply)));
+    let mut results = Vec::new();
+    let run =
+        confirmed.run(&session.client, |step, reply| results.push((step.action.clone(), reply)));
     run.await.map_err(guard::failure)?;
-    for step in made {
+    for step in results {
         match step {
             (plan::Action::RemoveMember { id }, StepOutput::Removed(response)) => {
                 session.printer.print(&Output::MemberRemove { id: id.0, response })?;

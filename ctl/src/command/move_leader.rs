@@ -51,7 +51,7 @@ async fn guarded(guard: Guard, to: u64, session: &Session) -> Outcome {
     };
     let Some(confirmed) = guard.confirm(session, plan).await? else { return Ok(()) };
     let mut reply = None;
-    let run = confirmed.run(&session.client, |_, made| reply = Some(made));
+    let run = confirmed.run(&session.client, |_, output| reply = Some(output));
     run.await.map_err(guard::failure)?;
     match reply {
         Some(StepOutput::LeaderMoved(response)) => {

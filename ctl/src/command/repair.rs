@@ -48,6 +48,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
              --guarded to run it",
         ));
     }
+    // With `--lost`, the remaining voters' data is compared before planning.
     let cluster = guard::inspect(session, |_| args.lost).await?;
     let member = find(&cluster, args.member.trim())?;
     let (name, peer_urls) = (args.name, Vec::new());

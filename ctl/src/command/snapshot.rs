@@ -49,7 +49,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
             "snapshot must be requested to one selected node, not multiple [{}]",
             endpoints.join(" ")
         );
-        return Err(interrupted(text));
+        return Err(save_failure(text));
     }
     let (version, bytes) = save(Path::new(file), &endpoints[0], session).await?;
     let mut lines = vec![format!("Snapshot saved at {}", text(file))];
@@ -64,22 +64,22 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     session.printer.print(&Output::Plain { lines, fields })
 }
 
-/// etcdctl uses this exit code for every snapshot failure.
-fn interrupted(text: impl Into<String>) -> Failure {
+/// etcdctl uses the exit code for "interrupted" for every snapshot failure.
+fn save_failure(text: impl Into<String>) -> Failure {
     Failure::new(exit::INTERRUPTED, text)
 }
 
 /// Streams to `<file>.part`, syncs it, renames it and syncs the directory. Returns the server's
 /// storage version and the size in bytes.
 async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
-    let part = Part::create(target)?;
+    let part = PartFile::create(target)?;
     log("info", "created temporary db file", &[("path", &part.path.display().to_string())]);
     let start = Instant::now();
     let transfer = receive(&part, endpoint, session);
     // No default timeout, because a large snapshot can take a long time.
     let (version, bytes) = match session.flags.command_timeout {
         Some(limit) => tokio::time::timeout(limit, transfer).await.unwrap_or_else(|_| {
-            Err(Failure { is_timeout: true, ..interrupted("context deadline exceeded") })
+            Err(Failure { is_timeout: true, ..save_failure("context deadline exceeded") })
         })?,
         None => transfer.await?,
     };
@@ -95,14 +95,14 @@ async fn save(target: &Path, endpoint: &str, session: &Session) -> Outcome<(Stri
     Ok((version, bytes))
 }
 
-async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
+async fn receive(part: &PartFile, endpoint: &str, session: &Session) -> Outcome<(String, u64)> {
     log("info", "fetching snapshot", &[("endpoint", endpoint)]);
     // etcdctl usually prints etcd's own errors without their gRPC code, but for this stream it
     // includes the code.
     let failed = |error: ClientError| match &error {
         ClientError::Server { status, .. } => {
             let (code, text) = (status.code(), status.message());
-            interrupted(format!("rpc error: code = {code:?} desc = {text}"))
+            save_failure(format!("rpc error: code = {code:?} desc = {text}"))
         }
         _ => Failure::from(error).with_code(exit::INTERRUPTED),
     };
@@ -118,14 +118,14 @@ async fn receive(part: &Part, endpoint: &str, session: &Session) -> Outcome<(Str
 }
 
 /// The incomplete file, which is removed on drop.
-struct Part {
+struct PartFile {
     path: PathBuf,
     file: File,
     is_kept: bool,
 }
 
-impl Part {
-    fn create(target: &Path) -> Outcome<Part> {
+impl PartFile {
+    fn create(target: &Path) -> Outcome<PartFile> {
         let mut path = target.as_os_str().to_owned();
         path.push(".part");
         let path = PathBuf::from(path);
@@ -133,13 +133,13 @@ impl Part {
         options.write(true).create(true).truncate(true).owner_only();
         let file = options.open(&path).map_err(|error| {
             let name = path.display();
-            interrupted(format!("could not open {name} (open {name}: {})", io_text(&error)))
+            save_failure(format!("could not open {name} (open {name}: {})", io_text(&error)))
         })?;
-        Ok(Part { path, file, is_kept: false })
+        Ok(PartFile { path, file, is_kept: false })
     }
 
     fn failed(&self, verb: &str, error: &std::io::Error) -> Failure {
-        interrupted(format!("{verb} {}: {}", self.path.display(), io_text(error)))
+        save_failure(format!("{verb} {}: {}", self.path.display(), io_text(error)))
     }
 
     /// Syncs the file and durably renames it to `target`.
@@ -147,7 +147,7 @@ impl Part {
         self.file.sync_all().map_err(|error| self.failed("fsync", &error))?;
         std::fs::rename(&self.path, target).map_err(|error| {
             let (from, to) = (self.path.display(), target.display());
-            interrupted(format!("could not rename {from} to {to} ({})", io_text(&error)))
+            save_failure(format!("could not rename {from} to {to} ({})", io_text(&error)))
         })?;
         self.is_kept = true;
         let dir = target.parent().unwrap_or(Path::new("."));
@@ -155,7 +155,7 @@ impl Part {
     }
 }
 
-impl Drop for Part {
+impl Drop for PartFile {
     fn drop(&mut self) {
         if !self.is_kept {
             let _ = std::fs::remove_file(&self.path);

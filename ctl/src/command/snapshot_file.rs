@@ -148,7 +148,8 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let exported = export_or_salvage(&stopped, policy, args)?;
     warn_of_lost(&exported);
     warn_of_damage(&exported.findings);
-    let rescued = &exported.rescued;
+    let written = &exported.rescued;
+    // `tail` counts the log entries that are not known to be committed.
     if exported.tail > 0 && !args.with_tail {
         let count = exported.tail.to_string();
         let text = "skipped the last log entries, which may hold acknowledged writes; use --with-tail to include them";
@@ -156,12 +157,12 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     }
     let path = args.file.display().to_string();
     files.printer.print(&Output::Plain {
-        lines: vec![format!("Snapshot saved at {path}"), format!("Revision {}", rescued.revision)],
+        lines: vec![format!("Snapshot saved at {path}"), format!("Revision {}", written.revision)],
         fields: vec![
             ("path", path.into()),
-            ("size", rescued.size.into()),
-            ("revision", rescued.revision.into()),
-            ("entriesFromLog", rescued.entries.into()),
+            ("size", written.size.into()),
+            ("revision", written.revision.into()),
+            ("entriesFromLog", written.entries.into()),
             ("tailEntries", exported.tail.into()),
             ("tailTaken", args.with_tail.into()),
             ("skippedRevisions", exported.findings.n_missing_revisions.into()),
@@ -180,16 +181,18 @@ fn export_or_salvage(
         return member.salvage(policy, None, false, &args.file).map_err(stopped_failure);
     }
     member.export(policy, &args.file).map_err(|error| {
-        let lacks_hint = match &error {
+        let may_salvage = match &error {
             StoppedError::Files(error) => error.is_data_loss() || error.is_not_found(),
-            // The message about a damaged value has the hint already.
+            // `State` is an error in Quorate's storage. The message about a damaged value already
+            // suggests the flag.
             StoppedError::State(StorageError::Engine { source, .. }) => {
                 !matches!(**source, EngineError::InUse | EngineError::DamagedValue(_))
             }
             StoppedError::State(_) => true,
+            // A temporary file could not be written, which is not damage.
             StoppedError::Room(_) => false,
         };
-        match lacks_hint && member.salvage_outline().is_ok() {
+        match may_salvage && member.salvage_outline().is_ok() {
             true => {
                 let text = format!("{error}. To save what is readable, add --skip-damaged.");
                 Failure::new(exit::ERROR, text)
@@ -267,7 +270,7 @@ fn run_restore(args: RestoreArgs) -> Outcome {
 /// temporary file.
 struct Opened {
     file: SnapshotFile,
-    _claim: FileLock,
+    _lock: FileLock,
     _export: Option<tempfile::TempDir>,
 }
 
@@ -294,8 +297,8 @@ impl Opened {
             }
             error => files_failure(error),
         };
-        let claim = FileLock::take(path, Access::Shared, lock_timeout).map_err(failed)?;
+        let lock = FileLock::take(path, Access::Shared, lock_timeout).map_err(failed)?;
         let file = SnapshotFile::open(path).map_err(failed)?;
-        Ok(Opened { file, _claim: claim, _export: None })
+        Ok(Opened { file, _lock: lock, _export: None })
     }
 }

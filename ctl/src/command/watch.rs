@@ -59,7 +59,8 @@ pub async fn run(args: Args, session: &Session, arguments: &[OsString]) -> Outco
     }
     let (key, range_end, command) = positionals(&args, arguments)?;
     let options = options(&args, key, range_end)?;
-    // Authenticate first: the watch has no timeout, but a login without quorum must time out.
+    // Authenticate first: the watch has no timeout, but authentication must time out if there is no
+    // quorum.
     session.client.log_in().await?;
     let mut watcher = start(&session.client, options);
     print_all(&mut watcher, session, &command, |_| {}).await
@@ -76,13 +77,13 @@ fn positionals(
     arguments: &[OsString],
 ) -> Outcome<(OsString, Option<OsString>, Vec<OsString>)> {
     let mut words = args.words.clone();
-    let after = arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
-    let command = match after {
+    let n_after = arguments.iter().position(|word| word == "--").map(|at| arguments.len() - at - 1);
+    let command = match n_after {
         Some(0) => {
             let text = "bad number of arguments (found separator --, but no commands)";
             return Err(Failure::bad_args(text));
         }
-        Some(after) => words.split_off(words.len().saturating_sub(after)),
+        Some(n_after) => words.split_off(words.len().saturating_sub(n_after)),
         None => Vec::new(),
     };
     if let Some(key) = variable(KEY_VARIABLES) {
@@ -199,10 +200,11 @@ async fn execute(command: &[OsString], revision: i64, event: &Event) -> Outcome 
 
 /// Reads commands until the end of input. The watches run concurrently.
 async fn interactive(session: &Session) -> Outcome {
+    // One handle per watch stream, for requesting a progress notification.
     let handles: Rc<RefCell<Vec<Progress>>> = Rc::default();
     // etcdctl blocks until a watch is created before it reads the next line. To match that, an
-    // early `progress` is deferred until the watch exists.
-    let is_wanted: Rc<Cell<bool>> = Rc::default();
+    // early `progress` sets this flag, and is sent once the watch exists.
+    let is_deferred: Rc<Cell<bool>> = Rc::default();
     let mut started = 0;
     let mut watches = futures::stream::FuturesUnordered::new();
     let mut lines = lines();
@@ -230,17 +232,19 @@ async fn interactive(session: &Session) -> Outcome {
         };
         match words.first().and_then(|word| word.to_str()) {
             Some("progress") => {
-                is_wanted.set(handles.borrow().len() < started);
+                is_deferred.set(handles.borrow().len() < started);
                 handles.borrow_mut().retain(Progress::request);
             }
             Some("watch") => {
-                let Some((options, command)) = line_plan(text, &words, session)? else { continue };
+                let Some((options, command)) = parse_watch(text, &words, session)? else {
+                    continue;
+                };
                 started += 1;
-                let (handles, is_wanted) = (handles.clone(), is_wanted.clone());
+                let (handles, is_deferred) = (handles.clone(), is_deferred.clone());
                 watches.push(async move {
                     let mut watcher = start(&session.client, options);
                     let opened = |handle: Progress| {
-                        if is_wanted.take() {
+                        if is_deferred.take() {
                             handle.request();
                         }
                         handles.borrow_mut().push(handle);
@@ -256,8 +260,9 @@ async fn interactive(session: &Session) -> Outcome {
     }
 }
 
-/// Parses a `watch -i` line. An invalid line is reported and skipped, but an invalid flag is fatal.
-fn line_plan(
+/// Parses a `watch -i` line into the watch's options and the command to run for each event. An
+/// invalid line is reported and skipped (`None`), but an invalid flag is fatal.
+fn parse_watch(
     line: &str,
     words: &[OsString],
     session: &Session,

@@ -54,7 +54,7 @@ impl ParsedArgs {
         given.map(|(_, value)| value.as_str()).collect()
     }
 
-    /// A positional argument as text.
+    /// The positional argument at index `at`, as text.
     pub fn word(&self, at: usize) -> Option<Cow<'_, str>> {
         self.words.get(at).map(|word| word.to_string_lossy())
     }
@@ -91,18 +91,18 @@ pub fn read(
             continue;
         }
         match MatchedFlag::find(flags, &text) {
-            Ok(named) => {
+            Ok(matched) => {
                 let next = || rest.next().map(|word| word.to_string_lossy().into_owned());
-                let value = named.value(next)?;
-                given.flags.push((named.flag, value));
-                used.push((named.flag, named.name));
+                let value = matched.value(next)?;
+                given.flags.push((matched.flag, value));
+                used.push((matched.flag, matched.name));
             }
             Err(_) if !given.words.is_empty() => given.words.push(word.clone()),
             Err(reason) => return Err(reason),
         }
     }
     given.words.extend(rest.cloned());
-    one_name_each(&used)?;
+    check_aliases(&used)?;
     Ok(given)
 }
 
@@ -160,7 +160,7 @@ fn number(text: &str) -> Result<i64, &'static str> {
 }
 
 /// A flag may be repeated, but not under two different aliases.
-fn one_name_each(used: &[(&'static Flag, String)]) -> Result<(), String> {
+fn check_aliases(used: &[(&'static Flag, String)]) -> Result<(), String> {
     for (flag, _) in used {
         let is_used = |name: &&&str| used.iter().any(|(_, used)| used == **name);
         let names: Vec<&&str> = flag.names.iter().filter(is_used).collect();

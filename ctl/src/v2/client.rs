@@ -158,7 +158,8 @@ impl Client {
             return self.try_endpoints(request).await;
         }
         let deadline = tokio::time::Instant::now() + self.limits.total;
-        // A timer is rounded up to the next millisecond, which is long enough for a whole request.
+        // Fail at once if the timeout has already expired. Tokio rounds a timer up to the next
+        // millisecond, which is long enough for a whole request to succeed.
         if tokio::time::Instant::now() >= deadline {
             return Err(RequestError::Deadline);
         }
@@ -210,6 +211,7 @@ impl Client {
         }
     }
 
+    /// Sends one request to one member, and returns the response whatever its status.
     async fn exchange(
         &mut self,
         endpoint: &Endpoint,
@@ -271,7 +273,7 @@ fn show(request: &HttpRequest, url: &Url) {
 }
 
 impl HttpResponse {
-    /// Fails unless the status is one of `statuses`.
+    /// Fails unless the status is one of `statuses`. The error has only the status code.
     pub fn expect(self, statuses: &[StatusCode]) -> Result<HttpResponse, RequestError> {
         match statuses.contains(&self.status) {
             true => Ok(self),

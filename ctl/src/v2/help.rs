@@ -63,9 +63,9 @@ pub fn program_help(program: &str) -> String {
 
 /// `path` is the full command name, such as `etcdctl member add`.
 pub fn command_help(path: &str, command: &Command) -> String {
-    if let Action::Group(members) = command.action {
+    if let Action::Group(subcommands) = command.action {
         let mut text = head(path, command.about, "command [command options] [arguments...]");
-        let rows = members.iter().map(|member| (member.name.to_owned(), member.about.to_owned()));
+        let rows = subcommands.iter().map(|sub| (sub.name.to_owned(), sub.about.to_owned()));
         text.push_str(&list("COMMANDS", rows));
         text.push_str(&list("OPTIONS", [row(&HELP)]));
         text.push_str(&examples(path));
@@ -141,8 +141,8 @@ mod tests {
     #[test]
     fn every_command_has_an_example_that_parses() {
         for command in COMMANDS {
-            if let Action::Group(members) = command.action {
-                for member in members {
+            if let Action::Group(subcommands) = command.action {
+                for member in subcommands {
                     assert_examples_parse(&format!("{} {}", command.name, member.name), member);
                 }
             } else {

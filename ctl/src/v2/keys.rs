@@ -94,7 +94,7 @@ pub async fn put(
     let body = Some(Body::Form(form(write.value, write.ttl)));
     let request = HttpRequest { query: query.join("&"), body, ..key_request(Method::PUT, key) };
     let reply = client.call(&request).await;
-    response(if write.presence == Presence::Absent { reply.map_err(last)? } else { reply? })
+    response(if write.presence == Presence::Absent { reply.map_err(last_error)? } else { reply? })
 }
 
 /// Creates a numbered key in a directory.
@@ -123,7 +123,7 @@ pub async fn remove(
         query.push("recursive=true".to_owned());
     }
     let request = HttpRequest { query: query.join("&"), ..key_request(Method::DELETE, key) };
-    response(client.call(&request).await.map_err(last)?)
+    response(client.call(&request).await.map_err(last_error)?)
 }
 
 /// Yields every event of a key, in order.
@@ -210,7 +210,7 @@ fn encode(bytes: &[u8]) -> String {
 }
 
 /// For requests that are not idempotent, only the last attempt's error is reported.
-fn last(error: RequestError) -> RequestError {
+fn last_error(error: RequestError) -> RequestError {
     match error {
         RequestError::AllFailed(mut errors) => errors.pop().unwrap_or(RequestError::NoEndpoints),
         error => error,

@@ -48,18 +48,18 @@ fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &
         return Ok(None);
     }
     let words = std::mem::take(&mut global.words);
-    let (mut members, mut path, mut words) = (COMMANDS, program.to_owned(), words.as_slice());
-    // Descend through command groups. `members` holds the commands of the current level.
+    let (mut commands, mut path, mut words) = (COMMANDS, program.to_owned(), words.as_slice());
+    // Descend through command groups. `commands` is the current level.
     loop {
         let [name, rest @ ..] = words else {
             return Ok(None);
         };
         let name = name.to_string_lossy();
         if ["help", "h"].contains(&name.as_ref()) {
-            show_help(&path, members, rest)?;
+            show_help(&path, commands, rest)?;
             return Ok(None);
         }
-        let command = members.iter().find(|command| command.name == name);
+        let command = commands.iter().find(|command| command.name == name);
         let command = command.ok_or_else(|| unknown(program, &name))?;
         path = format!("{path} {name}");
         let (order, mark) = match command.action {
@@ -77,12 +77,12 @@ fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &
         let Action::Group(below) = command.action else {
             return Ok(Some((Session { program, global, given }, command)));
         };
-        (members, words) = (below, &rest[rest.len() - given.words.len()..]);
+        (commands, words) = (below, &rest[rest.len() - given.words.len()..]);
     }
 }
 
 /// `help` and `help COMMAND`, of the program or of a group.
-fn show_help(path: &str, members: &'static [Command], topic: &[OsString]) -> Outcome {
+fn show_help(path: &str, commands: &'static [Command], topic: &[OsString]) -> Outcome {
     let Some(name) = topic.first().map(|word| word.to_string_lossy()) else {
         let (program, group) = path.split_once(' ').unwrap_or((path, ""));
         let group = COMMANDS.iter().find(|command| command.name == group);
@@ -90,7 +90,7 @@ fn show_help(path: &str, members: &'static [Command], topic: &[OsString]) -> Out
         print_text(text.unwrap_or_else(|| help::program_help(program)));
         return Ok(());
     };
-    let command = members.iter().find(|command| command.name == name);
+    let command = commands.iter().find(|command| command.name == name);
     let command = command.ok_or_else(|| no_topic(&name))?;
     print_text(help::command_help(&format!("{path} {name}"), command));
     Ok(())
@@ -111,7 +111,8 @@ fn unknown(program: &'static str, name: &str) -> Failure {
     failure
 }
 
-/// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr.
+/// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. `mark` is
+/// the prefix on stdout, whose punctuation differs between groups and commands.
 fn usage_error(mark: &str, reason: &str, help: &str) -> Failure {
     print_text(format!("{mark} {reason}\n\n{help}"));
     Failure::general(reason)

@@ -23,10 +23,10 @@ pub struct Transport {
     server_name: Option<String>,
     dial_timeout: Duration,
     /// The last connection, reused for the next request to the same endpoint.
-    idle: Option<Open>,
+    idle: Option<Connection>,
 }
 
-struct Open {
+struct Connection {
     endpoint: Endpoint,
     sender: SendRequest<Full<Bytes>>,
     // Drives the connection, and is aborted on drop.
@@ -64,7 +64,7 @@ impl Transport {
         Ok(response)
     }
 
-    async fn open(&self, endpoint: &Endpoint) -> Result<Open, RequestError> {
+    async fn open(&self, endpoint: &Endpoint) -> Result<Connection, RequestError> {
         let stream = self.dial(endpoint).await?;
         let (sender, driver) = http1::handshake(TokioIo::new(stream)).await.map_err(broken)?;
         let mut tasks = JoinSet::new();
@@ -72,7 +72,7 @@ impl Transport {
             // The pending request reports any connection error.
             let _ = driver.await;
         });
-        Ok(Open { endpoint: endpoint.clone(), sender, _driver: tasks })
+        Ok(Connection { endpoint: endpoint.clone(), sender, _driver: tasks })
     }
 
     async fn dial(&self, endpoint: &Endpoint) -> Result<Box<dyn Stream>, RequestError> {
@@ -89,9 +89,9 @@ impl Transport {
             }
             None => {
                 let attempt = connect(&host, port);
-                let late =
+                let timeout =
                     |_| RequestError::Unreachable(format!("dial tcp {host}:{port}: i/o timeout"));
-                Box::new(tokio::time::timeout(self.dial_timeout, attempt).await.map_err(late)??)
+                Box::new(tokio::time::timeout(self.dial_timeout, attempt).await.map_err(timeout)??)
             }
         };
         if !endpoint.is_secure() {
@@ -112,8 +112,9 @@ impl Transport {
 
 /// Tries each address of the host. If all fail, returns the first error.
 async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
-    let nowhere = || RequestError::Unreachable(format!("dial tcp: lookup {host}: no such host"));
-    let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| nowhere())?;
+    let no_such_host =
+        || RequestError::Unreachable(format!("dial tcp: lookup {host}: no such host"));
+    let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| no_such_host())?;
     let mut first = None;
     for address in addresses {
         match TcpStream::connect(address).await {
@@ -124,7 +125,7 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
             }
         }
     }
-    Err(first.unwrap_or_else(nowhere))
+    Err(first.unwrap_or_else(no_such_host))
 }
 
 #[cfg(unix)]

@@ -13,7 +13,7 @@ pub fn suggest_v3_command(program: &str, words: &[OsString], at: usize) -> Optio
     let name = words.get(at)?.to_string_lossy();
     let command = COMMANDS.iter().find(|command| command.name == name)?;
     let mut line = vec![program.to_owned()];
-    line.extend(shown(words.get(1..at).unwrap_or_default()));
+    line.extend(safe_to_echo(words.get(1..at).unwrap_or_default()));
     let given = read(command.flags, &words[at + 1..], Order::Anywhere).unwrap_or_default();
     let advice = Advice { line, given }.on(&name);
     Some(format!(
@@ -22,7 +22,7 @@ pub fn suggest_v3_command(program: &str, words: &[OsString], at: usize) -> Optio
 }
 
 /// The arguments to echo in the hint: none at all if any of them is a secret.
-fn shown(words: &[OsString]) -> Vec<String> {
+fn safe_to_echo(words: &[OsString]) -> Vec<String> {
     let words: Vec<String> = words.iter().map(|word| word.to_string_lossy().into_owned()).collect();
     let is_secret = |word: &String| SECRETS.iter().any(|flag| word.starts_with(flag));
     if words.iter().any(is_secret) { Vec::new() } else { words }
@@ -31,6 +31,7 @@ fn shown(words: &[OsString]) -> Vec<String> {
 struct Advice {
     /// The program and its global flags.
     line: Vec<String>,
+    /// The v2 command's flags and arguments.
     given: ParsedArgs,
 }
 
@@ -39,7 +40,7 @@ impl Advice {
     /// directories.
     fn on(&self, name: &str) -> String {
         let (key, given) = (self.word(0, "KEY"), &self.given);
-        let below = format!("{}/", key.trim_end_matches('/'));
+        let dir_prefix = format!("{}/", key.trim_end_matches('/'));
         let value = self.word(1, "VALUE");
         let quoted = quote(key.as_bytes());
         let put = format!("put {quoted} {}", quote(value.as_bytes()));
@@ -56,18 +57,18 @@ impl Advice {
                 let put = self.show(&["put", &key, &value, "--lease=ID"]);
                 format!("In v3, grant a lease and pass its ID to put:\n\t{lease}\n\t{put}")
             }
-            "set" => self.instead("put", &[&key, &value], &[]),
-            "rm" if given.is_on("recursive") => self.instead("del", &[&below], &["--prefix"]),
-            "rm" => self.instead("del", &[&key], &[]),
+            "set" => self.suggest("put", &[&key, &value], &[]),
+            "rm" if given.is_on("recursive") => self.suggest("del", &[&dir_prefix], &["--prefix"]),
+            "rm" => self.suggest("del", &[&key], &[]),
             "ls" if given.words.is_empty() || key == "/" => {
-                self.instead("get", &[""], &["--prefix", "--keys-only"])
+                self.suggest("get", &[""], &["--prefix", "--keys-only"])
             }
-            "ls" => self.instead("get", &[&below], &["--prefix", "--keys-only"]),
+            "ls" => self.suggest("get", &[&dir_prefix], &["--prefix", "--keys-only"]),
             "exec-watch" => match given.is_on("recursive") {
-                true => self.instead("watch", &[&below], &["--prefix", "--"]),
-                false => self.instead("watch", &[&key], &["--"]),
+                true => self.suggest("watch", &[&dir_prefix], &["--prefix", "--"]),
+                false => self.suggest("watch", &[&key], &["--"]),
             },
-            "cluster-health" => self.instead("endpoint", &["health"], &["--cluster"]),
+            "cluster-health" => self.suggest("endpoint", &["health"], &["--cluster"]),
             "backup" => {
                 let directory = Some(given.text("data-dir")).filter(|text| !text.is_empty());
                 let running = self.show(&["snapshot", "save", "FILE"]);
@@ -97,8 +98,8 @@ impl Advice {
     }
 
     /// Suggests `command` with these arguments and flags, followed by the user's remaining ones.
-    fn instead(&self, command: &str, words: &[&str], flags: &[&str]) -> String {
-        let more = shown(self.given.words.get(words.len()..).unwrap_or_default());
+    fn suggest(&self, command: &str, words: &[&str], flags: &[&str]) -> String {
+        let more = safe_to_echo(self.given.words.get(words.len()..).unwrap_or_default());
         let more: Vec<&str> = more.iter().map(String::as_str).collect();
         let line = match words.iter().any(|word| word.starts_with('-')) {
             true => [&[command], flags, &["--"], words].concat(),
@@ -115,6 +116,7 @@ impl Advice {
         )
     }
 
+    /// A shell-quoted command line: the program, its global flags and `words`.
     fn show(&self, words: &[&str]) -> String {
         let words = self.line.iter().map(String::as_str).chain(words.iter().copied());
         words.map(shell).collect::<Vec<_>>().join(" ")

@@ -78,10 +78,12 @@ pub(super) struct Diagnosis<'a> {
 impl<'a> Diagnosis<'a> {
     pub(super) fn of(cluster: &'a ClusterSnapshot, thresholds: &Thresholds) -> Self {
         let mut report = evaluate(cluster, thresholds);
-        let is_silence = |finding: &&mut Finding| {
+        // If an unfinished recovery keeps this host's member stopped, that replaces the usual
+        // advice for a lack of response.
+        let is_no_response = |finding: &&mut Finding| {
             (finding.rule, finding.subject.as_str()) == ("reachable", "silent")
         };
-        if let Some(finding) = report.findings.iter_mut().find(is_silence)
+        if let Some(finding) = report.findings.iter_mut().find(is_no_response)
             && is_held_by_recovery(&host_root())
         {
             HELD_BY_RECOVERY.clone_into(&mut finding.advice);
@@ -150,6 +152,7 @@ async fn observe(args: &Args, session: &Session, thresholds: &Thresholds) -> Clu
         }),
     });
     let mut cluster = ClusterSnapshot::clone(&*collector.examine_with_links().await);
+    // `question` lists the peer URLs and endpoints that need a port probe.
     if !cluster.audit.ports.question.is_empty() {
         let CollectorOptions { config, metrics_urls, .. } = collector.options();
         cluster.audit.ports =
@@ -173,6 +176,8 @@ async fn local_members() -> Vec<LocalMember> {
     local.collect()
 }
 
+/// Compares the members' hashes. If that is not done, the result holds a `Gap`: why the data was
+/// not checked, and what to do about it.
 async fn compare_data(
     args: &Args,
     session: &Session,

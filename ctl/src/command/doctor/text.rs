@@ -1,5 +1,5 @@
-//! Formats a diagnosis for people: the verdict, the problems, and one line for each note or open question. `-v` adds the
-//! details and every check.
+//! Formats a diagnosis for people: the verdict, the problems, and one line for each note and for
+//! each reason why checks could not run. `-v` adds the details and every check.
 
 use super::run::Diagnosis;
 use quorate_cluster::findings::{Finding, Remedy, Report, Severity};
@@ -13,10 +13,11 @@ use unicode_width::UnicodeWidthStr;
 /// Longer lines are hard to read, even in a wide terminal.
 pub(super) const WIDTH_MAX: usize = 100;
 
-/// The most lines for a healthy cluster.
+/// The maximum length of the report for a healthy cluster, in lines.
 const HEALTHY_LINES_MAX: usize = 12;
 
-/// If one cause prevents more rules than this from running, they are counted instead of named.
+/// If one cause prevents more than this many rules from running, the report gives their number
+/// instead of their names.
 const RULES_NAMED_MAX: usize = 2;
 
 /// The line width for stdout.
@@ -49,7 +50,7 @@ pub(super) fn render(diagnosis: &Diagnosis<'_>, width: usize, is_verbose: bool) 
     page.lines.join("\n")
 }
 
-/// The report of `--upgrade-to`.
+/// The report of `--upgrade-to`. `next` is the operator's next step, or empty.
 pub(super) fn render_upgrade(
     diagnosis: &Diagnosis<'_>,
     (verdict, headline): (&str, &str),
@@ -91,6 +92,7 @@ fn headline(cluster: &ClusterSnapshot) -> String {
     parts.join(" · ")
 }
 
+/// For example `1 warning, 33 checks passed`.
 fn tally(report: &Report, is_verbose: bool) -> String {
     let count =
         |severity| report.findings.iter().filter(|finding| finding.severity == severity).count();
@@ -120,11 +122,13 @@ fn describe(cluster: &ClusterSnapshot) -> Option<String> {
     Some(format!("Cluster {id} at revision {revision}: {}", members.join(", ")))
 }
 
+/// The report while it is being built.
 struct Page {
     lines: Vec<String>,
     width: usize,
     is_verbose: bool,
-    /// Several findings can share a fix. Its commands are printed once, so that nobody runs them twice.
+    /// The remedies printed so far. Several findings can share one, and its commands are printed
+    /// only once, so that nobody runs them twice.
     printed: Vec<Remedy>,
 }
 
@@ -136,6 +140,7 @@ impl Page {
     /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
     fn remarks(&mut self, report: &Report, is_healthy: bool) {
+        // An open gap is a group of rules that could not run, for a cause that no warning explains.
         let gaps = report.open_gaps().into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
             n_rules => format!("{}: {}", counted(n_rules, "check"), cause.reason),
@@ -149,6 +154,7 @@ impl Page {
         for (at, (label, text)) in remarks.iter().enumerate() {
             let (before, n_left) = (self.lines.len(), remarks.len() - at);
             self.paragraph(label, text);
+            // Unless this is the last remark, reserve a line for "and N more".
             if is_healthy && self.lines.len() + usize::from(n_left > 1) > HEALTHY_LINES_MAX {
                 self.lines.truncate(before);
                 return self.lines.push(format!("and {n_left} more"));
@@ -197,6 +203,8 @@ impl Page {
     }
 
     fn remedy(&mut self, remedy: &Remedy) {
+        // `act` is the operation behind an automatic remedy. If such a remedy has no commands, it
+        // is blocked.
         match (remedy.commands.is_empty(), &remedy.act) {
             (true, Some(_)) => self.paragraph("  Blocked: ", &remedy.title),
             // The advice covers a manual remedy.

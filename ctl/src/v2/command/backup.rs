@@ -49,11 +49,11 @@ pub fn run(session: &Session) -> Outcome {
         return Err(Failure::general(text));
     }
     let is_new = !target.root().exists();
-    let building = target.root().join(UNFINISHED);
-    let copied = copy(&source, &target, &building, given.is_on("with-v3"));
+    let staging = target.root().join(UNFINISHED);
+    let copied = copy(&source, &target, &staging, given.is_on("with-v3"));
     if copied.is_err() {
         // Best effort: report the original error.
-        let _ = fs::remove_dir_all(&building);
+        let _ = fs::remove_dir_all(&staging);
         if is_new {
             let _ = fs::remove_dir(target.root());
         }
@@ -82,22 +82,18 @@ fn reject_quorate(source: &DataDir, program: &str) -> Outcome {
     }
 }
 
-/// Builds the copy and renames it into place. Returns the number of log entries.
-fn copy(
-    source: &DataDir,
-    target: &DataDir,
-    building: &Path,
-    with_v3: bool,
-) -> Result<usize, Error> {
+/// Builds the copy in the directory `staging`, and renames it into place. Returns the number of log
+/// entries.
+fn copy(source: &DataDir, target: &DataDir, staging: &Path, with_v3: bool) -> Result<usize, Error> {
     // Copying the database requires a stopped server, so that log and database are consistent.
-    let _claim = with_v3.then(|| claim(&source.database())).transpose()?;
+    let _lock = with_v3.then(|| lock_database(&source.database())).transpose()?;
     let disk: Arc<dyn Disk> = Arc::new(OsDisk);
     let mut reader = Reader::open(&disk, &source.wal())?;
     let replay = Replay::read(&mut reader)?;
     let snapshot = newest_snapshot(&source.snap(), &replay)?;
     let log = Log::read(&disk, source, &replay, snapshot.as_ref(), with_v3)?;
 
-    let dir = building.join("snap");
+    let dir = staging.join("snap");
     fs::create_dir_all(&dir).map_err(Error::io("create", &dir))?;
     if let Some((_, path)) = &snapshot {
         let copy = dir.join(path.file_name().unwrap_or_default());
@@ -111,16 +107,16 @@ fn copy(
     }
     sync(&dir)?;
     let wal = match target.wal_in_member() {
-        Some(below) => building.join(below),
+        Some(below) => staging.join(below),
         None => target.wal(),
     };
     if let Some(parent) = wal.parent() {
         fs::create_dir_all(parent).map_err(Error::io("create", parent))?;
     }
     log.write(disk, &wal, source)?;
-    sync(building)?;
+    sync(staging)?;
     let member = target.member();
-    fs::rename(building, &member).map_err(Error::io("rename", building))?;
+    fs::rename(staging, &member).map_err(Error::io("rename", staging))?;
     sync(target.root())?;
     Ok(log.entries.len())
 }
@@ -130,9 +126,9 @@ fn sync(path: &Path) -> Result<(), Error> {
 }
 
 /// Locks the database, printing a notice if it has to wait for a server.
-fn claim(database: &Path) -> Result<FileLock, Error> {
-    if let Some(claim) = FileLock::try_take(database, Access::Shared)? {
-        return Ok(claim);
+fn lock_database(database: &Path) -> Result<FileLock, Error> {
+    if let Some(lock) = FileLock::try_take(database, Access::Shared)? {
+        return Ok(lock);
     }
     print_error(format!("waiting to acquire lock on {}: stop the member", database.display()));
     FileLock::take(database, Access::Shared, None)
@@ -161,7 +157,7 @@ struct Log {
     hard_state: raftpb::HardState,
     entries: Vec<raftpb::Entry>,
     /// The original index of each entry.
-    before: Vec<u64>,
+    old_indexes: Vec<u64>,
 }
 
 impl Log {
@@ -190,11 +186,11 @@ impl Log {
             },
             hard_state: replay.hard_state,
             entries: Vec::new(),
-            before: Vec::new(),
+            old_indexes: Vec::new(),
         };
         for mut entry in EntryReader::open(disk, &source.wal())?.read_run(wanted)? {
             if is_kept(&entry, with_v3).map_err(|what| Error::damaged(&source.wal(), 0, what))? {
-                log.before.push(entry.index());
+                log.old_indexes.push(entry.index());
                 entry.index = Some(first + log.entries.len() as u64);
                 log.entries.push(entry);
             }
@@ -206,7 +202,7 @@ impl Log {
     /// Maps an index of the source log to the corresponding index of the copy.
     fn shifted_index(&self, index: u64) -> u64 {
         let start = self.start.index();
-        let kept = self.before.partition_point(|before| *before <= index) as u64;
+        let kept = self.old_indexes.partition_point(|old| *old <= index) as u64;
         if index <= start { index } else { start + kept }
     }
 
@@ -242,9 +238,9 @@ impl Log {
 
     /// Copies the source database without its membership, and remaps its consistent index.
     fn copy_database(&self, source: &Database, path: &Path) -> Result<(), Error> {
-        let known = source.bucket(bucket::META)?.map(|rows| rows.get(meta::CONSISTENT_INDEX));
-        let known: Option<Bytes> = known.transpose()?.flatten();
-        let index = known.and_then(|bytes| Some(u64::from_be_bytes(bytes[..].try_into().ok()?)));
+        let stored = source.bucket(bucket::META)?.map(|rows| rows.get(meta::CONSISTENT_INDEX));
+        let stored: Option<Bytes> = stored.transpose()?.flatten();
+        let index = stored.and_then(|bytes| Some(u64::from_be_bytes(bytes[..].try_into().ok()?)));
         let index = self.shifted_index(index.unwrap_or_default()).to_be_bytes().to_vec();
         let mut plan = RewritePlan::new();
         for name in [bucket::MEMBERS, bucket::MEMBERS_REMOVED, bucket::CLUSTER] {
@@ -273,7 +269,7 @@ fn is_kept(entry: &raftpb::Entry, with_v3: bool) -> Result<bool, String> {
     if entry.r#type() != raftpb::EntryType::EntryNormal {
         return Ok(false);
     }
-    // A v2 request fails to decode as a v3 request. Its path is a string, and in v3 the same field
+    // A v2 request fails to decode as a v3 request: its path is a string, and in v3 the same field
     // number holds a nested message.
     if let Ok(request) = etcdserverpb::InternalRaftRequest::decode(entry.data()) {
         return Ok(with_v3 || request.header.is_none());

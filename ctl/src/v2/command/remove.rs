@@ -5,13 +5,12 @@ use crate::v2::keys::{self, Removal};
 use crate::v2::print;
 use crate::v2::session::Session;
 
-/// `takes_directories` is set for `rmdir`.
-pub async fn run(session: &Session, takes_directories: bool) -> Outcome {
+pub async fn run(session: &Session, is_rmdir: bool) -> Outcome {
     let given = &session.given;
     let mut client = session.client().await?;
     let key = given.word(0).ok_or_else(|| Failure::bad_args("key required"))?;
     let removal = Removal {
-        is_directory: takes_directories || given.is_on("dir"),
+        is_directory: is_rmdir || given.is_on("dir"),
         is_recursive: given.is_on("recursive"),
         previous_value: given.text("with-value"),
         previous_index: given.number("with-index"),

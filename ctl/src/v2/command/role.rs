@@ -47,7 +47,7 @@ pub async fn list(session: &Session) -> Outcome {
 }
 
 pub async fn add(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     if read(&mut client, &name).await.is_ok() {
         return Err(Failure::general(format!("Role {name} already exists")));
     }
@@ -59,7 +59,7 @@ pub async fn add(session: &Session) -> Outcome {
 }
 
 pub async fn get(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let role = read(&mut client, &name).await?;
     print_line(format!("Role: {}", role.role));
     let Paths { read, write } = role.permissions.kv;
@@ -71,7 +71,7 @@ pub async fn get(session: &Session) -> Outcome {
 }
 
 pub async fn remove(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
     response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("Role {name} removed"));
@@ -91,7 +91,7 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
             return Err(Failure::general(text));
         }
     };
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let before = read(&mut client, &name).await?;
     let permissions = Some(Permissions { kv });
     let mut role = Role { role: name.clone(), ..Role::default() };
@@ -135,7 +135,7 @@ async fn read(client: &mut Client, name: &str) -> Result<Role, RequestError> {
     client.call(&request(Method::GET, name)).await?.accept(&[StatusCode::OK])?.json()
 }
 
-async fn begin(session: &Session) -> Outcome<(Client, String)> {
+async fn client_and_name(session: &Session) -> Outcome<(Client, String)> {
     let mut words = session.expect_args(1, "Please provide a role name")?;
     Ok((session.client().await?, words.remove(0)))
 }

@@ -44,7 +44,7 @@ pub async fn list(session: &Session) -> Outcome {
 
 /// Adds a user, given as `name` or `name:password`.
 pub async fn add(session: &Session) -> Outcome {
-    let (mut client, word) = begin(session).await?;
+    let (mut client, word) = client_and_name(session).await?;
     let (name, password) = match word.split_once(':') {
         Some((name, password)) => (name, password.to_owned()),
         None => (word.as_str(), prompt_password("New password: ")?),
@@ -57,7 +57,7 @@ pub async fn add(session: &Session) -> Outcome {
 }
 
 pub async fn get(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::GET, &name)).await?;
     let user: User = response.accept(&[StatusCode::OK])?.json()?;
     print_line(format!("User: {}", user.user));
@@ -68,7 +68,7 @@ pub async fn get(session: &Session) -> Outcome {
 }
 
 pub async fn remove(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
     response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("User {name} removed"));
@@ -83,7 +83,7 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
     if roles.is_empty() {
         return Err(Failure::general("No roles specified; please use `--roles`"));
     }
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let change = match is_grant {
         true => Change { user: &name, grant: &roles, ..Change::default() },
         false => Change { user: &name, revoke: &roles, ..Change::default() },
@@ -94,7 +94,7 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
 }
 
 pub async fn change_password(session: &Session) -> Outcome {
-    let (mut client, name) = begin(session).await?;
+    let (mut client, name) = client_and_name(session).await?;
     let password = prompt_password("New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
     client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
@@ -102,7 +102,7 @@ pub async fn change_password(session: &Session) -> Outcome {
     Ok(())
 }
 
-async fn begin(session: &Session) -> Outcome<(Client, String)> {
+async fn client_and_name(session: &Session) -> Outcome<(Client, String)> {
     let mut words = session.expect_args(1, "Please provide a username")?;
     Ok((session.client().await?, words.remove(0)))
 }

@@ -26,6 +26,7 @@ struct Output<'a> {
     diagnosis: Diagnosis<'a>,
 }
 
+/// One run of the upgrade rules, and its results so far.
 struct Check<'a> {
     target: Target,
     cluster: &'a ClusterSnapshot,
@@ -88,6 +89,8 @@ impl<'a> Check<'a> {
         }
     }
 
+    /// Fills `locals`. If a member is on another host or its files are unreadable, records the
+    /// rules that need those files as not checked.
     fn read_files(&mut self, installations: &'a [quorate_installation::Installation]) {
         let (mut remote, mut gaps) = (Vec::new(), Vec::new());
         for member in self.pending.iter().copied() {
@@ -170,6 +173,7 @@ impl<'a> Check<'a> {
         }
     }
 
+    /// Records that `rule` could not be checked, and that this could change the verdict.
     fn skip(&mut self, rule: &'static str, reason: &str, remedy: &str) {
         let (reason, remedy) = (reason.to_owned(), remedy.to_owned());
         self.report.not_checked.push(NotChecked { rule, reason, remedy, kind: GapKind::Open });
@@ -183,7 +187,8 @@ impl<'a> Check<'a> {
         self.report.findings.iter().any(|finding| finding.severity == severity)
     }
 
-    /// The exit code, and the headline's word and text. It vouches only for the members whose files were read.
+    /// The exit code, the verdict's label (such as `READY`) and the headline. The headline covers
+    /// only the members whose files were read.
     fn verdict(&self) -> (u8, &'static str, String) {
         let target = self.target;
         let checked = match self.locals.len() == self.pending.len() {
@@ -226,6 +231,7 @@ impl<'a> Check<'a> {
         }
     }
 
+    /// How to restart the members on the target release, as the end of a sentence.
     fn rollout(&self) -> String {
         let minor = self.target.minor();
         let release = match patch_for_next_minor(minor) {

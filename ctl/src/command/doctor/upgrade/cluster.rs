@@ -39,6 +39,7 @@ pub(super) fn health(report: &Report) -> Option<Finding> {
     })
 }
 
+/// The members whose minor and patch release numbers satisfy `fits`.
 fn with_release<'a>(
     members: &[&'a MemberSnapshot],
     fits: impl Fn(u32, u32) -> bool,
@@ -58,8 +59,8 @@ fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -
         .advice(advice)
 }
 
-/// Reports a target that is not the next step from the members' releases. No other check then
-/// applies.
+/// Reports a target that the members cannot upgrade to directly. No other check then applies.
+/// `pending` holds the members that do not run the target yet.
 pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
     if pending.iter().any(|member| runs_quorate(member)) {
         let advice = format!(
@@ -106,8 +107,8 @@ pub(super) fn patch_release(
     (!old.is_empty()).then(|| version_finding(title, &old, advice))
 }
 
-/// Tries an empty login. etcd 3.4 has no AuthStatus request, but rejects a login with a different
-/// error if authentication is off.
+/// Authenticates with empty credentials. etcd 3.4 has no AuthStatus request, but it rejects the
+/// attempt with a different error if authentication is off.
 pub(super) async fn is_auth_enabled(client: &Client) -> Result<bool, String> {
     match client.auth().authenticate("", "").await {
         Ok(_) => Ok(true),
@@ -126,8 +127,9 @@ pub(super) fn auth_finding() -> Finding {
         .advice("Plan a short outage, so that 3.4 and 3.5 never run together.")
 }
 
-/// Reports databases whose member list is out of date, because etcd 3.6 relies on it. etcd 3.5
-/// takes its members from the v2 store, and so does not notice the difference.
+/// Reports databases whose member list is out of date, because etcd 3.6 relies on that list. etcd
+/// 3.5 takes its members from the v2 store, and so does not notice the difference. `locals` holds
+/// the members on this host whose files were read.
 pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option<Finding> {
     let (mut affected, mut all) = (Vec::new(), BTreeSet::new());
     for local in locals {
@@ -147,6 +149,7 @@ pub(super) fn members(cluster: &ClusterSnapshot, locals: &[Local<'_>]) -> Option
     (!affected.is_empty()).then_some(finding)
 }
 
+/// Describes each difference between a database's member list (`stored`) and the cluster's.
 fn differences(cluster: &ClusterSnapshot, stored: &[Member]) -> Vec<String> {
     let listed = cluster.members.iter().filter_map(|member| {
         let difference = match stored.iter().find(|row| row.id == member.id.0) {

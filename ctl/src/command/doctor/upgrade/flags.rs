@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 
 pub(super) const RULE: &str = "upgrade-flags";
 
-/// The `--experimental-*` switches that became feature gates. The other such flags only lost the prefix.
+/// The `--experimental-*` switches that became feature gates, as (flag without the prefix, gate).
 const GATES: [(&str, &str); 6] = [
     ("compact-hash-check-enabled", "CompactHashCheck"),
     ("enable-lease-checkpoint", "LeaseCheckpoint"),
@@ -20,6 +20,7 @@ const GATES: [(&str, &str); 6] = [
     ("txn-mode-write-with-shared-buffer", "TxnModeWriteWithSharedBuffer"),
 ];
 
+/// The `--experimental-*` flags that only lost the prefix.
 const RENAMED_IN_3_7: [&str; 17] = [
     "bootstrap-defrag-threshold-megabytes",
     "compact-hash-check-time",
@@ -51,7 +52,7 @@ const REMOVED_IN_3_6: [&str; 8] = [
     "proxy-write-timeout",
 ];
 
-/// k3s and RKE2 write these themselves, in the form that their etcd release takes.
+/// k3s and RKE2 write these settings themselves, in the form that their etcd release takes.
 const GENERATED: [&str; 2] =
     ["experimental-initial-corrupt-check", "experimental-watch-progress-notify-interval"];
 
@@ -63,6 +64,7 @@ enum Change<'a> {
     Renamed(&'a str),
     /// Another setting's name and value replace it.
     Replaced(&'static str, &'static str),
+    /// This feature gate replaces the setting.
     Gate(&'static str),
     /// The name stays, but the value is rejected. This value replaces it.
     Value(String),
@@ -73,7 +75,7 @@ enum Change<'a> {
 /// How a setting must change for `target`. `None` if this rule needs no edit.
 fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
     use Target::{Quorate, V3_5, V3_6, V3_7};
-    let is_parsed = matches!(setting.form, Form::Flag | Form::Variable);
+    let is_flag_or_var = matches!(setting.form, Form::Flag | Form::Variable);
     let value = |value: &str| Change::Value(value.to_owned());
     Some(match (target, setting.name.as_str(), setting.value.as_str()) {
         (V3_5 | Quorate, "log-output", _) => Change::Renamed("log-outputs"),
@@ -86,8 +88,8 @@ fn change(target: Target, setting: &Setting) -> Option<Change<'_>> {
         // Turning the v2 API off takes more than an edit, so the v2 rule reports it.
         (V3_6, "enable-v2", _) if setting.is_on() => return None,
         (V3_6, name, _) if REMOVED_IN_3_6.contains(&name) => Change::Removed,
-        (V3_6 | Quorate, "discovery-fallback", "proxy") if is_parsed => value("exit"),
-        (V3_6 | Quorate, "v2-deprecation", "not-yet") if is_parsed => Change::Invalid,
+        (V3_6 | Quorate, "discovery-fallback", "proxy") if is_flag_or_var => value("exit"),
+        (V3_6 | Quorate, "v2-deprecation", "not-yet") if is_flag_or_var => Change::Invalid,
         (V3_7 | Quorate, "discovery" | "discovery-proxy", _) => Change::Removed,
         (V3_7, name, _) => {
             let name = name.strip_prefix("experimental-")?;
@@ -143,9 +145,9 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
         let existing = local.setting("feature-gates").filter(|gates| !gates.value.is_empty());
         let all = existing.map(|gates| gates.value.as_str()).into_iter();
         let all = Vec::from_iter(all.chain(gates.iter().map(|(_, gate)| gate.as_str()))).join(",");
-        let model = existing.unwrap_or(first);
-        let edit = format!("set {}", model.form.assignment("feature-gates", &all));
-        edits.entry(local.place(model)).or_default().push(edit);
+        let template = existing.unwrap_or(first);
+        let edit = format!("set {}", template.form.assignment("feature-gates", &all));
+        edits.entry(local.place(template)).or_default().push(edit);
     }
     let member = local.member.label();
     let (severity, title) = match (rejected.is_empty(), ignored.is_empty()) {
@@ -166,6 +168,7 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
     Some(finding)
 }
 
+/// The advice that follows the edits: how to apply them, or make them permanent.
 fn restart(local: &Local<'_>) -> String {
     match (&local.installation.control, local.installation.kind) {
         (_, Kind::Kubeadm) => {

@@ -64,6 +64,7 @@ impl Setting {
             .unwrap_or_else(|| ["y", "yes", "on"].contains(&self.value.to_lowercase().as_str()))
     }
 
+    /// The setting's name as it is written, such as `--data-dir` or `ETCD_DATA_DIR`.
     pub(super) fn spelling(&self) -> String {
         self.form.name(&self.name)
     }
@@ -111,8 +112,8 @@ impl<'a> Local<'a> {
         self.settings.iter().find(|setting| setting.name == name)
     }
 
-    /// How to write a setting so that it takes effect. A config file hides flags and variables, and etcd rejects a
-    /// flag whose variable is set too.
+    /// The form in which the setting `name` would take effect. A config file overrides flags and
+    /// variables, and etcd rejects a flag whose variable is set too.
     pub(super) fn form_for(&self, name: &str) -> Form {
         if self.is_embedded() {
             return Form::EtcdArg;
@@ -120,8 +121,9 @@ impl<'a> Local<'a> {
         if self.setting("config-file").is_some() {
             return Form::ConfigKey;
         }
-        let model = [name, "data-dir"].into_iter().find_map(|name| self.setting(name));
-        model.map_or(Form::Flag, |setting| setting.form)
+        // Follow the setting's current form or, if it is unset, the form of `data-dir`.
+        let template = [name, "data-dir"].into_iter().find_map(|name| self.setting(name));
+        template.map_or(Form::Flag, |setting| setting.form)
     }
 
     /// Whether k3s or RKE2 supplies etcd and writes its config file.
@@ -154,7 +156,8 @@ fn settings(installation: &Installation) -> Vec<Setting> {
     for (name, setting) in &installation.settings {
         let (form, file) = match &setting.source {
             _ if is_embedded => (Form::EtcdArg, None),
-            // Detection gives this source to the variables that a start script sets, too.
+            // Detection labels a start script's variables as flags. Unlike flags, they are not
+            // on the process's command line.
             SettingSource::Flag { file } if is_variable(name) => (Form::Variable, file.clone()),
             SettingSource::Flag { file } => (Form::Flag, file.clone()),
             SettingSource::Variable { file } => (Form::Variable, file.clone()),

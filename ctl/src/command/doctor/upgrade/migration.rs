@@ -19,6 +19,7 @@ pub(super) fn check(local: &Local<'_>) -> Option<Finding> {
 
 /// The evidence and the advice for the first obstacle to the migration.
 fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
+    // `member` is the directory DATA_DIR/member.
     let (member, wal) = (local.data_dir.member(), local.data_dir.wal());
     if local.is_embedded() {
         return Some((
@@ -26,11 +27,13 @@ fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
             "Restore a snapshot into a separate Quorate cluster, and use that as the external datastore.",
         ));
     }
-    let is_shared = match local.data_dir.wal_in_member() {
+    // The WAL needs a dedicated directory. It must not be `member` itself, be in `member/snap`, or
+    // contain `member`.
+    let wal_is_shared = match local.data_dir.wal_in_member() {
         Some(below) => below.as_os_str().is_empty() || below.starts_with("snap"),
         None => resolve(&member).starts_with(resolve(&wal)),
     };
-    if is_shared {
+    if wal_is_shared {
         return Some((
             format!("the WAL shares {} with other data", wal.display()),
             "Stop the member, move the *.wal files into a new directory, and start it with that --wal-dir.",
@@ -55,7 +58,9 @@ fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
     })
 }
 
-/// The migration copies the rows, not the database's free pages. A separate WAL is copied on its own disk.
+/// The bytes that the migration needs in the data directory. It copies only the part of the
+/// database that is in use. A WAL outside `member` is copied on its own disk, and so is not
+/// counted.
 fn space_needed(local: &Local<'_>) -> u64 {
     let length = |path: &Path| path.metadata().map_or(0, |metadata| metadata.len());
     let rows = local.member.db_in_use.last().copied();

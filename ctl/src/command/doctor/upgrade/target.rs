@@ -38,7 +38,7 @@ impl Target {
         }
     }
 
-    /// The minor release of etcd 3 that it is, or is compatible with.
+    /// The Y of the etcd release 3.Y that this target is, or is compatible with.
     pub(super) fn minor(self) -> u32 {
         match self {
             Self::V3_5 => 5,
@@ -47,7 +47,7 @@ impl Target {
         }
     }
 
-    /// The oldest minor release that can be upgraded to it directly.
+    /// The oldest minor release that can be upgraded directly to this target.
     pub(super) fn oldest_source(self) -> u32 {
         if self == Self::Quorate { 4 } else { self.minor() - 1 }
     }

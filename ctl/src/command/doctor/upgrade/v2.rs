@@ -1,4 +1,5 @@
-//! Rule about the v2 API and its data. Neither etcd 3.6 nor Quorate carries that data over.
+//! Rule about the v2 API and its data. Neither etcd 3.6 nor Quorate carries that data over. A
+//! `Local` is a member on this host whose settings and data directory were read.
 
 use super::local::{Form, Local, Setting};
 use futures::future::join_all;
@@ -36,11 +37,12 @@ pub(super) fn skips_check(local: &Local<'_>) -> bool {
 }
 
 /// The member's `enable-v2` setting, if it is on.
-fn switch<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
+fn enable_v2<'a>(local: &'a Local<'_>) -> Option<&'a Setting> {
     local.settings.iter().find(|setting| setting.name == "enable-v2" && setting.is_on())
 }
 
-/// Whether etcd 3.6 rejects the data. Its check lists directories, so it misses hidden keys.
+/// Whether etcd 3.6 refuses to start on the member's v2 data. etcd's check lists directories, so it
+/// misses hidden keys, which start with `_`.
 fn is_rejected(local: &Local<'_>) -> bool {
     let has_keys = local.v2.keys.iter().any(|key| !key.starts_with('_'));
     (has_keys || !local.v2.accounts.is_empty()) && !skips_check(local)
@@ -65,9 +67,10 @@ fn contents(locals: &[Local<'_>]) -> Option<String> {
     keys.or_else(|| has_accounts.then(|| "v2 users or roles".to_owned()))
 }
 
-/// One finding for the whole cluster: the data is replicated, and a v2 request to any member reaches every log.
+/// One finding for the whole cluster: the data is replicated, and a v2 request to any member
+/// reaches every member's Raft log. `servers` holds the members that serve the v2 API.
 pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -> Option<Finding> {
-    let enabled = locals.iter().find_map(|local| Some((local, switch(local)?)));
+    let enabled = locals.iter().find_map(|local| Some((local, enable_v2(local)?)));
     let is_served = enabled.is_some() || !servers.is_empty();
     let has_data = locals.iter().any(is_rejected);
     let n_requests = locals.iter().map(|local| local.v2.n_requests).max().unwrap_or(0);
@@ -79,7 +82,7 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
         let advice = "Copy anything that you still need before you upgrade.";
         return Some(finding.evidence(contents(locals)?).advice(advice));
     }
-    let set = |name: &str, value: &str| {
+    let assign = |name: &str, value: &str| {
         locals.first().map_or(Form::Flag, |local| local.form_for(name)).assignment(name, value)
     };
     let evidence = [
@@ -95,21 +98,22 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
     let edits = [
         is_served.then(|| format!("without {switch}")),
         has_data.then(|| {
-            let flag = set("v2-deprecation", SKIP_CHECK);
+            let flag = assign("v2-deprecation", SKIP_CHECK);
             format!("with {flag} (etcd 3.6 will then discard the v2 data)")
         }),
     ];
     let edits = Vec::from_iter(edits.into_iter().flatten()).join(" and ");
     let steps = [
         is_served.then(|| "Move the applications that use v2 to the v3 API.".to_owned()),
-        // Until then, the leader logs a v2 request twice a second, even with the API turned off.
+        // While a key has a TTL, the leader appends a v2 request to the Raft log twice a second,
+        // even with the API turned off.
         ttl_left.map(|left| {
             let left = short_duration(left);
             format!("Delete the v2 keys that have a TTL while the v2 API is on, or wait {left} until they expire.")
         }),
         (!edits.is_empty()).then(|| format!("Restart each member in turn {edits}.")),
         (is_served || n_requests > 0 || ttl_left.is_some()).then(|| {
-            let flag = set("snapshot-count", "1");
+            let flag = assign("snapshot-count", "1");
             format!(
                 "To clear the logs, restart each member in turn with {flag}, then undo that edit."
             )
@@ -127,9 +131,11 @@ pub(super) fn check_for_3_6(locals: &[Local<'_>], servers: &[&MemberSnapshot]) -
     Some(Finding::new(RULE, Severity::Critical, title).evidence(evidence).advice(advice))
 }
 
+/// Critical if a member has `enable-v2` on and has v2 keys, or had any since its last snapshot. Any
+/// other v2 data only gets a note.
 pub(super) fn check_for_quorate(locals: &[Local<'_>]) -> Option<Finding> {
     let with_keys = locals.iter().filter(|local| local.v2.had_keys);
-    let Some(switch) = with_keys.filter_map(switch).next() else {
+    let Some(switch) = with_keys.filter_map(enable_v2).next() else {
         let finding = Finding::new(RULE, Severity::Info, "Quorate does not migrate the v2 data");
         let advice = "It stays in etcd's directory, which the migration keeps.";
         return Some(finding.evidence(contents(locals)?).advice(advice));
