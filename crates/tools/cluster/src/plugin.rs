@@ -11,11 +11,11 @@ use crate::plan::{Operation, Plan, shell_word};
 pub struct Plugin {
     /// `kubectl quorate FLAGS KIND/NAME`, quoted for a shell.
     pub command: String,
-    /// The members of Quorate's chart rejoin automatically, and the plugin can recover them.
+    /// Whether Quorate's Helm chart runs the cluster. Its members rejoin automatically, and the plugin can recover them.
     pub is_chart: bool,
 }
 
-/// These work on a data directory, so they have to run where that is.
+/// The `quoratectl` commands that work on a data directory. They must run on its host, so they are not rewritten.
 const OFFLINE: [&str; 3] = ["defrag --data-dir", "snapshot export", "snapshot restore"];
 
 impl Plugin {

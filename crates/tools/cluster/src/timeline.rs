@@ -30,7 +30,7 @@ const RULES_WITH_OWN_EVENT: [&str; 5] =
 
 /// Rules whose input arrives after the first snapshot. Their informational findings create no events: they appear late,
 /// but nothing in the cluster has changed.
-const RULES_OF_THE_AUDIT: [&str; 4] = ["anonymous-access", "backup", "certificate", "metrics"];
+const LATE_INPUT_RULES: [&str; 4] = ["anonymous-access", "backup", "certificate", "metrics"];
 
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Event {
@@ -74,12 +74,13 @@ pub struct Timeline {
     series: Series,
     report: Report,
     resolved: VecDeque<Finding>,
-    last: Option<Last>,
+    last: Option<PreviousState>,
 }
 
 /// The state that the next snapshot is compared with.
 #[derive(Debug, Clone)]
-struct Last {
+struct PreviousState {
+    /// The last known leader and its term.
     leader: Option<(MemberId, u64)>,
     leaderless_since: Option<Timestamp>,
     alarms: Vec<Alarm>,
@@ -115,7 +116,7 @@ impl Timeline {
         }
         let mut last = self.last.take().unwrap_or_else(|| {
             self.record_earlier_events(cluster);
-            Last::of(cluster)
+            PreviousState::of(cluster)
         });
         self.record_leader(cluster, &mut last);
         self.record_alarms(cluster, &mut last);
@@ -166,7 +167,13 @@ impl Timeline {
     }
 
     /// Adds an event that this session has observed.
-    fn see(&mut self, at: Timestamp, weight: EventSeverity, text: String, places: Vec<Location>) {
+    fn observe(
+        &mut self,
+        at: Timestamp,
+        weight: EventSeverity,
+        text: String,
+        places: Vec<Location>,
+    ) {
         self.push(Event { at, source: Source::Seen, weight, text, places });
     }
 
@@ -177,7 +184,7 @@ impl Timeline {
         for finding in &mut self.report.findings {
             let known = before.findings.iter().find(|known| known.is_same(finding));
             let since = known.and_then(|known| known.since);
-            finding.since = since.or_else(|| Some(beginning(cluster, finding)));
+            finding.since = since.or_else(|| Some(start_time(cluster, finding)));
             if known.is_none() {
                 begun.push(finding.clone());
             }
@@ -194,14 +201,14 @@ impl Timeline {
                     Severity::Warning => EventSeverity::Warning,
                     Severity::Info => EventSeverity::Info,
                 };
-                self.see(cluster.at, weight, finding.title, finding.places);
+                self.observe(cluster.at, weight, finding.title, finding.places);
             }
         }
         // A finding also disappears when its member stops responding. That does not mean that it was resolved.
         for mut finding in ended.into_iter().filter(|finding| is_observable(cluster, finding)) {
             if !is_first && is_reportable(&finding) {
                 let text = format!("resolved: {}", finding.title);
-                self.see(cluster.at, EventSeverity::Good, text, finding.places.clone());
+                self.observe(cluster.at, EventSeverity::Good, text, finding.places.clone());
             }
             finding.over_since = Some(cluster.at);
             self.resolved.push_front(finding);
@@ -230,13 +237,13 @@ impl Timeline {
     }
 
     /// Adds an event when the leader is lost, changes, is re-elected or returns.
-    fn record_leader(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_leader(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
         let Value::Known(leader) = cluster.leader else { return };
         let Some(leader) = leader else {
             if last.leaderless_since.is_none() {
                 last.leaderless_since = Some(cluster.at);
                 let places = vec![Location::Chart { measure: Measure::Puts, member: None }];
-                self.see(cluster.at, EventSeverity::Critical, "no leader".into(), places);
+                self.observe(cluster.at, EventSeverity::Critical, "no leader".into(), places);
             }
             return;
         };
@@ -255,34 +262,34 @@ impl Timeline {
                 Location::Member { id: leader },
                 Location::Chart { measure: Measure::Puts, member: None },
             ];
-            self.see(cluster.at, EventSeverity::Info, text, places);
+            self.observe(cluster.at, EventSeverity::Info, text, places);
         } else if !gap.is_empty() {
             let text = format!("leader available again{gap}");
-            self.see(cluster.at, EventSeverity::Good, text, Vec::new());
+            self.observe(cluster.at, EventSeverity::Good, text, Vec::new());
         }
         last.leader = Some(present);
     }
 
-    fn record_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
         let Some(alarms) = cluster.alarms.known() else { return };
         let text = |alarm: &Alarm| {
             format!("alarm {} on {}", alarm.kind.label(), cluster.label_of(alarm.member))
         };
         for alarm in alarms.iter().filter(|alarm| !last.alarms.contains(alarm)) {
-            self.see(cluster.at, EventSeverity::Critical, text(alarm), vec![Location::Alarms]);
+            self.observe(cluster.at, EventSeverity::Critical, text(alarm), vec![Location::Alarms]);
         }
         for alarm in last.alarms.iter().filter(|alarm| !alarms.contains(alarm)) {
             let text = format!("{} cleared", text(alarm));
-            self.see(cluster.at, EventSeverity::Good, text, vec![Location::Alarms]);
+            self.observe(cluster.at, EventSeverity::Good, text, vec![Location::Alarms]);
         }
         last.alarms.clone_from(alarms);
     }
 
     /// Adds an event for each member that was added, removed, promoted or restarted, or whose state has changed.
-    fn record_members(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_members(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
         for (id, known) in last.members.extract_if(.., |id, _| cluster.member(*id).is_none()) {
             let text = format!("{} ({id}) was removed", known.label);
-            self.see(cluster.at, EventSeverity::Info, text, Vec::new());
+            self.observe(cluster.at, EventSeverity::Info, text, Vec::new());
         }
         for member in &cluster.members {
             let places = vec![Location::Member { id: member.id }];
@@ -291,7 +298,7 @@ impl Timeline {
                 let kind = if member.is_learner { "learner" } else { "voter" };
                 let text = format!("{label} was added as a {kind}");
                 last.members.insert(member.id, Known::of(cluster, member));
-                self.see(cluster.at, EventSeverity::Info, text, places);
+                self.observe(cluster.at, EventSeverity::Info, text, places);
                 continue;
             };
             let mut changes_found = Vec::new();
@@ -317,26 +324,26 @@ impl Timeline {
             known.is_learner = member.is_learner;
             known.started = started.or(known.started);
             for (weight, text) in changes_found {
-                self.see(cluster.at, weight, text, places.clone());
+                self.observe(cluster.at, weight, text, places.clone());
             }
         }
     }
 
-    fn record_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut Last) {
+    fn record_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
         let now = compacted(cluster);
         if let Some(now) = now
             && last.compacted.is_none_or(|before| now > before)
         {
             if last.compacted.is_some() {
                 let text = "history was compacted".into();
-                self.see(cluster.at, EventSeverity::Info, text, Vec::new());
+                self.observe(cluster.at, EventSeverity::Info, text, Vec::new());
             }
             last.compacted = Some(now);
         }
     }
 }
 
-impl Last {
+impl PreviousState {
     fn of(cluster: &ClusterSnapshot) -> Self {
         let leader = cluster.leader.known().copied().flatten();
         let members = cluster.members.iter().map(|m| (m.id, Known::of(cluster, m)));
@@ -369,7 +376,7 @@ impl Known {
 
 fn is_reportable(finding: &Finding) -> bool {
     let is_standing_advice =
-        finding.severity == Severity::Info && RULES_OF_THE_AUDIT.contains(&finding.rule);
+        finding.severity == Severity::Info && LATE_INPUT_RULES.contains(&finding.rule);
     !RULES_WITH_OWN_EVENT.contains(&finding.rule) && !is_standing_advice
 }
 
@@ -385,7 +392,7 @@ fn is_observable(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
 }
 
 /// When a finding began. For an unresponsive member, that is when it stopped responding.
-fn beginning(cluster: &ClusterSnapshot, finding: &Finding) -> Timestamp {
+fn start_time(cluster: &ClusterSnapshot, finding: &Finding) -> Timestamp {
     let member = match finding.members[..] {
         [only] if finding.rule == "member-up" => cluster.member(only),
         _ => None,
@@ -394,6 +401,7 @@ fn beginning(cluster: &ClusterSnapshot, finding: &Finding) -> Timestamp {
     cluster.at.checked_sub(silence).unwrap_or(cluster.at)
 }
 
+/// The time of the latest compaction on any member.
 fn compacted(cluster: &ClusterSnapshot) -> Option<Timestamp> {
     cluster.members.iter().filter_map(|member| member.last_compaction.known().copied()).max()
 }

@@ -22,9 +22,9 @@ pub(super) async fn probe(
     let results = join_all(members.iter().map(|member| {
         let own = cluster.own_addresses(member);
         join_all(urls(member).map(move |url| {
-            // Any other URL may be a load balancer.
+            // Attribute the read to this member only at one of its own addresses. Any other URL may be a load balancer.
             let id = own.iter().any(|own| is_same(own, url)).then_some(member.id);
-            async move { (url, is_open(config, url, id, timeout).await) }
+            async move { (url, serves_anonymous(config, url, id, timeout).await) }
         }))
     }));
     let mut access = AnonymousAccess::default();
@@ -57,8 +57,9 @@ fn urls(member: &MemberSnapshot) -> impl Iterator<Item = &String> {
     member.endpoint.iter().chain(remote.filter(is_other))
 }
 
-/// Counts the keys named `health`, which transfers no data and needs no quorum.
-async fn is_open(
+/// Whether `endpoint` serves a read without credentials. The read counts the keys named `health`, which transfers no
+/// data and needs no quorum.
+async fn serves_anonymous(
     config: &Config,
     endpoint: &str,
     member: Option<MemberId>,

@@ -36,7 +36,7 @@ const STATUS_STALE_AFTER: SignedDuration = SignedDuration::from_mins(2);
 /// The agent's exit code for a store without a backup.
 const NO_BACKUP: i32 = 4;
 
-const NAME_THE_AGENT: &str = "Pass the status file or metrics URL of this cluster's backup agent: \
+const PASS_BACKUP_STATUS: &str = "Pass the status file or metrics URL of this cluster's backup agent: \
     --backup-status for `quoratectl doctor`, or backup-status in a dashboard profile.";
 
 /// Where to get the time of the last backup.
@@ -57,8 +57,8 @@ impl BackupSource {
             Some(url) if url.contains("://") => Some(Self::Page(url.to_owned())),
             Some(path) => Some(Self::File(path.into())),
             None => {
-                let question = ["check", "--output", "json", "--max-age", "3650d"];
-                agent_for(backup, &question).map(Self::Agent)
+                let check_args = ["check", "--output", "json", "--max-age", "3650d"];
+                agent_for(backup, &check_args).map(Self::Agent)
             }
         }
     }
@@ -72,17 +72,17 @@ impl BackupSource {
             Self::File(path) => {
                 let text = tokio::fs::read_to_string(path).await;
                 let text = text.map_err(|error| error.to_string())?;
-                in_status(self.label(), &text, Timestamp::now())
+                parse_status(self.label(), &text, Timestamp::now())
             }
             Self::Page(url) => {
                 let page = http_get(&Config::default(), url, "/metrics", PAGE_TIMEOUT).await;
                 let page = page.map_err(|error| error.message())?;
-                Ok((in_metrics(self.label(), &page.text())?, None))
+                Ok((parse_metrics(self.label(), &page.text())?, None))
             }
             Self::Agent(command) => {
                 let mut command = command.clone();
                 command.extend(cluster.map(|id| format!("--cluster-id={id}")));
-                let (last_success, problem) = by_command(&command).await?;
+                let (last_success, problem) = run_check(&command).await?;
                 // A store without problems does not prove that an agent is running.
                 let (source, is_agent_healthy) = (self.label(), problem.as_ref().map(|_| false));
                 let status = BackupStatus {
@@ -113,7 +113,8 @@ pub(super) async fn look_up(
 ) -> Result<BackupStatus, Gap> {
     let source = source.cloned().or_else(local_agent);
     let source = source.ok_or_else(|| {
-        Gap::new("no backup agent on this host", NAME_THE_AGENT).with_kind(GapKind::NotApplicable)
+        Gap::new("no backup agent on this host", PASS_BACKUP_STATUS)
+            .with_kind(GapKind::NotApplicable)
     })?;
     let (status, backed_up) = source.ask(cluster).await.map_err(|cause| {
         let cause = printable(cause.as_bytes());
@@ -128,7 +129,7 @@ pub(super) async fn look_up(
     match backed_up.filter(|other| cluster.is_some_and(|ours| ours != *other)) {
         Some(other) => {
             let reason = format!("{} is about another cluster, {other}", status.source);
-            Err(Gap::new(reason, NAME_THE_AGENT))
+            Err(Gap::new(reason, PASS_BACKUP_STATUS))
         }
         None => Ok(status),
     }
@@ -173,7 +174,7 @@ pub fn agent_for(backup: &[String], words: &[&str]) -> Option<Vec<String>> {
 
 /// Parses the status file, and returns the ID of the backed-up cluster too. A stale file means that the agent has
 /// stopped.
-fn in_status(
+fn parse_status(
     source: String,
     text: &str,
     now: Timestamp,
@@ -193,7 +194,7 @@ fn in_status(
 }
 
 /// Parses the agent's `/metrics` page.
-fn in_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
+fn parse_metrics(source: String, text: &str) -> Result<BackupStatus, String> {
     const PREFIX: &str = "quorate_backup_";
     let mut samples = text.lines().filter_map(|line| line.strip_prefix(PREFIX));
     let value = |name: &str| -> Option<f64> {
@@ -222,7 +223,7 @@ pub fn background_command(program: impl AsRef<OsStr>, arguments: &[String]) -> C
 }
 
 /// Returns the time of the last backup, and the reason if the check fails.
-async fn by_command(command: &[String]) -> Result<(Option<Timestamp>, Option<String>), String> {
+async fn run_check(command: &[String]) -> Result<(Option<Timestamp>, Option<String>), String> {
     let Some((program, arguments)) = command.split_first() else { return Err("no command".into()) };
     let mut command = background_command(program, arguments);
     let output = tokio::time::timeout(COMMAND_TIMEOUT, command.output()).await;
@@ -269,17 +270,17 @@ mod tests {
     fn status_file_is_parsed() {
         let at = Timestamp::from_second(1_780_272_000).unwrap();
         let text = r#"{"last_success_at":"2026-06-01T00:00:00Z","updated_at":"2026-06-01T00:00:00Z","timeline":"ff.2"}"#;
-        let (status, cluster) = in_status(String::new(), text, at).unwrap();
+        let (status, cluster) = parse_status(String::new(), text, at).unwrap();
         assert_eq!((status.last_success, status.is_agent_healthy), (Some(at), Some(true)));
         assert_eq!(cluster, Some(ClusterId(255)));
-        let (killed, _) = in_status(String::new(), text, at + Duration::from_secs(600)).unwrap();
+        let (killed, _) = parse_status(String::new(), text, at + Duration::from_secs(600)).unwrap();
         assert_eq!(killed.is_agent_healthy, Some(false));
-        let (empty, _) = in_status(String::new(), r#"{"last_success_at":null}"#, at).unwrap();
+        let (empty, _) = parse_status(String::new(), r#"{"last_success_at":null}"#, at).unwrap();
         assert_eq!(empty.last_success, None);
-        assert!(in_status(String::new(), "{}", at).is_err());
+        assert!(parse_status(String::new(), "{}", at).is_err());
         let text =
             r#"{"last_success_at":null,"updated_at":"2026-06-01T00:00:00Z","starting":true}"#;
-        let is_starting = |now| in_status(String::new(), text, now).unwrap().0.is_agent_starting;
+        let is_starting = |now| parse_status(String::new(), text, now).unwrap().0.is_agent_starting;
         assert!(is_starting(at) && !is_starting(at + Duration::from_secs(600)));
     }
 
@@ -287,10 +288,10 @@ mod tests {
     fn metrics_are_parsed() {
         let page =
             "quorate_backup_healthy 0\nquorate_backup_last_success_timestamp_seconds 1780272000\n";
-        let status = in_metrics(String::new(), page).unwrap();
+        let status = parse_metrics(String::new(), page).unwrap();
         assert_eq!(status.last_success, Timestamp::from_second(1_780_272_000).ok());
         assert_eq!(status.is_agent_healthy, Some(false));
-        assert!(in_metrics(String::new(), "other 1\n").is_err());
+        assert!(parse_metrics(String::new(), "other 1\n").is_err());
     }
 
     #[cfg(unix)]

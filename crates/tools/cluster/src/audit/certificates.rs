@@ -1,5 +1,7 @@
 //! Collects the certificates that a cluster depends on: each member's server and peer certificate, this program's
 //! client certificate, and the CAs that issued them.
+//!
+//! A `Gap` is something that could not be checked, with the reason and a remedy.
 
 use std::path::Path;
 use std::time::Duration;
@@ -20,7 +22,7 @@ use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState, is_loopback, is
 use crate::plan::Target;
 use crate::text::printable;
 
-/// A certificate that expires this soon is likely to be replaced during this session.
+/// A certificate that expires this soon is likely to be replaced while this program runs.
 const URGENT: SignedDuration = SignedDuration::from_hours(24);
 
 /// Reads each started member's chains with TLS handshakes, and the client certificate from its file. Then follows every
@@ -41,20 +43,20 @@ pub(super) async fn inspect(
     let handshakes = listeners.map(|(member, role, url)| async move {
         let read = presented(config, member, role, &url, timeout);
         match state_dir.filter(|_| role == Role::Peer) {
-            Some(dir) => hourly(dir, member, &url, read).await,
+            Some(dir) => cached_or_read(dir, member, &url, read).await,
             None => read.await,
         }
     });
     let mut chains = join_all(handshakes).await;
     let Tls { ca, cert, .. } = config.tls.clone().unwrap_or_default();
     if let Some(path) = &cert {
-        chains.push(in_file(path, Role::Client).await);
+        chains.push(read_chain(path, Role::Client).await);
     }
     let mut result = Certificates::default();
-    result.gaps.extend(behind_balancer(config, cluster));
+    result.gaps.extend(balancer_gap(config, cluster));
     let mut trusted = Vec::new();
     if let Some(path) = &ca {
-        match in_file(path, Role::Ca).await {
+        match read_chain(path, Role::Ca).await {
             Ok(bundle) => trusted = bundle,
             Err(gap) => result.gaps.push(gap),
         }
@@ -127,7 +129,7 @@ fn client_url(
 }
 
 /// The gap for the members whose server certificate can only be read through a load balancer.
-fn behind_balancer(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
+fn balancer_gap(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
     let is_hidden = |member: &&MemberSnapshot| {
         member.client_urls.iter().any(|url| url.starts_with("https://"))
             && cluster.is_behind_balancer(member)
@@ -171,7 +173,7 @@ async fn presented(
 
 /// Reuses the saved peer certificate for up to an hour, if the member has a leader and the certificate is valid and far
 /// from expiry. Many peer ports reject a client's certificate, and etcd logs a warning each time.
-async fn hourly(
+async fn cached_or_read(
     dir: &Path,
     member: &MemberSnapshot,
     url: &str,
@@ -196,7 +198,7 @@ async fn hourly(
     Ok(found.result)
 }
 
-async fn in_file(path: &Path, role: Role) -> Result<Vec<Parsed>, Gap> {
+async fn read_chain(path: &Path, role: Role) -> Result<Vec<Parsed>, Gap> {
     let source = path.display().to_string();
     let pem = read_pem(path).await.map_err(|error| error.to_string());
     pem.and_then(|pem| quorate_host::certificates(&pem))
@@ -305,9 +307,9 @@ mod tests {
     async fn the_issuer_is_found_by_its_signature() {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(dir.path()).unwrap();
-        let leaf = in_file(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
-        let own = in_file(&pki.ca(), Role::Ca).await.unwrap();
-        let other = in_file(&Pki::new(dir.path()).unwrap().ca(), Role::Ca).await.unwrap();
+        let leaf = read_chain(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
+        let own = read_chain(&pki.ca(), Role::Ca).await.unwrap();
+        let other = read_chain(&Pki::new(dir.path()).unwrap().ca(), Role::Ca).await.unwrap();
         let mut authorities = Vec::new();
         let gap = add_issuers(&leaf, &other, &mut authorities).unwrap_err();
         assert!(gap.reason.contains("is signed by another"), "{gap:?}");
@@ -319,8 +321,8 @@ mod tests {
     async fn only_the_newest_certificate_of_a_renewed_ca_counts() {
         let dir = tempfile::tempdir().unwrap();
         let pki = Pki::new(dir.path()).unwrap();
-        let leaf = in_file(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
-        let renewed = in_file(&pki.ca(), Role::Ca).await.unwrap().remove(0);
+        let leaf = read_chain(&pki.client("a").unwrap().cert, Role::Client).await.unwrap();
+        let renewed = read_chain(&pki.ca(), Role::Ca).await.unwrap().remove(0);
         let mut expired = renewed.clone();
         expired.facts.not_after = Timestamp::UNIX_EPOCH;
         for trusted in [[expired.clone(), renewed.clone()], [renewed.clone(), expired]] {

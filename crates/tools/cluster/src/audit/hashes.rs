@@ -9,6 +9,8 @@
 //!
 //! The length of the pause cannot be predicted. bbolt disables read-ahead, so a database that is not in the page cache
 //! is read one page at a time. [`super::stored_hashes`] avoids the scan.
+//!
+//! A `Gap` is something that could not be checked, with the reason and a remedy.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -111,7 +113,8 @@ pub(super) async fn attempt(
         let mut must_stop = false;
         for result in join_all(requests).await {
             match result {
-                // A stored hash starts at the compaction before.
+                // A stored hash covers the history since the previous compaction. A hash that starts at this compaction
+                // was computed just now, by a scan.
                 Ok(hash) if matches!(source, Source::Compaction(at) if hash.compact_revision >= at) =>
                 {
                     comparison.gaps.push(not_stored(cluster, hash.member));
@@ -166,6 +169,7 @@ pub(super) fn distance_allowance(cluster: &ClusterSnapshot) -> Duration {
     nearest.map_or(Duration::ZERO, |round_trip| *round_trip * 12)
 }
 
+/// The gap for a member that did not confirm its ID at any of its addresses.
 pub(super) fn unconfirmed(name: &str) -> Gap {
     Gap::new(
         format!("cannot confirm a connection to {name}"),
@@ -211,7 +215,8 @@ async fn hash(
 /// Makes the member read its data up to `revision`. If that revision has been compacted, the result is for the member's
 /// latest revision, which on an idle cluster is the same one.
 ///
-/// Asked for the revision of a compaction, older releases fail, and newer ones return the hash that they stored back then.
+/// HashKV at exactly the revision of a compaction reads no data: older releases fail, and newer ones return the hash
+/// that the compaction stored. A read of the revision just before it detects that case.
 pub(crate) async fn hash_data(
     member: &MemberClient,
     revision: i64,

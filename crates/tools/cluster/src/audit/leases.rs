@@ -13,7 +13,7 @@ use crate::model::own_request;
 const SAMPLE_SIZE: usize = 40;
 
 /// Fewer leases are harmless, and are not sampled.
-const SAMPLE_FROM: usize = 1000;
+const SAMPLE_THRESHOLD: usize = 1000;
 
 pub(super) async fn count(client: &Client, limit: Duration) -> Result<LeaseCount, Gap> {
     let cause = match tokio::time::timeout(limit, list_and_sample(client)).await {
@@ -29,7 +29,7 @@ async fn list_and_sample(client: &Client) -> Result<LeaseCount, ClientError> {
     let lease = client.lease();
     let all = lease.list().await?.leases;
     let total = all.len() as u64;
-    if all.len() < SAMPLE_FROM {
+    if all.len() < SAMPLE_THRESHOLD {
         return Ok(LeaseCount { total, ..LeaseCount::default() });
     }
     let sample = all.iter().step_by(all.len() / SAMPLE_SIZE);

@@ -45,7 +45,9 @@ pub async fn examine_for_monitoring(
     };
     let data = match state_dir {
         // A single voter is not hashed.
-        Some(dir) if voters(&cluster).count() > 1 => hourly(dir, &cluster, comparison).await,
+        Some(dir) if voters(&cluster).count() > 1 => {
+            cached_or_compare(dir, &cluster, comparison).await
+        }
         _ => comparison.await,
     };
     Arc::make_mut(&mut cluster).audit.data = Some(data);
@@ -53,7 +55,7 @@ pub async fn examine_for_monitoring(
 }
 
 /// Awaits `comparison` unless `dir` holds a recent result without a mismatch, and saves the new result there.
-async fn hourly(
+async fn cached_or_compare(
     dir: &Path,
     cluster: &ClusterSnapshot,
     comparison: impl Future<Output = Dated<Comparison>>,

@@ -1,8 +1,10 @@
-//! Probes peer ports and metrics ports when the client ports leave a question open. That happens in two cases:
+//! Probes peer ports and metrics ports when the client ports do not explain a failure. That happens in two cases:
 //!
 //! - A member runs, but no peer is connected to it. Its peer port shows whether it listens at its peer URL.
 //! - Endpoints accept connections, but none responds. An etcd member that starts without a quorum serves no clients,
 //!   but it does serve its metrics port and its peer port.
+//!
+//! The list of URLs that need such a probe is called the *question*. Results are current until that list changes.
 
 use std::collections::BTreeMap;
 use std::io::ErrorKind;
@@ -206,24 +208,24 @@ async fn members(
         Some((format!("{host}:2380"), Some(endpoint.clone())))
     });
     let mut reads = Vec::new();
-    for (url, beside) in configured.chain(guessed) {
-        reads.push(read_members(config, url, beside));
+    for (url, guessed_from) in configured.chain(guessed) {
+        reads.push(read_members(config, url, guessed_from));
     }
     join_all(reads).await.into_iter().flatten().next().unwrap_or_default()
 }
 
-/// `beside` is the endpoint from which the peer URL was guessed. Another cluster's server may listen there.
+/// `guessed_from` is the endpoint from which the peer URL was guessed. Another cluster's server may listen there.
 async fn read_members(
     config: &Config,
     url: String,
-    beside: Option<String>,
+    guessed_from: Option<String>,
 ) -> Option<Vec<PortedMember>> {
     let page = http_get(config, &url, "/members", PROBE_TIMEOUT).await.ok()?;
     let mut listed: Vec<Listed> = serde_json::from_slice(&page.body).ok()?;
     listed.sort_by(|one, other| one.name.cmp(&other.name));
     let urls = |member: &Listed| [&member.peer_urls[..], &member.client_urls[..]].concat();
     let is_listed = |url: &str| listed.iter().flat_map(urls).any(|own| is_same(&own, url));
-    if beside.is_some_and(|endpoint| !is_listed(&endpoint)) {
+    if guessed_from.is_some_and(|endpoint| !is_listed(&endpoint)) {
         return None;
     }
     let are_local = is_loopback(&url) && is_listed(&url);

@@ -31,7 +31,7 @@ const BACKUP_PAUSE: Duration = Duration::from_secs(60);
 const QUERY_PAUSE: Duration = Duration::from_secs(60);
 
 /// How often a waiting check looks for membership changes.
-const MEMBERS_INTERVAL: Duration = Duration::from_secs(5);
+const MEMBERSHIP_POLL: Duration = Duration::from_secs(5);
 
 /// When hashes are compared without a request.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -145,20 +145,19 @@ impl Task {
         loop {
             let cluster = self.snapshots.borrow().clone();
             let pause = Box::pin(self.run(&cluster, is_requested)).await;
-            is_requested = self.wait(&attendance(&cluster), Instant::now() + pause).await;
+            is_requested = self.wait(&presence(&cluster), Instant::now() + pause).await;
         }
     }
 
     /// Waits until the next run is due. Returns whether it was requested.
-    async fn wait(&self, members: &[Attendance], until: Instant) -> bool {
+    async fn wait(&self, members: &[Presence], until: Instant) -> bool {
         // A flapping member must not cause constant hashing.
-        let interval =
-            if self.check == Check::Data { PAUSE_WHILE_URGENT } else { MEMBERS_INTERVAL };
+        let interval = if self.check == Check::Data { PAUSE_WHILE_URGENT } else { MEMBERSHIP_POLL };
         while Instant::now() < until {
             if timeout(interval, self.wake.notified()).await.is_ok() {
                 return true;
             }
-            if attendance(&self.snapshots.borrow()) != members {
+            if presence(&self.snapshots.borrow()) != members {
                 break;
             }
         }
@@ -237,7 +236,8 @@ impl Task {
     }
 }
 
-/// A mismatch between current members stands until a comparison of all current data disproves it.
+/// Whether the result `new` replaces `old`. A mismatch between current members is kept until a new mismatch is found,
+/// or until the current data of all those members has been hashed again.
 pub(super) fn supersedes(new: &Comparison, old: &Comparison, cluster: &ClusterSnapshot) -> bool {
     let mut old = old.clone();
     old.hashes.retain(|hash| cluster.member(hash.member).is_some());
@@ -252,9 +252,9 @@ pub(super) fn dated<T>(result: T) -> Option<Dated<T>> {
 }
 
 /// A member's ID, whether it is a learner, and its state if it is not responding.
-type Attendance = (MemberId, bool, Option<String>);
+type Presence = (MemberId, bool, Option<String>);
 
-fn attendance(cluster: &ClusterSnapshot) -> Vec<Attendance> {
+fn presence(cluster: &ClusterSnapshot) -> Vec<Presence> {
     let silence = |m: &MemberSnapshot| m.term.known().is_none().then(|| m.state.label().to_owned());
     cluster.members.iter().map(|member| (member.id, member.is_learner, silence(member))).collect()
 }

@@ -18,14 +18,14 @@ use crate::text::ago;
 /// The first release that stores hashes.
 const FIRST_RELEASE: [u32; 3] = [3, 5, 5];
 
-/// Members finish the same compaction within this time. One whose last compaction is older has received the newer one
-/// in a snapshot, which carries no hash.
+/// Members finish the same compaction within this time of each other. A member whose last compaction is older than that
+/// has received the newer compaction in a Raft snapshot, which carries no hash.
 const SPREAD_MAX: SignedDuration = SignedDuration::from_mins(1);
 
 /// An older hash says too little about the current data.
 const AGE_MAX: Duration = Duration::from_hours(25);
 
-/// This many revisions after the hash are always few, compared with the interval between two compactions.
+/// This many unhashed revisions are accepted even if they span more than three compaction intervals.
 const LATER_REVISIONS_FEW: i64 = 1_000;
 
 /// A compaction whose hash at least two voters have stored.
@@ -33,6 +33,7 @@ const LATER_REVISIONS_FEW: i64 = 1_000;
 pub struct Compaction {
     revision: i64,
     at: Timestamp,
+    /// The voters that have stored the hash.
     pub(super) holders: Vec<MemberId>,
     /// Why each other responding voter is not asked.
     pub(super) left_out: Vec<String>,
@@ -52,8 +53,7 @@ pub(super) async fn compare(
         return Gap::new(reason, "Check again after the next compaction.").into();
     };
     let later = cluster.revision.last().map_or(0, |now| now - revision).max(0);
-    if found.gaps.is_empty() && found.hashes.first().is_some_and(|hash| covers_little(hash, later))
-    {
+    if found.gaps.is_empty() && found.hashes.first().is_some_and(|hash| is_too_old(hash, later)) {
         found.gaps.push(Gap::new(
             format!("the stored hashes cover the data only up to revision {revision}, and {later} later revisions were not hashed"),
             "Run `quoratectl doctor --force-hashes` at a quiet time. It pauses each member in turn.",
@@ -68,11 +68,11 @@ pub(super) async fn compare(
     Comparison { stored_at: Some(at), later_revisions: later, ..found }
 }
 
-/// Whether the `later` revisions are too many for a pass. A recent compaction can still be to an old revision.
-///
-/// They must be a small part of all revisions. That alone says little about an old cluster, so they must also fit
-/// into three intervals between compactions. Kubernetes compacts to the revision of one interval ago, which leaves two.
-fn covers_little(hash: &MemberHash, later: i64) -> bool {
+/// Whether too many revisions (`later`) were written after `hash` for the check to pass. Even a recent compaction can
+/// be to an old revision. The later revisions must be at most a quarter of the hashed ones. That limit is weak on an
+/// old cluster, so they must also fit into three compaction intervals. Kubernetes compacts to the revision of one
+/// interval ago, so it leaves up to two intervals unhashed.
+fn is_too_old(hash: &MemberHash, later: i64) -> bool {
     let interval = hash.revision - hash.compact_revision;
     later > hash.revision / 4 || later > interval.saturating_mul(3).max(LATER_REVISIONS_FEW)
 }
@@ -87,7 +87,7 @@ pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, S
     let Some(best) = candidates.max_by_key(|candidate| (candidate.holders.len(), candidate.at))
     else {
         let reason =
-            voters(cluster).find_map(|voter| Some(unusable(voter, stored_by(voter).err()?)));
+            voters(cluster).find_map(|voter| Some(no_hash_reason(voter, stored_by(voter).err()?)));
         return Err(reason.unwrap_or_else(|| "no voter responds".into()));
     };
     if let ([_], [reason, ..]) = (&best.holders[..], &best.left_out[..]) {
@@ -112,12 +112,12 @@ fn holders_of(cluster: &ClusterSnapshot, revision: i64, at: Timestamp) -> Compac
             Ok(_) => "it did not finish its last compaction together with the others",
             Err(why) => why,
         };
-        found.left_out.push(unusable(member, why));
+        found.left_out.push(no_hash_reason(member, why));
     }
     found
 }
 
-fn unusable(member: &MemberSnapshot, why: &str) -> String {
+fn no_hash_reason(member: &MemberSnapshot, why: &str) -> String {
     format!("{} has no usable one: {why}", member.label())
 }
 
@@ -142,7 +142,7 @@ mod tests {
     fn a_hash_must_be_close_to_the_current_revision() {
         let little = |compact_revision, revision, later| {
             let member = samples::IDS[0];
-            covers_little(&MemberHash { member, revision, compact_revision, hash: 0 }, later)
+            is_too_old(&MemberHash { member, revision, compact_revision, hash: 0 }, later)
         };
         assert!(!little(1_000_000, 1_010_000, 20_000), "Kubernetes, just before it compacts");
         assert!(!little(999, 1_000, 5));

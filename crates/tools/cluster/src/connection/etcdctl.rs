@@ -30,7 +30,7 @@ impl EtcdctlVariables {
         }
     }
 
-    /// Adds the TLS files and the login that `config` lacks.
+    /// Adds the TLS files and the credentials that `config` lacks.
     ///
     /// TLS files would switch an endpoint without a scheme to TLS, so they are added only for `https` endpoints and for
     /// those from `ETCDCTL_ENDPOINTS`.
@@ -43,7 +43,8 @@ impl EtcdctlVariables {
         config
     }
 
-    /// Adds the login, unless `config` has a login or a client certificate. A login would override the certificate's identity.
+    /// Adds the user and password, unless `config` has a user or a client certificate. A user would override the
+    /// certificate's identity.
     pub(crate) fn with_login(&self, mut config: Config) -> Config {
         if config.tls.as_ref().is_none_or(|tls| tls.cert.is_none()) {
             config.credentials = config.credentials.or_else(|| self.credentials.clone());

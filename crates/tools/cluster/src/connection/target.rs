@@ -15,7 +15,8 @@ use crate::model::is_same;
 /// The default endpoint is on loopback, where a response takes milliseconds.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The cluster chosen for a tool that has no configured endpoint. Choose only once, so that a reconnect cannot switch clusters.
+/// The cluster chosen for a tool that has no configured endpoint. Choose only once, so that a reconnect cannot switch
+/// clusters. Settings are called *inherited* if they come from the `ETCDCTL_*` variables.
 #[derive(Clone, Debug, Default)]
 pub struct Target {
     /// The detected member, if it was chosen.
@@ -112,7 +113,7 @@ impl Target {
         Ok(Target { member: Some(member), notes, endpoints: vec![endpoint], ..Target::default() })
     }
 
-    /// Chooses `ETCDCTL_ENDPOINTS`, or else this host's member (steps 3 and 4 of [the rule](crate)). This is for a
+    /// Chooses `ETCDCTL_ENDPOINTS`, or else this host's member (steps 3 and 4 of the list in `mod.rs`). This is for a
     /// choice that will be saved. It skips the default endpoint, because any user can listen there.
     ///
     /// # Errors
@@ -126,7 +127,7 @@ impl Target {
         Ok(Target { notes, endpoints, inherited, ..Target::default() })
     }
 
-    /// Applies steps 2 to 4 of [the rule](crate). `config` has the default endpoint and the operator's other settings.
+    /// Applies steps 2 to 4 of the list in `mod.rs`. `config` has the default endpoint and the operator's other settings.
     ///
     /// If this host has no member, the default endpoint remains, and the tool reports why that fails.
     ///
@@ -155,7 +156,7 @@ impl Target {
                  To use the variable's cluster instead, pass it with --endpoints",
                 inherited.endpoints.join(",")
             );
-            // The login in the variables is meant for that other cluster, so it is not kept.
+            // The credentials in the variables are meant for that other cluster, so they are dropped.
             return Ok(Target { notes: vec![note], is_doubtful: true, ..Target::default() });
         }
         if response == Response::Works {
@@ -279,7 +280,7 @@ async fn detection() -> Detection {
 }
 
 async fn probe(config: &Config) -> Response {
-    // A login needs a quorum, but a status request does not.
+    // Authentication needs a quorum, but a status request does not.
     let config = Config {
         credentials: None,
         dial_timeout: PROBE_TIMEOUT,

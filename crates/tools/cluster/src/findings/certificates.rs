@@ -103,8 +103,11 @@ fn findings(
         } else {
             format!(" of {}", names(owners.clone()))
         };
-        let title =
-            format!("{} certificate{of} {}", role.label(), complaint(defect, &alike, cluster.at));
+        let title = format!(
+            "{} certificate{of} {}",
+            role.label(),
+            title_suffix(defect, &alike, cluster.at)
+        );
         let subject = match (defect, role) {
             (Defect::Expiry, Role::Server) => severity.label().to_owned(),
             _ => format!("{} {defect:?} {}", role.label(), severity.label()).to_lowercase(),
@@ -119,6 +122,7 @@ fn findings(
     each.collect()
 }
 
+/// The defects of one certificate, each with its severity.
 fn defects(
     cluster: &ClusterSnapshot,
     certificate: &Certificate,
@@ -177,7 +181,7 @@ fn time_left(until: Timestamp, now: Timestamp) -> Duration {
 }
 
 /// The end of the title for a group of certificates with the same defect. The earliest expiry counts.
-fn complaint(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
+fn title_suffix(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
     let first = alike.iter().map(|cert| cert.not_after).min().unwrap_or(now);
     match (defect, time_left(first, now).as_secs() / 3600) {
         (Defect::Expiry, _) if first <= now => "has expired".into(),

@@ -2,6 +2,8 @@
 //!
 //! There are two kinds of evidence. Comparing revisions is cheap, but does not detect different values at the same
 //! revision. Comparing hashes at one revision detects those, but does not detect that a member lacks the latest writes.
+//!
+//! A `Gap` is something that could not be checked, with the reason and a remedy.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -88,7 +90,7 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
     if cluster.members.len() == 1 {
         return Verdict::NotApplicable("there is no other member to compare with".into());
     }
-    if let Some(finding) = founded_twice(cluster) {
+    if let Some(finding) = bootstrapped_twice(cluster) {
         return Verdict::Checked(vec![finding]);
     }
     let (splits, mut gaps) = (splits(cluster), gaps(cluster));
@@ -130,8 +132,8 @@ pub(super) fn consistency(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict 
         .map_or_else(|| Verdict::NotKnown("no voter responds".into()), Verdict::Passed)
 }
 
-/// Reports members that reject each other because their cluster was founded twice. The majority may be the empty side.
-fn founded_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
+/// Reports members that reject each other because their cluster was bootstrapped twice. The majority may be the empty side.
+fn bootstrapped_twice(cluster: &ClusterSnapshot) -> Option<Finding> {
     let rejected = || cluster.members.iter().filter(|member| member.has_other_data);
     rejected().next()?;
     let title = "the members hold the data of two clusters with the same ID";
@@ -173,7 +175,7 @@ pub(super) fn is_stored(cluster: &ClusterSnapshot) -> bool {
     cluster.audit.data.as_ref().is_some_and(|data| data.result.stored_at.is_some())
 }
 
-/// The statement for equal hashes. `None` if there are no hashes.
+/// The sentence that reports equal hashes. `None` if there are no hashes.
 fn same_data(cluster: &ClusterSnapshot, n_voters: usize) -> Option<String> {
     let data = cluster.audit.data.as_ref()?;
     let Comparison { hashes, stored_at, later_revisions, .. } = &data.result;
@@ -223,8 +225,8 @@ fn by_revision(cluster: &ClusterSnapshot) -> Option<Split<'_>> {
         Some((member, *member.applied_index.known()?, *member.revision.known()?))
     });
     let index = at_rest.clone().map(|(_, index, _)| index).max()?;
-    let level = at_rest.filter(|(_, applied, _)| *applied == index);
-    let revisions = level.map(|(member, _, revision)| (member, revision));
+    let same_index = at_rest.filter(|(_, applied, _)| *applied == index);
+    let revisions = same_index.map(|(member, _, revision)| (member, revision));
     split(revisions, &format!("revision at applied index {index}"))
 }
 
@@ -254,6 +256,7 @@ fn split<'a>(
     Some(Split { groups: groups.into_iter().map(|(_, group)| group).collect(), evidence })
 }
 
+/// Counts the voters among `members`.
 fn voters<'a>(members: impl Iterator<Item = &'a MemberSnapshot>) -> usize {
     members.filter(|member| !member.is_learner).count()
 }
@@ -266,11 +269,12 @@ fn findings(cluster: &ClusterSnapshot, splits: &[Split<'_>]) -> Vec<Finding> {
         |group: &[&MemberSnapshot], m: &MemberSnapshot| group.iter().any(|other| other.id == m.id);
     let agreeing = cluster.members.iter().filter(|m| splits.iter().all(|s| among(&s.groups[0], m)));
     if voters(agreeing) * 2 <= voters(cluster.members.iter()) {
-        return vec![learners_first(cluster, no_majority(cluster)).evidence(evidence)];
+        return vec![remove_learners_first(cluster, no_majority(cluster)).evidence(evidence)];
     }
     let others = || splits.iter().flat_map(|split| &split.groups[1..]);
-    let odd = cluster.members.iter().filter(|member| others().any(|group| among(group, member)));
-    odd.map(|member| diverged(cluster, member).evidence(&evidence)).collect()
+    let outliers =
+        cluster.members.iter().filter(|member| others().any(|group| among(group, member)));
+    outliers.map(|member| diverged(cluster, member).evidence(&evidence)).collect()
 }
 
 /// The finding for a member that differs from a majority, with the steps to replace it.
@@ -318,11 +322,12 @@ fn diverged(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Finding {
             "optional, and only possible before the replacement: save its data as a snapshot",
             &[member],
         ));
-    learners_first(cluster, finding)
+    remove_learners_first(cluster, finding)
 }
 
-/// Includes learners that have never started, because they would copy the leader's data, and they block a repair.
-fn learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
+/// Puts the removal of every learner before the finding's own remedies. That includes learners that have never started,
+/// because they would copy the leader's data, and they block a repair.
+fn remove_learners_first(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
     let learners = cluster.members.iter().filter(|member| member.is_learner);
     remove_first(cluster, learners, UNHASHED, finding)
 }

@@ -11,7 +11,8 @@ use super::{Agreement, Finding, Remedy, Thresholds, Verdict};
 use crate::model::{Alarm, ClusterSnapshot};
 use crate::plan::{Operation, started_learners, voters};
 
-/// An older comparison, as in a dashboard that has been open for a while, may well precede the alarm.
+/// The maximum age of a comparison that counts. An older one, as in a dashboard that has been open for a while, may
+/// precede the alarm.
 const JUST_COMPARED: SignedDuration = SignedDuration::from_secs(60);
 
 const BLAME: &str = "if the leader is the one that differs, etcd names a follower";
@@ -31,7 +32,9 @@ pub(super) fn advise(
     }
     let finding = match Agreement::of(cluster, &[]) {
         _ if voters(cluster).count() == 1 => single_voter(cluster, finding),
-        Agreement::Same(statement) if is_conclusive(cluster) => agree(cluster, finding, &statement),
+        Agreement::Same(statement) if is_conclusive(cluster) => {
+            voters_agree(cluster, finding, &statement)
+        }
         _ => not_compared(cluster, alarm, finding),
     };
     remove_first(cluster, started_learners(cluster), UNHASHED, finding)
@@ -68,7 +71,7 @@ fn single_voter(cluster: &ClusterSnapshot, finding: Finding) -> Finding {
         .remedy(Remedy::by_plan(cluster, "disarm the alarm", DISARM))
 }
 
-fn agree(cluster: &ClusterSnapshot, finding: Finding, statement: &str) -> Finding {
+fn voters_agree(cluster: &ClusterSnapshot, finding: Finding, statement: &str) -> Finding {
     finding
         .evidence(format!("all writes are rejected until the alarm is disarmed, although {statement}"))
         .advice(

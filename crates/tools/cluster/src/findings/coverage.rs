@@ -1,4 +1,6 @@
 //! Explains what a rule could not check, and what would make the check possible.
+//!
+//! Each such explanation is a `Gap`: a reason and a remedy.
 
 use std::time::Duration;
 
@@ -18,8 +20,8 @@ const CHECK_AGAIN: &str = "Check again in a moment.";
 /// The coverage gap for a rule that could not run at all.
 pub(super) fn whole_rule(cluster: &ClusterSnapshot, reason: String) -> Gap {
     let is_working = cluster.is_serving.known() == Some(&true);
-    let is_blind = cluster.members.iter().all(|member| member.metrics_url.known().is_none());
-    match (is_working, is_blind) {
+    let lacks_metrics = cluster.members.iter().all(|member| member.metrics_url.known().is_none());
+    match (is_working, lacks_metrics) {
         // The rule's own reason, such as a missing leader, would be a guess.
         _ if cluster.members.is_empty() => not_audited(cluster),
         _ if cluster.leader_member().is_some_and(|leader| leader.term.known().is_none()) => {
@@ -45,7 +47,7 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
     let started = cluster.members.iter().filter(|member| member.state != MemberState::NeverStarted);
     let lacking = started.filter(|member| input(member).is_some());
     let (silent, responding): (Vec<_>, Vec<_>) = lacking.partition(|m| m.term.known().is_none());
-    let (blind, others): (Vec<_>, Vec<_>) =
+    let (without_metrics, others): (Vec<_>, Vec<_>) =
         responding.into_iter().partition(|member| member.metrics_url.known().is_none());
     let mut gaps = Vec::new();
     if !silent.is_empty() {
@@ -60,8 +62,8 @@ pub(super) fn by_member(cluster: &ClusterSnapshot, input: Input) -> Vec<Gap> {
                 .with_kind(GapKind::SilentMember),
         );
     }
-    if !blind.is_empty() {
-        gaps.push(no_metrics(&blind));
+    if !without_metrics.is_empty() {
+        gaps.push(no_metrics(&without_metrics));
     }
     if let Some(reason) = others.first().and_then(|member| input(member)) {
         let remedy = "Check this on the member's host.";

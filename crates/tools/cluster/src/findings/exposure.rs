@@ -47,21 +47,21 @@ pub(super) fn metrics(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if responding.peek().is_none() {
         return Verdict::NotKnown("no member is responding".into());
     }
-    let blind: Vec<_> = responding
+    let unreadable: Vec<_> = responding
         .filter(|member| member.metrics_url.known().is_none() && !member.metrics_url.is_pending())
         .collect();
-    if blind.is_empty() {
+    if unreadable.is_empty() {
         return Verdict::fine();
     }
-    let causes = blind.iter().map(|member| {
+    let causes = unreadable.iter().map(|member| {
         let cause = member.metrics_url.reason().unwrap_or("the page has stopped responding");
         format!("{}: {cause}", member.label())
     });
-    let lacks_quota = blind.iter().any(|member| member.db_quota.known().is_none());
+    let lacks_quota = unreadable.iter().any(|member| member.db_quota.known().is_none());
     let quota = if lacks_quota { "the quota, " } else { "" };
-    let title = format!("cannot read the metrics of {}", names(blind.clone()));
+    let title = format!("cannot read the metrics of {}", names(unreadable.clone()));
     let finding = Finding::new("metrics", Severity::Info, title)
-        .about(blind.iter().map(|member| member.id))
+        .about(unreadable.iter().map(|member| member.id))
         .subject("")
         .evidence(causes.collect::<Vec<_>>().join("; "))
         .advice(format!(

@@ -11,7 +11,7 @@ use crate::plugin::Plugin;
 /// A latency must be observed for this long before it causes a warning.
 const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);
 
-/// A latency must be observed for this long before it causes a note. Until then, the p99 since the member
+/// A latency must be observed for this long before it causes an info finding. Until then, the p99 since the member
 /// started is used.
 const NOTE_WINDOW_MIN: Duration = Duration::from_secs(30);
 
@@ -30,7 +30,7 @@ fn is_session_new(cluster: &ClusterSnapshot) -> bool {
     cluster.leader_changes.window < WARNING_WINDOW_MIN
 }
 
-/// Picks a member's recent p99 of one latency, and the value that has recurred.
+/// Picks one latency of a member: its recent p99, and the highest value that several recent samples have reached.
 type Recent = fn(&MemberSnapshot) -> (&Value<Duration>, Duration);
 
 struct Limits {
@@ -69,7 +69,7 @@ pub(super) fn fsync(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         chart: Measure::Fsync,
     };
     let recent: Recent = |member| (&member.fsync_p99, member.recurring.fsync);
-    percentile(snapshot, &rule, &limits, recent, |totals| &totals.fsync_p99)
+    check_p99(snapshot, &rule, &limits, recent, |totals| &totals.fsync_p99)
 }
 
 pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -86,11 +86,11 @@ pub(super) fn commit(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ver
         chart: Measure::Commit,
     };
     let recent: Recent = |member| (&member.commit_p99, member.recurring.commit);
-    percentile(snapshot, &rule, &limits, recent, |totals| &totals.commit_p99)
+    check_p99(snapshot, &rule, &limits, recent, |totals| &totals.commit_p99)
 }
 
 /// Judges each member by its recent writes. If those are too few, it is judged by all writes since it started.
-fn percentile(
+fn check_p99(
     snapshot: &ClusterSnapshot,
     rule: &LatencyRule<'_>,
     limits: &Limits,
@@ -104,7 +104,7 @@ fn percentile(
     for member in &snapshot.members {
         let Some(totals) = member.since_start.known() else { continue };
         let (p99, recurring) = recent(member);
-        // A p99 counts only up to the latency that has recurred. A single outlier is at most a note.
+        // A p99 counts only up to the latency that has recurred. A single outlier is at most an info finding.
         let severity_of = |p99: Duration| {
             let hint = (p99 > limits.warning).then_some(Severity::Info);
             limits.severity(p99.min(recurring)).or(hint)
@@ -143,7 +143,7 @@ fn percentile(
         let reason = format!("too few writes to measure the disk of {}", names(idle));
         Gap::new(reason, "Check again while clients are writing.").with_kind(GapKind::Harmless)
     });
-    Verdict::Partly(together(&slow, rule), gap.into_iter().collect())
+    Verdict::Partly(group_by_severity(&slow, rule), gap.into_iter().collect())
 }
 
 struct Slow<'a> {
@@ -163,7 +163,7 @@ struct LatencyRule<'a> {
 }
 
 /// Members tend to be slow together, so they are grouped into one finding per severity.
-fn together(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
+fn group_by_severity(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<Finding> {
     let mut findings = Vec::new();
     for severity in [Severity::Critical, Severity::Warning, Severity::Info] {
         let alike: Vec<_> = slow.iter().filter(|slow| slow.severity == severity).collect();
@@ -218,5 +218,5 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
         chart: Measure::Read,
     };
     let gaps = failed_reads(snapshot, |member| &member.linearizable_read);
-    Verdict::Partly(together(&slow.collect::<Vec<_>>(), &latency_rule), gaps)
+    Verdict::Partly(group_by_severity(&slow.collect::<Vec<_>>(), &latency_rule), gaps)
 }

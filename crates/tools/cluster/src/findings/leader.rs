@@ -117,7 +117,7 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         (Severity::Warning, format!("{} changes in the last {window}", seen.count))
     });
     let counted =
-        snapshot.members.iter().filter_map(|member| counted(snapshot, member, thresholds));
+        snapshot.members.iter().filter_map(|member| by_counter(snapshot, member, thresholds));
     let Some((severity, evidence)) =
         observed.into_iter().chain(counted).min_by_key(|change| change.0)
     else {
@@ -143,8 +143,9 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
     Verdict::Partly(vec![finding], when.into_iter().collect())
 }
 
-/// How many members may have started within `span`. Each explains one leader change, as in a
-/// rolling restart. A tunnel hides the other members' restarts, but not the elections.
+/// How many members may have started within `span`. Each start explains one leader change, as in a rolling restart. A
+/// member that only its peers can reach, as when this host has a tunnel to one member, has no known uptime and is
+/// counted too.
 fn restarts_within(snapshot: &ClusterSnapshot, span: Duration) -> u64 {
     let may_have_started = |member: &&MemberSnapshot| match member.uptime(snapshot.at) {
         Some(uptime) => uptime < span,
@@ -154,7 +155,7 @@ fn restarts_within(snapshot: &ClusterSnapshot, span: Duration) -> u64 {
 }
 
 /// Judges the changes that a member has counted since it started, which covers the time before this session.
-fn counted(
+fn by_counter(
     snapshot: &ClusterSnapshot,
     member: &MemberSnapshot,
     thresholds: &Thresholds,

@@ -51,7 +51,8 @@ fn of_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
     finding.advice(before_adding(cluster, &advice)).remedy(promote)
 }
 
-/// Why no learner is kept when data has diverged. Once the wrong voter is gone, nothing shows that one has copied it.
+/// The reason to remove every learner when data has diverged. Once the wrong voter is gone, nothing shows whether a
+/// learner has copied its data.
 pub(super) const UNHASHED: &str =
     "A learner cannot be hashed, and may have copied wrong data from a leader.";
 

@@ -71,18 +71,18 @@ fn with_update(finding: Finding, cluster: &ClusterSnapshot, member: &MemberSnaps
 }
 
 /// Reports the peers that cannot connect to a responding member. A link that is broken in both directions is reported
-/// for its second member only.
+/// only for the member that comes later in the member list.
 pub(super) fn broken_links(
     cluster: &ClusterSnapshot,
     model: &Reachability,
     member: &MemberSnapshot,
 ) -> Option<Finding> {
-    // A member that is left behind has its own finding.
-    let counts =
+    // A voter that does not keep up with the log has its own finding.
+    let is_included =
         |member: &&MemberSnapshot| member.term.known().is_some() && !cluster.is_left_behind(member);
-    let at = cluster.members.iter().filter(counts).position(|other| other.id == member.id)?;
+    let at = cluster.members.iter().filter(is_included).position(|other| other.id == member.id)?;
     let is_mutual = |peer: &MemberSnapshot| model.is_cut(member.id, peer.id);
-    let peers = cluster.members.iter().filter(counts).enumerate().filter(|(index, peer)| {
+    let peers = cluster.members.iter().filter(is_included).enumerate().filter(|(index, peer)| {
         let is_reported_elsewhere = *index > at || cluster.has_stale_peer_url(peer);
         model.is_cut(peer.id, member.id) && !(is_mutual(peer) && is_reported_elsewhere)
     });

@@ -26,7 +26,8 @@ pub(super) fn each(
 pub(super) fn up(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let (model, is_quorum_lost) = (snapshot.reachability(), snapshot.is_quorum_lost());
     each(snapshot, |member| {
-        // The consistency rule reports it. It looks down, but may have the only copy of the data.
+        // The consistency rule reports a member that has another cluster's data. Such a member looks down, but may have
+        // the only copy of that data.
         if member.has_other_data {
             return None;
         }
@@ -82,7 +83,7 @@ fn describe_state(
             format!("{name} is dead: connection refused"),
             "Restart it with its existing data directory. If the disk is lost, replace the member.",
         ),
-        // Every request starts with a login, which a member cannot serve without a leader.
+        // Every request starts with authentication, which a member cannot serve without a leader.
         MemberState::Hung { .. } if snapshot.access.has_user() => (
             Severity::Warning,
             format!("{name} is hung or partitioned: it accepts connections but does not respond"),

@@ -16,13 +16,14 @@ pub(super) fn peer_latency(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     }
     let leader =
         cluster.leader_member().and_then(|member| Some((member, *member.consensus_delay.known()?)));
-    let Some((leader, to_quorum)) = leader else {
+    let Some((leader, quorum_delay)) = leader else {
         return Verdict::NotKnown("no linearizable read succeeded on a leader".into());
     };
     let followers = voters(cluster).filter(|voter| voter.id != leader.id);
     // On etcd, a follower's read includes the leader's round trip to a quorum. On Quorate it may not, because the
     // follower's request counts as its confirmation.
-    let to_leader = |delay: Duration| delay.saturating_sub(to_quorum).max(delay.min(to_quorum));
+    let to_leader =
+        |delay: Duration| delay.saturating_sub(quorum_delay).max(delay.min(quorum_delay));
     let links: Vec<(&MemberSnapshot, Duration)> = followers
         .filter_map(|member| Some((member, to_leader(*member.consensus_delay.known()?))))
         .collect();

@@ -11,8 +11,8 @@ use crate::model::{
 use crate::plan::voters;
 use crate::plugin::Plugin;
 
-/// The recovery advice that follows "if they are gone for good,". `on_member` says whose host to use, as in "a
-/// surviving".
+/// The end of the sentence "If they are gone for good, …", which tells how to recover. `on_member` completes "on …
+/// member's host", for example with "this" or "a surviving".
 fn recover(on_member: &str) -> String {
     let on_host = || format!("run `quorate-backup-agent recover` on {on_member} member's host");
     Plugin::current().and_then(Plugin::recovery).unwrap_or_else(on_host)
@@ -25,7 +25,7 @@ fn start_or_recover() -> String {
 
 /// At least one endpoint responds and grants access.
 pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
-    let is_blind = snapshot.cluster_id.reason().is_some();
+    let none_responded = snapshot.cluster_id.reason().is_some();
     let mut silent = Vec::new();
     let mut refusing: Vec<(Refusal, Vec<String>)> = Vec::new();
     for unmatched in &snapshot.unmatched_endpoints {
@@ -42,10 +42,10 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         }
     }
     let mut findings = Vec::new();
-    let severity = if is_blind { Severity::Critical } else { Severity::Warning };
+    let severity = if none_responded { Severity::Critical } else { Severity::Warning };
     if !silent.is_empty() {
-        let is_all = is_blind && refusing.is_empty();
-        findings.push(no_response(snapshot, &silent, is_all));
+        let all_silent = none_responded && refusing.is_empty();
+        findings.push(no_response(snapshot, &silent, all_silent));
     }
     for (refusal, lines) in refusing {
         let title = format!("cannot access the cluster: {}", refusal.label());
@@ -55,11 +55,11 @@ pub(super) fn reachable(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(findings)
 }
 
-/// Reports the endpoints that do not respond, each with its reason. `is_all` says that there is no other endpoint.
+/// Reports the endpoints that do not respond, each with its reason. `all_silent` says that there is no other endpoint.
 fn no_response(
     snapshot: &ClusterSnapshot,
     silent: &[(&UnmatchedEndpoint, &str)],
-    is_all: bool,
+    all_silent: bool,
 ) -> Finding {
     let ports = &snapshot.audit.ports;
     let line =
@@ -83,19 +83,19 @@ fn no_response(
          URLs and the network between them. If they are gone for good, {}.",
         recover("this")
     );
-    let (title, advice) = if is_all && snapshot.reachability().quorum == Reach::Broken {
+    let (title, advice) = if all_silent && snapshot.reachability().quorum == Reach::Broken {
         let title = format!("quorum lost: {} down, and the rest is waiting", down.join(", "));
         (title, start_or_recover())
-    } else if is_all && ports.is_leaderless() {
+    } else if all_silent && ports.is_leaderless() {
         ("no leader: a member is running, and is waiting for a quorum".into(), waiting)
-    } else if is_all && endpoints().any(|silent| silent.failure == Some(Failure::NoAnswer)) {
+    } else if all_silent && endpoints().any(|silent| silent.failure == Some(Failure::NoAnswer)) {
         let advice = format!(
             "Read the member's log: it may be hung, or be waiting for a quorum after a restart. In that case: {waiting}"
         );
         ("an endpoint accepts connections, but none responds".into(), advice)
     } else {
         let title =
-            if is_all { "no endpoint is responding" } else { "an endpoint is not responding" };
+            if all_silent { "no endpoint is responding" } else { "an endpoint is not responding" };
         let advice = match endpoints().all(is_closed_here) {
             true => {
                 "Nothing listens on that port of this host. Start the member or the tunnel, or pass the cluster's --endpoints."
@@ -106,14 +106,14 @@ fn no_response(
         };
         let in_pods = Plugin::current().map(|plugin| {
             let pods = format!("Check the pods with `{} get pods`.", plugin.kubectl());
-            match is_all {
+            match all_silent {
                 true => format!("{pods} If most have lost their data, {}.", recover("a")),
                 false => pods,
             }
         });
         (title.into(), in_pods.unwrap_or_else(|| advice.into()))
     };
-    let severity = if is_all { Severity::Critical } else { Severity::Warning };
+    let severity = if all_silent { Severity::Critical } else { Severity::Warning };
     Finding::new("reachable", severity, title).subject("silent").evidence(evidence).advice(advice)
 }
 
@@ -178,9 +178,9 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         ),
         (_, Some(Tolerance { at_least: 0, .. })) => {
             let gap = unknown_tolerance(snapshot, &model);
-            return Verdict::Partly(even(snapshot, quorum), vec![gap]);
+            return Verdict::Partly(even_voters(snapshot, quorum), vec![gap]);
         }
-        (_, Some(_)) => return Verdict::Checked(even(snapshot, quorum)),
+        (_, Some(_)) => return Verdict::Checked(even_voters(snapshot, quorum)),
     };
     Verdict::Checked(vec![found])
 }
@@ -230,8 +230,8 @@ fn votes(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
     text
 }
 
-/// A note if the number of voters is even.
-fn even(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
+/// An info finding if the number of voters is even.
+fn even_voters(snapshot: &ClusterSnapshot, quorum: Quorum) -> Vec<Finding> {
     if !quorum.voters.is_multiple_of(2) {
         return Vec::new();
     }

@@ -117,7 +117,8 @@ impl Finding {
             && self.members.len() == 1
     }
 
-    /// The finding's place in the chain from a fault to a lost quorum, if it is part of that chain.
+    /// The finding's position in the chain from a root cause (0) to a lost quorum (3). `None` if it is not part of that
+    /// chain, or is resolved.
     fn causal_depth(&self) -> Option<u8> {
         match (self.rule, self.severity) {
             (_, Severity::Info) => None,
@@ -258,7 +259,8 @@ impl Report {
         by_cause(self.not_checked.iter())
     }
 
-    /// Like [`Report::not_checked_by_cause`], but only what could change the verdict and no warning explains.
+    /// Like [`Report::not_checked_by_cause`], but only the unchecked rules that could change the verdict and that no
+    /// warning explains. Empty if there is a critical finding.
     pub fn open_gaps(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
         let worst = self.findings.iter().map(|finding| finding.severity).min();
         by_cause(self.not_checked.iter().filter(|entry| match entry.kind {
@@ -337,7 +339,7 @@ pub(super) enum Verdict {
     Checked(Vec<Finding>),
     /// No findings, with a statement that is more specific than the rule table's.
     Passed(String),
-    /// Checked, except for the gaps.
+    /// The findings, and the parts that could not be checked.
     Partly(Vec<Finding>, Vec<Gap>),
     /// The rule could not run, and knows the remedy.
     Blocked(Gap),

@@ -19,7 +19,7 @@ pub(super) struct Rule {
     pub(super) passed: &'static str,
     /// What the rule needs from every member. A member that lacks it is reported as not checked.
     pub(super) input: Option<Input>,
-    /// Whether it can report more than a note, and so change the verdict.
+    /// Whether it can report more than an info finding, and so change the verdict.
     pub(super) can_warn: bool,
 }
 
@@ -28,6 +28,7 @@ const fn rule(name: &'static str, check: Check, passed: &'static str) -> Rule {
 }
 
 impl Rule {
+    /// Marks a rule whose findings are all informational.
     const fn only_notes(self) -> Self {
         Self { can_warn: false, ..self }
     }

@@ -157,6 +157,7 @@ fn voters_down(
     finding.advice(advice).remedy(Remedy { commands, ..Remedy::manual(&title, &[]) })
 }
 
+/// `then` is appended to the title. It is empty, or a next step such as ", then disarm the alarm".
 fn raise_the_quota(then: &str) -> Remedy {
     let title =
         format!("raise the quota: restart every member with a larger --quota-backend-bytes{then}");
@@ -168,7 +169,7 @@ enum LiveData {
     /// There is neither history nor free space.
     NothingElse,
     /// Describes the size that the last defragmentation left.
-    Left(String),
+    AfterDefrag(String),
 }
 
 /// Returns `None` if live data does not fill the quota, or if that is unknown.
@@ -180,12 +181,15 @@ fn live_data(snapshot: &ClusterSnapshot) -> Option<LiveData> {
         let (live, quota) = (*member.live_size.last()?, *member.db_quota.last()?);
         let is_full = live as f64 >= QUOTA_HEADROOM_LIMIT * quota as f64;
         let label = member.label();
-        is_full.then(|| LiveData::Left(format!("{label} at {} of {} MiB", mib(live), mib(quota))))
+        is_full.then(|| {
+            LiveData::AfterDefrag(format!("{label} at {} of {} MiB", mib(live), mib(quota)))
+        })
     })
 }
 
 impl LiveData {
     /// Adds advice and remedies. Reclaiming space comes last: it was already tried, and only helps after deleting keys.
+    /// `then` is empty, or a next step such as ", then disarm the alarm".
     fn with_advice(&self, snapshot: &ClusterSnapshot, finding: Finding, then: &str) -> Finding {
         let finding = finding
             .remedy(Remedy::manual("delete unneeded keys", &[]))
@@ -196,7 +200,7 @@ impl LiveData {
                  quota{then}. Deleting frees no space by itself: right after it, run `quoratectl doctor` again for the \
                  command that reclaims the space."
             )),
-            Self::Left(what) => finding
+            Self::AfterDefrag(what) => finding
                 .advice(format!(
                     "Live data fills the quota: the last defragmentation left {what}, and repeating it will not \
                      help. Delete keys and then reclaim the space, or raise the quota{then}."
@@ -234,8 +238,9 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
         let alike =
             full.iter().filter(|(_, size, quota)| severity(share(*size, *quota)) == Some(wanted));
         let alike: Vec<_> = alike.copied().collect();
-        let most = alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
-        Some(nearly_full(snapshot, thresholds, wanted, &alike, most * 100.0))
+        let highest_share =
+            alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
+        Some(nearly_full(snapshot, thresholds, wanted, &alike, highest_share * 100.0))
     });
     let learners = learners.iter().filter_map(|&(learner, size, quota)| {
         Some(full_learner(learner, severity(share(size, quota))?, share(size, quota)))
@@ -261,7 +266,8 @@ fn shrink_a_learner() -> String {
     format!("A running learner cannot be defragmented. Instead, {SHRINK_A_LEARNER}.")
 }
 
-/// Members hold the same data and fill up together, so one finding covers them all.
+/// Members hold the same data and fill up together, so one finding covers them all. `full` has each member with its
+/// database size and quota in bytes. `percent` is the highest quota usage among them.
 fn nearly_full(
     snapshot: &ClusterSnapshot,
     thresholds: &Thresholds,

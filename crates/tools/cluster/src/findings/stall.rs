@@ -14,20 +14,22 @@ pub(super) fn stall(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         };
     };
     // Followers' proposals wait for the leader, so only pending proposals on the leader indicate a cause.
-    if findings.is_empty() && !cluster.is_quorum_lost() && !is_probably_abandoned(cluster, leader) {
+    if findings.is_empty() && !cluster.is_quorum_lost() && !has_orphaned_proposal(cluster, leader) {
         findings.extend(not_committing(leader));
     }
     Verdict::Checked(findings)
 }
 
-/// Whether a proposal that is pending on the leader is probably one that it forwarded to its predecessor, and that now
-/// waits for its timeout. A hung WAL would block etcd's reads too, and Quorate reports one itself. Release f015747 does
-/// not, so its hung WAL can be missed.
-fn is_probably_abandoned(cluster: &ClusterSnapshot, leader: &MemberSnapshot) -> bool {
+/// Whether the leader's pending proposal is probably harmless: the member forwarded the proposal to the previous
+/// leader, and is only waiting for the request to time out. Working reads rule out a hung WAL on etcd, and Quorate
+/// reports a hung WAL in its status. The exception is the Quorate release built from commit f015747, which has no such
+/// report, so this rule can miss a hung WAL there.
+fn has_orphaned_proposal(cluster: &ClusterSnapshot, leader: &MemberSnapshot) -> bool {
     leader.linearizable_read.known().is_some()
         && !cluster.members.iter().any(|member| cluster.is_left_behind(member))
 }
 
+/// The finding for a member that reports a stalled disk, or has stopped applying committed entries.
 fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Finding> {
     let (name, progress) = (member.label(), member.progress.known()?);
     let (title, evidence) = match progress.is_disk_stalled {
@@ -73,6 +75,7 @@ fn not_applying(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> Option<Fi
     })
 }
 
+/// The finding for a leader whose proposals have been pending for `STALL_AFTER` without any progress.
 fn not_committing(leader: &MemberSnapshot) -> Option<Finding> {
     let stalled = leader.progress.known()?.proposals_stalled;
     (stalled >= STALL_AFTER).then(|| {

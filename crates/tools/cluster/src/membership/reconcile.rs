@@ -19,7 +19,7 @@ use crate::plan::StepError;
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// Enough for a probe to time out, and for the peers to report on that member afterwards.
-const VERDICT_TIMEOUT: Duration = Duration::from_secs(10);
+const STATE_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// A peer needs two rounds of polling to show that it still reaches a member that seems to be down.
 const SILENCE_MIN: Duration = ONCE_INTERVAL.saturating_mul(2);
@@ -64,25 +64,25 @@ impl Membership {
     /// A fresh snapshot in which every member's state is decided. It has no members if no endpoint
     /// responds. Takes a few seconds if a member is down, and 16 at most.
     pub async fn observe(&self) -> ClusterSnapshot {
-        Self::decide(&self.collector()).await
+        Self::wait_for_states(&self.collector()).await
     }
 
     /// Like [`Membership::observe`], and also compares the voters' data, as `doctor` does.
     pub async fn compare(&self) -> ClusterSnapshot {
         let collector = self.collector();
-        Self::decide(&collector).await;
+        Self::wait_for_states(&collector).await;
         compare_voters(&self.client, &collector).await
     }
 
-    /// Polls until every member's state is decided, or `VERDICT_TIMEOUT` has passed.
-    async fn decide(collector: &Collector) -> ClusterSnapshot {
+    /// Polls until every member's state is decided, or `STATE_TIMEOUT` has passed.
+    async fn wait_for_states(collector: &Collector) -> ClusterSnapshot {
         let is_decided = |member: &MemberSnapshot| match member.state.silence() {
             Some(silence) if member.state.is_removable() => silence >= SILENCE_MIN,
             _ => !member.state.is_undecided(),
         };
         collector.settle().await;
         let decided =
-            collector.wait_until(VERDICT_TIMEOUT, |cluster| cluster.members.iter().all(is_decided));
+            collector.wait_until(STATE_TIMEOUT, |cluster| cluster.members.iter().all(is_decided));
         Arc::unwrap_or_clone(decided.await)
     }
 
@@ -94,7 +94,7 @@ impl Membership {
         &self,
         peer_urls: &[String],
     ) -> Result<Attempt<MemberId>, MembershipError> {
-        conclude(self.try_add(peer_urls).await)
+        into_attempt(self.try_add(peer_urls).await)
     }
 
     /// Promotes a learner once it has proven that it receives the log. Done if it is a voter.
@@ -102,7 +102,7 @@ impl Membership {
     /// # Errors
     /// The cluster denies access, or the member was removed.
     pub async fn promote(&self, id: MemberId) -> Result<Attempt<()>, MembershipError> {
-        conclude(self.try_promote(id).await)
+        into_attempt(self.try_promote(id).await)
     }
 
     /// Removes a member if [`MemberState::is_removable`]. Done if it is not a member.
@@ -110,7 +110,7 @@ impl Membership {
     /// # Errors
     /// The cluster denies access, or the member is running.
     pub async fn remove_failed(&self, id: MemberId) -> Result<Attempt<()>, MembershipError> {
-        conclude(self.try_remove(id).await)
+        into_attempt(self.try_remove(id).await)
     }
 
     async fn try_add(&self, peer_urls: &[String]) -> Result<MemberId, Interruption> {
@@ -182,18 +182,18 @@ impl Membership {
             (has_leader || cluster.members.iter().all(is_polled))
                 && learner.and_then(|id| cluster.member(id)).is_none_or(is_polled)
         };
-        self.collector().wait_until(VERDICT_TIMEOUT, is_located).await
+        self.collector().wait_until(STATE_TIMEOUT, is_located).await
     }
 
     async fn connect(&self, cluster: &ClusterSnapshot) -> Result<Session, Interruption> {
         check_leader(cluster)?;
-        // Log in again. A learner cannot issue a token, and knows none from before it started.
+        // Authenticate again. A learner cannot issue a token, and does not know the tokens issued before it started.
         let mut config = self.client.config().clone();
         config.request_timeout.get_or_insert(REQUEST_TIMEOUT);
         let client = Client::connect(config).await?;
         let voter = leader_or_voter(&client, cluster, None).await?;
-        // etcd 3.4 lists the members from its local state. A linearizable read updates that, even
-        // if the key is then denied.
+        // etcd 3.4 lists the members from its local state. A linearizable read brings that state up to date, even if
+        // access to the key is denied.
         match voter.kv().get("health").await {
             Err(error) if is_interrupted(&error) => return Err(error.into()),
             _ => {}
@@ -251,7 +251,7 @@ enum Interruption {
     Fail(MembershipError),
 }
 
-fn conclude<T>(result: Result<T, Interruption>) -> Result<Attempt<T>, MembershipError> {
+fn into_attempt<T>(result: Result<T, Interruption>) -> Result<Attempt<T>, MembershipError> {
     match result {
         Ok(value) => Ok(Attempt::Done(value)),
         Err(Interruption::Wait(reason)) => Ok(Attempt::NotYet(reason)),

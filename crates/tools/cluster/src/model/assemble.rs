@@ -1,6 +1,8 @@
 //! Merges the cached responses of all endpoints into one cluster snapshot. Performs no I/O.
 //!
 //! An endpoint is matched to a member by the ID it reports, or by its URL if it never responded.
+//!
+//! A member's *row* is its `MemberSnapshot`.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
@@ -43,7 +45,8 @@ pub(super) fn assemble(
     let Some(cluster_id) = main_cluster(endpoints) else {
         let mut snapshot = ClusterSnapshot::empty();
         (snapshot.at, snapshot.access, snapshot.round) = (moment.at, access.clone(), round);
-        snapshot.unmatched_endpoints = endpoints.iter().filter_map(|e| silent(e, moment)).collect();
+        snapshot.unmatched_endpoints =
+            endpoints.iter().filter_map(|e| failing_endpoint(e, moment)).collect();
         return snapshot;
     };
     let ours: Vec<_> = endpoints.iter().filter(|e| belongs(e, cluster_id)).collect();
@@ -75,12 +78,12 @@ pub(super) fn assemble(
         access: access.clone(),
         round,
         cluster_id: newest(&statuses).map(|_| cluster_id),
-        revision: best(&statuses, |status| status.revision),
+        revision: highest_of(&statuses, |status| status.revision),
         is_serving: is_serving(&ours, moment),
-        puts_per_second: rate(leading, moment, |e| {
+        puts_per_second: leader_rate(leading, moment, |e| {
             (!e.metrics.never_succeeded()).then(|| e.puts.per_second())
         }),
-        revisions_per_second: rate(leading, moment, |e| Some(e.revisions.per_second())),
+        revisions_per_second: leader_rate(leading, moment, |e| Some(e.revisions.per_second())),
         unmatched_endpoints: unmatched_endpoints(endpoints, &owners, listed, cluster_id, moment),
         dissenting_member_lists: disagreeing_endpoints(&ours, list.last().copied(), moment),
         term,
@@ -94,7 +97,8 @@ pub(super) fn assemble(
     snapshot
 }
 
-/// A voter that has only just stopped responding counts until its peers have reported on it.
+/// Counts the voters, and those that are up. A voter that has only just stopped responding counts as up until its peers
+/// have reported on it.
 fn votes(snapshot: &ClusterSnapshot) -> Quorum {
     let Quorum { voters, up } = snapshot.reachability().votes();
     let all = snapshot.members.iter().filter(|member| !member.is_learner);
@@ -130,13 +134,13 @@ fn belongs(endpoint: &EndpointCache, cluster_id: ClusterId) -> bool {
 }
 
 /// The maximum of a field over all members, preferring fresh responses.
-fn best<T: Ord + Copy>(
+fn highest_of<T: Ord + Copy>(
     statuses: &[Value<&StatusReply>],
     field: impl Fn(&StatusReply) -> T,
 ) -> Value<T> {
     let fresh = statuses.iter().filter_map(|value| value.known()).map(|status| field(status)).max();
     match fresh {
-        Some(best) => Value::Known(best),
+        Some(highest) => Value::Known(highest),
         None => newest(statuses).map(field),
     }
 }
@@ -154,7 +158,7 @@ fn newest<'a>(statuses: &[Value<&'a StatusReply>]) -> Value<&'a StatusReply> {
 
 /// The highest term, and the leader that most members in that term report.
 fn term_and_leader(statuses: &[Value<&StatusReply>]) -> (Value<u64>, Value<Option<MemberId>>) {
-    let term = best(statuses, |status| status.term);
+    let term = highest_of(statuses, |status| status.term);
     let Some(highest) = term.known() else {
         return (term, newest(statuses).map(|status| status.leader));
     };
@@ -247,7 +251,7 @@ fn is_serving(ours: &[&EndpointCache], moment: PollTime) -> Value<bool> {
     Value::Unknown(reason.unwrap_or_else(|| "no linearizable read attempted yet".into()))
 }
 
-fn rate(
+fn leader_rate(
     leading: Option<&EndpointCache>,
     moment: PollTime,
     per_second: impl Fn(&EndpointCache) -> Option<Result<f64, String>>,
@@ -265,7 +269,8 @@ fn rate(
     }
 }
 
-/// Picks an endpoint for each member: by the ID it reported, or by its URL if it never responded.
+/// Picks the endpoint that represents each member, as an index into `endpoints`. An endpoint is matched by the ID it
+/// reported, or by its URL if it never responded. A fresh response is preferred to a stale one.
 fn owners(
     listed: &[ListedMember],
     endpoints: &[EndpointCache],
@@ -314,7 +319,7 @@ fn unmatched_endpoints(
         .filter_map(|(_, endpoint)| match endpoint.last_status() {
             _ if endpoint.pinned_to.is_some() => None,
             None if listed.iter().any(|member| leads_to(endpoint, member)) => None,
-            None => silent(endpoint, moment),
+            None => failing_endpoint(endpoint, moment),
             Some(status) if status.cluster_id != cluster_id => Some(UnmatchedEndpoint {
                 endpoint: endpoint.endpoint.clone(),
                 state: UnmatchedState::OtherCluster { cluster_id: status.cluster_id },
@@ -336,7 +341,7 @@ fn unmatched_endpoints(
 }
 
 /// Describes an endpoint whose Status probe fails. `None` if it does not fail.
-fn silent(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoint> {
+fn failing_endpoint(endpoint: &EndpointCache, moment: PollTime) -> Option<UnmatchedEndpoint> {
     let (error, _) = endpoint.status.failure(moment.now)?;
     let reason = error.reason.clone();
     let state = match error.failure {

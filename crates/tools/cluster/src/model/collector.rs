@@ -2,6 +2,8 @@
 //!
 //! Each probe of each endpoint is a separate task with its own timeout, so a hung member delays no other. All tasks
 //! start a round together, so the indexes of different members are sampled at nearly the same instant.
+//!
+//! A *pinned* endpoint is a connection through a load balancer that is tied to one member (`pinned.rs`).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -93,7 +95,9 @@ impl Collector {
         let (commands, receive_commands) = mpsc::channel(COMMANDS_MAX);
         let mut task = JoinSet::new();
         let recorder = Recorder::new(Access::of(&options.config));
-        task.spawn(Running::new(options.clone(), publish, recorder.clone()).run(receive_commands));
+        task.spawn(
+            CollectorTask::new(options.clone(), publish, recorder.clone()).run(receive_commands),
+        );
         Self { options, snapshots, commands, recorder, _task: task }
     }
 
@@ -134,12 +138,12 @@ impl Collector {
 }
 
 /// The state of the collector's background task.
-struct Running {
+struct CollectorTask {
     options: CollectorOptions,
     publish: watch::Sender<Arc<ClusterSnapshot>>,
     recorder: Recorder,
     /// The client whose authentication all probes share.
-    login: Result<Client, ProbeError>,
+    auth_client: Result<Client, ProbeError>,
     access: Access,
     began: Instant,
     endpoints: Vec<EndpointCache>,
@@ -147,7 +151,7 @@ struct Running {
     probe_tasks: BTreeMap<String, JoinSet<()>>,
     rounds: watch::Sender<Round>,
     last_full_poll: Option<Instant>,
-    observe: mpsc::Sender<Observation>,
+    observation_tx: mpsc::Sender<Observation>,
     observations: mpsc::Receiver<Observation>,
     history: LeaderHistory,
     audit: watch::Sender<Audit>,
@@ -157,24 +161,24 @@ struct Running {
     publish_at: Option<tokio::time::Instant>,
 }
 
-impl Running {
+impl CollectorTask {
     fn new(
         options: CollectorOptions,
         publish: watch::Sender<Arc<ClusterSnapshot>>,
         recorder: Recorder,
     ) -> Self {
-        let (observe, observations) = mpsc::channel(OBSERVATIONS_MAX);
+        let (observation_tx, observations) = mpsc::channel(OBSERVATIONS_MAX);
         Self {
             publish,
             recorder,
-            login: Err(ProbeError::not_polled()),
+            auth_client: Err(ProbeError::not_polled()),
             access: Access::of(&options.config),
             began: Instant::now(),
             endpoints: Vec::new(),
             probe_tasks: BTreeMap::new(),
             rounds: watch::channel(Round::default()).0,
             last_full_poll: None,
-            observe,
+            observation_tx,
             observations,
             history: LeaderHistory::default(),
             audit: watch::Sender::default(),
@@ -185,7 +189,7 @@ impl Running {
     }
 
     async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
-        self.login = login(&self.options.config, self.options.timeout).await;
+        self.auth_client = shared_client(&self.options.config, self.options.timeout).await;
         for endpoint in self.options.config.endpoints.clone() {
             self.add(&endpoint, Origin::Given);
         }
@@ -226,7 +230,7 @@ impl Running {
     }
 
     fn start_auditor(&self) -> Option<Auditor> {
-        let (options, client) = (self.options.audit.as_ref()?, self.login.as_ref().ok()?);
+        let (options, client) = (self.options.audit.as_ref()?, self.auth_client.as_ref().ok()?);
         let snapshots = self.publish.subscribe();
         Some(Auditor::start(options, client, self.options.timeout, &snapshots, &self.audit))
     }
@@ -308,7 +312,7 @@ impl Running {
         let needed = |member| pinned::needed(snapshot, member, &self.endpoints);
         let pinned: Vec<String> = snapshot.members.iter().flat_map(needed).collect();
         if !snapshot.members.is_empty() {
-            self.keep(|e| match e.pinned_to {
+            self.retain_endpoints(|e| match e.pinned_to {
                 Some(_) => pinned.contains(&e.name),
                 None => is_given(e) || discovered_urls.iter().any(|(url, _)| is_same(url, &e.name)),
             });
@@ -329,7 +333,7 @@ impl Running {
         found_more
     }
 
-    fn keep(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
+    fn retain_endpoints(&mut self, is_wanted: impl Fn(&EndpointCache) -> bool) {
         for gone in self.endpoints.extract_if(.., |endpoint| !is_wanted(endpoint)) {
             self.recorder.endpoint_gone(&gone.name);
             self.probe_tasks.remove(&gone.name);
@@ -341,9 +345,10 @@ impl Running {
             return;
         }
         let CollectorOptions { metrics_urls, timeout, .. } = &self.options;
-        let login = self.login.as_ref().map_err(ProbeError::clone);
-        let probe =
-            Arc::new(login.map(|login| Probe::new(login, endpoint, metrics_urls, *timeout)));
+        let auth_client = self.auth_client.as_ref().map_err(ProbeError::clone);
+        let probe = Arc::new(
+            auth_client.map(|client| Probe::new(client, endpoint, metrics_urls, *timeout)),
+        );
         let mut tasks = JoinSet::new();
         for question in ProbeKind::ALL {
             tasks.spawn(probe_every_round(ProbeTask {
@@ -352,7 +357,7 @@ impl Running {
                 question,
                 began: self.began,
                 rounds: self.rounds.subscribe(),
-                observe: self.observe.clone(),
+                observation_tx: self.observation_tx.clone(),
             }));
         }
         self.recorder.endpoint(endpoint, origin);
@@ -377,7 +382,7 @@ fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
 }
 
 /// Creates the client shared by all probes. Invalid endpoints are skipped here and reported by their own probes.
-async fn login(config: &Config, timeout: Duration) -> Result<Client, ProbeError> {
+async fn shared_client(config: &Config, timeout: Duration) -> Result<Client, ProbeError> {
     let usable = |endpoint: &String| Endpoint::parse(endpoint, config).is_ok();
     let endpoints: Vec<String> = config.endpoints.iter().filter(|e| usable(e)).cloned().collect();
     let config =
@@ -404,7 +409,7 @@ struct ProbeTask {
     question: ProbeKind,
     began: Instant,
     rounds: watch::Receiver<Round>,
-    observe: mpsc::Sender<Observation>,
+    observation_tx: mpsc::Sender<Observation>,
 }
 
 /// Runs one probe against one endpoint in each round that includes it. Rounds that start while the probe is still
@@ -426,7 +431,7 @@ async fn probe_every_round(mut task: ProbeTask) {
             at: task.began.elapsed(),
             result,
         };
-        if task.observe.send(observation).await.is_err() {
+        if task.observation_tx.send(observation).await.is_err() {
             return;
         }
     }

@@ -28,7 +28,7 @@ const HISTORY_FEW: i64 = 1_000;
 pub(super) struct ProbeState<T> {
     /// The last successful response, and when it arrived.
     pub good: Option<(Duration, T)>,
-    /// The first of the consecutive successes, up to the last attempt.
+    /// When the current run of successes began. `None` unless the last attempt succeeded.
     pub answering_since: Option<Duration>,
     failure: Option<Failure>,
 }
@@ -115,9 +115,11 @@ pub(super) struct EndpointCache {
     pub endpoint: String,
     pub pinned_to: Option<MemberId>,
     pub origin: Origin,
+    /// The Status response and its round-trip time.
     pub status: ProbeState<(StatusReply, Duration)>,
     pub members: ProbeState<MemberListReply>,
     pub metrics: ProbeState<Scrape>,
+    /// The latency of the linearizable read.
     pub read: ProbeState<Duration>,
     pub fsync: HistogramWindow,
     pub commit: HistogramWindow,
@@ -264,7 +266,8 @@ impl EndpointCache {
     }
 }
 
-/// etcd keeps a compaction's hash in memory once the compaction has finished, and has no metric for that.
+/// The revision of the compaction whose hash the member has stored, or why it may have none. etcd keeps the hash in
+/// memory once a compaction has finished, but has no metric for the hash, so it is inferred from two scrapes.
 fn stored_hash_revision(before: Option<&Scrape>, now: &Scrape) -> Result<i64, &'static str> {
     let state = |scrape: &Scrape| {
         Some((scrape.compact_revision?, scrape.compactions_begun?, scrape.compactions_finished?))

@@ -36,7 +36,7 @@ struct Sample {
 
 #[derive(Debug, Default)]
 pub(super) struct Heartbeats {
-    /// The bytes received by each recent scrape.
+    /// The heartbeat byte counter at each recent scrape.
     samples: VecDeque<Sample>,
     n_active: usize,
 }
@@ -58,7 +58,8 @@ impl Heartbeats {
         }
     }
 
-    /// How many of the active peers may be silent. `status` is the member's own.
+    /// How many of the peers reported as active may be silent, because too few heartbeats have arrived. `status` is the
+    /// member's own, and gives the etcd version.
     pub(super) fn n_unproven(&self, status: Option<&StatusReply>) -> usize {
         let Some(last) = self.samples.back() else { return 0 };
         // The fewest peers that could have sent the bytes received since `first`.

@@ -10,6 +10,7 @@ pub const LEADER_CHANGE_WINDOW: Duration = Duration::from_secs(15 * 60);
 
 #[derive(Debug, Default)]
 pub(super) struct LeaderHistory {
+    /// The last known term and leader.
     last: Option<(u64, MemberId)>,
     changes: VecDeque<Duration>,
 }

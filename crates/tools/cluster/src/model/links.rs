@@ -47,7 +47,8 @@ fn inbound<'a>(
     others.map(|other| Connection::of(other, member))
 }
 
-/// Whether every peer that `member` reports as active is sending, except those that are known to be down.
+/// Whether heartbeats prove that every peer that `member` reports as active is sending, except the peers known to be
+/// down.
 fn is_proven(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
     let down = cluster.members.iter().filter(|peer| peer.state.is_gone());
     let explained = down.filter(|peer| Connection::of(member, peer) == Connection::Active);
@@ -61,7 +62,8 @@ pub(super) fn awaits_proof(cluster: &ClusterSnapshot, member: &MemberSnapshot) -
         && !is_proven(cluster, member)
 }
 
-/// Whether a peer has a working connection to the member. Its report is believed while the proof is under way.
+/// Whether a peer has a working connection to `member`. A peer's report is believed while its heartbeats are still
+/// being counted.
 pub(super) fn has_connected_peer(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
     cluster.members.iter().filter(|peer| peer.id != member.id).any(|peer| {
         Connection::of(peer, member) == Connection::Active
@@ -70,7 +72,7 @@ pub(super) fn has_connected_peer(cluster: &ClusterSnapshot, member: &MemberSnaps
 }
 
 /// How many members have had no connection to `member` for `duration`. Zero if any member has one.
-fn n_shut_out(cluster: &ClusterSnapshot, member: &MemberSnapshot, duration: Duration) -> usize {
+fn n_disconnected(cluster: &ClusterSnapshot, member: &MemberSnapshot, duration: Duration) -> usize {
     match inbound(cluster, member).any(|connection| connection == Connection::Active) {
         true => 0,
         false => inbound(cluster, member).filter(|link| link.is_inactive_for(duration)).count(),
@@ -121,7 +123,7 @@ fn classify(
         Connection::Inactive(_) => {}
     }
     let is_mutual = Connection::of(to, from).is_inactive_for(STALL_AFTER);
-    match (n_shut_out(cluster, to, STALL_AFTER), cluster.audit.ports.of(to)) {
+    match (n_disconnected(cluster, to, STALL_AFTER), cluster.audit.ports.of(to)) {
         _ if transport == Transport::BothDirections || is_mutual => {
             (Reach::Broken, Evidence::Metrics)
         }
@@ -142,14 +144,15 @@ impl ClusterSnapshot {
     /// Whether the member's process seems to run, but no peer is connected to it. Only then is its peer port probed,
     /// because etcd logs a warning for each connection that does not complete its TLS handshake.
     pub(crate) fn is_peer_port_in_question(&self, member: &MemberSnapshot) -> bool {
-        may_run(member) && n_shut_out(self, member, POLL_SKEW) > 0
+        may_run(member) && n_disconnected(self, member, POLL_SKEW) > 0
     }
 
     /// Whether a running member's connections, to it or from it, have not been observed for long enough to be believed.
     pub(crate) fn has_unconfirmed_links(&self) -> bool {
         self.members.iter().filter(|member| may_run(member)).any(|member| {
             awaits_proof(self, member)
-                || n_shut_out(self, member, Duration::ZERO) > n_shut_out(self, member, STALL_AFTER)
+                || n_disconnected(self, member, Duration::ZERO)
+                    > n_disconnected(self, member, STALL_AFTER)
         })
     }
 
@@ -169,7 +172,7 @@ impl ClusterSnapshot {
             Some(Port::Open) => self.has_stray_loopback_url(member) && is_in_contact,
             None => false,
         };
-        is_wrong && may_run(member) && n_shut_out(self, member, STALL_AFTER) > 0
+        is_wrong && may_run(member) && n_disconnected(self, member, STALL_AFTER) > 0
     }
 
     /// Whether the member's peer URLs work only on its own host, although the cluster uses other addresses.

@@ -27,7 +27,8 @@ pub(super) fn member_liveness(
 ) -> Liveness {
     let moment = frame.moment;
     let endpoints = frame.endpoints.iter().filter(|endpoint| address::leads_to(endpoint, entry));
-    // A search is an attempt to reach the member through a load balancer, on a pinned connection.
+    // A search is an attempt to reach the member through a load balancer. Its connection is *speculative*
+    // until it has reached the member.
     let is_searching = endpoints
         .clone()
         .any(|endpoint| endpoint.is_speculative() && !endpoint.status.was_polled());

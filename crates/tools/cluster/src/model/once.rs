@@ -47,13 +47,13 @@ impl Collector {
     /// Like [`Collector::settle`], without waiting for the member `except`.
     pub(crate) async fn settle_except(&self, except: Option<MemberId>) -> Arc<ClusterSnapshot> {
         let is_excepted = |member: &MemberSnapshot| Some(member.id) == except;
-        let is_whole = |cluster: &ClusterSnapshot| {
+        let is_all_classified = |cluster: &ClusterSnapshot| {
             !cluster.members.is_empty()
                 && cluster.members.iter().all(|m| is_excepted(m) || is_classified(m))
                 && cluster.is_serving.known().is_some()
                 && !needs_second_round(cluster)
         };
-        let cluster = self.wait_until(self.options().timeout, is_whole).await;
+        let cluster = self.wait_until(self.options().timeout, is_all_classified).await;
         let is_decided = |now: &ClusterSnapshot| {
             // Without a member list, the reason is only known once the probes have timed out.
             let has_outcome = !now.members.is_empty()
@@ -73,7 +73,7 @@ impl Collector {
         let is_ready = |cluster: &ClusterSnapshot| match cluster.members.is_empty() {
             true => cluster.unmatched_endpoints.len() >= options.config.endpoints.len(),
             false => {
-                cluster.members.iter().all(|m| is_classified(m) && !is_suspect(m) && is_measured(m))
+                cluster.members.iter().all(|m| is_classified(m) && !is_unclear(m) && is_measured(m))
                     && cluster.leader_changes.window >= options.interval
                     && !needs_longer_observation(cluster, &Thresholds::default())
                     && (options.audit.is_none() || cluster.audit.is_complete())
@@ -136,7 +136,7 @@ fn is_measured(member: &MemberSnapshot) -> bool {
 }
 
 /// Whether the member may be stalled, distant or cut off from a peer, but has not been watched for long enough to tell.
-fn is_suspect(member: &MemberSnapshot) -> bool {
+fn is_unclear(member: &MemberSnapshot) -> bool {
     let Some(progress) = member.progress.known() else { return false };
     let stalled = progress.apply_stalled.max(progress.proposals_stalled);
     let is_undecided = (POLL_SKEW..STALL_AFTER).contains(&stalled);

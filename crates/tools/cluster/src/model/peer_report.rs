@@ -45,7 +45,7 @@ pub(super) struct PeerTraffic {
 impl PeerTraffic {
     /// Updates the previous state, `before`, with a new scrape.
     pub(super) fn next(before: Option<&Self>, peer: &Peer, at: Duration) -> Self {
-        let is_more = before.is_none_or(|before| before.received != peer.received);
+        let has_grown = before.is_none_or(|before| before.received != peer.received);
         let is_interrupted = peer.is_active == Some(false)
             || before.is_some_and(|before| before.disconnects < peer.disconnects);
         Self {
@@ -57,7 +57,7 @@ impl PeerTraffic {
                 .or(before.and_then(|before| before.interrupted_at)),
             inactive_since: (peer.is_active == Some(false))
                 .then(|| before.and_then(|before| before.inactive_since).unwrap_or(at)),
-            grew_at: before.filter(|_| !is_more).map_or(at, |before| before.grew_at),
+            grew_at: before.filter(|_| !has_grown).map_or(at, |before| before.grew_at),
             read_at: at,
             read_before: before.map(|before| before.read_at),
         }
@@ -70,7 +70,8 @@ pub(super) fn was_interrupted(peer: &EndpointCache, subject: MemberId, moment: P
     interrupted_at.is_some_and(|at| moment.now.saturating_sub(at) < CONTACT_STABLE_AFTER)
 }
 
-/// The members that `observer` reports no connection to. etcd has no metric for a peer that it has never connected to.
+/// The members that `observer`, whose ID is `own`, reports no connection to. That includes members without a metric,
+/// because etcd has none for a peer that it has never connected to.
 pub(super) fn inactive_peers(
     observer: &EndpointCache,
     own: MemberId,
@@ -85,14 +86,14 @@ pub(super) fn inactive_peers(
         };
         // A scrape from before the peer's restart must not count against it afterwards.
         let polled = frame.member_endpoints.iter().find(|(id, _)| *id == peer);
-        let returned = polled.and_then(|(_, endpoint)| endpoint.status.answering_since);
-        let since = read_at.saturating_sub(began.max(returned.unwrap_or_default()));
+        let back_since = polled.and_then(|(_, endpoint)| endpoint.status.answering_since);
+        let since = read_at.saturating_sub(began.max(back_since.unwrap_or_default()));
         Some(InactivePeer { peer, since })
     };
     let others = || frame.listed.iter().map(|member| member.id).filter(|id| *id != own);
     let leader = observer.last_status().and_then(|status| status.leader);
     observer.metrics.value(frame.moment).try_map(|page| {
-        // A member that has a leader has had a connection, so such a page was filtered.
+        // A member that has a leader must have peer metrics. If its page has none, something has filtered the page.
         let lacks_peers = page.peers.iter().all(|peer| peer.is_active.is_none());
         let is_filtered = page.member_id.is_none() || leader.is_some();
         match lacks_peers && is_filtered && others().next().is_some() {
@@ -135,7 +136,7 @@ pub(super) fn ask(
         };
     };
     // How long the peer has received nothing from `subject`. Zero if the last scrape showed new traffic.
-    let still = traffic.read_at.saturating_sub(traffic.grew_at);
+    let quiet_for = traffic.read_at.saturating_sub(traffic.grew_at);
     let lost = PeerVerdict::Reported(PeerContact::HasLost {
         since: moment.now.saturating_sub(traffic.grew_at),
     });
@@ -144,7 +145,7 @@ pub(super) fn ask(
         false => PeerVerdict::Reported(PeerContact::CannotTell),
     };
     // A member that the peer cannot connect to may still connect to the peer.
-    if still.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
+    if quiet_for.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     if traffic.read_at < began {
@@ -154,11 +155,11 @@ pub(super) fn ask(
         return lost;
     }
     // Both scrapes must postdate the failure, or traffic from just before a crash would count as a sign of life.
-    if still.is_zero() && traffic.read_before.is_some_and(|before| before >= began) {
+    if quiet_for.is_zero() && traffic.read_before.is_some_and(|before| before >= began) {
         return PeerVerdict::Reported(PeerContact::InContact);
     }
     let threshold = if status.leader.is_some() { LOST_AFTER } else { LOST_WITHOUT_LEADER };
-    if expects_traffic && still >= threshold { lost } else { undecided }
+    if expects_traffic && quiet_for >= threshold { lost } else { undecided }
 }
 
 /// The report of a peer that has no metrics about a member that stopped responding at `began`. etcd creates them on the

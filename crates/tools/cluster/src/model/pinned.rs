@@ -96,7 +96,7 @@ impl PinnedConnection {
     /// Returns the connection. Without one, searches for the member, unless a search has just failed.
     pub(super) async fn connect(
         &self,
-        login: &Client,
+        auth_client: &Client,
         endpoint: &str,
         timeout: Duration,
     ) -> Result<Arc<MemberClient>, ProbeError> {
@@ -107,7 +107,7 @@ impl PinnedConnection {
             State::Disconnected | State::NotFound(_) => {}
         }
         let routes = [Route::search(endpoint)];
-        let search = connect_member(login, self.member, &routes);
+        let search = connect_member(auth_client, self.member, &routes);
         let pause = match tokio::time::timeout(timeout, search).await {
             Ok(Ok(client)) => {
                 let client = Arc::new(client);

@@ -57,20 +57,20 @@ pub(super) struct Probe {
 impl Probe {
     /// Does not connect yet. An invalid configuration becomes the error of every probe.
     pub(super) fn new(
-        login: &Client,
+        auth_client: &Client,
         name: &str,
         metrics_urls: &[String],
         timeout: Duration,
     ) -> Self {
         let (endpoint, pinned_to) = pinned::parse_name(name);
-        let config = login.config().clone();
+        let config = auth_client.config().clone();
         // The probe has its own timeout. A second one in the client would only make the error ambiguous.
-        let client = login.at(endpoint).map(|client| client.with_timeout(None));
+        let client = auth_client.at(endpoint).map(|client| client.with_timeout(None));
         Self {
             endpoint: endpoint.to_owned(),
             client: watch::Sender::new(client.map_err(|error| ProbeError::unusable(&error))),
             pinned: pinned_to.map(PinnedConnection::new),
-            scraper: Scraper::new(login, endpoint, metrics_urls, timeout),
+            scraper: Scraper::new(auth_client, endpoint, metrics_urls, timeout),
             member: watch::Sender::new(None),
             config,
             timeout,
@@ -130,10 +130,10 @@ impl Probe {
         pinned: &PinnedConnection,
         kind: ProbeKind,
     ) -> Result<ProbeResponse, ProbeError> {
-        let login = self.client.borrow().clone()?;
+        let auth_client = self.client.borrow().clone()?;
         // A balancer closes connections as it pleases, so a broken one says nothing about the member. Try another.
         for _ in 0..2 {
-            let client = pinned.connect(&login, &self.endpoint, self.timeout).await?;
+            let client = pinned.connect(&auth_client, &self.endpoint, self.timeout).await?;
             let services = (client.maintenance(), client.cluster(), client.kv());
             let result = self.request(services, kind).await;
             let is_unusable = match &result {

@@ -36,6 +36,7 @@ pub(super) struct ProgressTracker {
     commits: VecDeque<(Duration, u64)>,
     last: Option<Position>,
     polled_at: Duration,
+    /// When the applied index last changed.
     applied_since: Duration,
     is_at_rest: bool,
     is_disk_stalled: bool,
@@ -58,6 +59,7 @@ pub(super) struct AppliedProof {
     reported: Option<(u64, u64)>,
     /// `reported` as of the end of the last read, and therefore before the start of the next one.
     before_read: Option<(u64, u64)>,
+    /// The applied and commit indexes that the last read has proven: the member has applied up to that commit index.
     proven: Option<(u64, u64)>,
 }
 

@@ -89,7 +89,7 @@ pub(super) enum Transport {
 impl ClusterSnapshot {
     pub fn reachability(&self) -> Reachability {
         let members: Vec<MemberReach> = match self.members.is_empty() {
-            true => self.audit.ports.members.iter().map(of_ported).collect(),
+            true => self.audit.ports.members.iter().map(of_peer_port_entry).collect(),
             false => self.members.iter().map(|member| of_member(self, member)).collect(),
         };
         let transport = match self.members.iter().find(|member| member.program.last().is_some()) {
@@ -175,7 +175,7 @@ fn of_member(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> MemberReach 
 }
 
 /// A member that is known only from a peer port's member list. An open port does not show that it works.
-fn of_ported(member: &PortedMember) -> MemberReach {
+fn of_peer_port_entry(member: &PortedMember) -> MemberReach {
     let (state, evidence) = match member.is_down {
         true => (Reach::Broken, Evidence::PeerPort),
         false => (Reach::Unknown, Evidence::None),

@@ -4,6 +4,8 @@
 //! The format is gzipped JSON lines, with one gzip member per minute. The first line is
 //! `{"format":"quorate-record","version":1,…}`. Each minute starts with the full known state, followed by changes. A
 //! response is stored as a JSON merge patch (RFC 7396) against the previous one.
+//!
+//! A *part* is one such gzip member. The word "member" otherwise means a cluster member.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::fs::{File, OpenOptions};
@@ -34,7 +36,7 @@ pub const RECORD_VERSION: u32 = 1;
 const MINUTES_MAX: usize = 60;
 
 /// The time span of one gzip member.
-const PART: Duration = Duration::from_secs(60);
+const PART_DURATION: Duration = Duration::from_secs(60);
 
 /// The first line of a recording.
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
@@ -90,7 +92,7 @@ struct RecorderState {
     part_began: Option<Duration>,
     endpoints: BTreeMap<String, Origin>,
     /// The last response and the failures since, which are repeated at the start of each minute.
-    answers: BTreeMap<(String, ProbeKind), Known>,
+    answers: BTreeMap<(String, ProbeKind), ProbeHistory>,
     audit: Option<Box<Audit>>,
     file: Option<Output>,
     write_error: Option<String>,
@@ -98,7 +100,7 @@ struct RecorderState {
 
 /// The recent results of one probe of one endpoint.
 #[derive(Debug, Default)]
-struct Known {
+struct ProbeHistory {
     good: Option<Observation>,
     first_failure: Option<Observation>,
     last_failure: Option<Observation>,
@@ -212,7 +214,8 @@ impl Recorder {
         let mut inner = self.lock_state();
         let PollTime { now, fresh_for, at } = moment;
         inner.line(&Line::Snapshot { round, now, fresh_for, at });
-        let is_over = inner.part_began.is_none_or(|began| now.saturating_sub(began) >= PART);
+        let is_over =
+            inner.part_began.is_none_or(|began| now.saturating_sub(began) >= PART_DURATION);
         if is_over {
             inner.begin_part(now, at);
         }

@@ -72,7 +72,7 @@ impl Replay {
     /// The file is not a recording, or is from a newer release.
     pub fn new(file: Vec<u8>) -> Result<Self, ReplayError> {
         let mut rest = &file[..];
-        let first = part(&mut rest)?;
+        let first = read_gzip_member(&mut rest)?;
         let line = first.lines().next().unwrap_or_default();
         let no_record = |why: String| ReplayError::NotARecord(why);
         let version: Json =
@@ -91,7 +91,7 @@ impl Replay {
         let mut minutes = Vec::new();
         while !rest.is_empty() {
             let offset = file.len() - rest.len();
-            let Ok(text) = part(&mut rest) else { break };
+            let Ok(text) = read_gzip_member(&mut rest) else { break };
             let mut lines = text.lines().filter_map(|line| serde_json::from_str::<Json>(line).ok());
             let begins = lines.find_map(|line| line["at"].as_str()?.parse::<Timestamp>().ok());
             minutes.extend(begins.map(|begins| (offset, begins)));
@@ -197,14 +197,14 @@ impl Iterator for Replay {
             }
             let (offset, _) = *self.minutes.get(self.next_minute)?;
             self.next_minute += 1;
-            let text = part(&mut &self.file[offset..]).ok()?;
+            let text = read_gzip_member(&mut &self.file[offset..]).ok()?;
             self.lines = text.lines().filter_map(|line| serde_json::from_str(line).ok()).collect();
         }
     }
 }
 
 /// Decompresses the next gzip member and advances `rest` past it.
-fn part(rest: &mut &[u8]) -> Result<String, ReplayError> {
+fn read_gzip_member(rest: &mut &[u8]) -> Result<String, ReplayError> {
     let mut text = String::new();
     let mut decoder = GzDecoder::new(*rest);
     decoder.read_to_string(&mut text).map_err(|error| match error.kind() {

@@ -34,8 +34,9 @@ impl From<ClientError> for RequestError {
     }
 }
 
+/// Reads the metrics for one endpoint. `auth_client` supplies the connection settings and the auth token.
 pub(super) struct Scraper {
-    login: Client,
+    auth_client: Client,
     endpoint: String,
     metrics_urls: Vec<String>,
     timeout: Duration,
@@ -46,7 +47,7 @@ pub(super) struct Scraper {
 enum State {
     Searching,
     Found(Arc<Source>),
-    /// The member's page is at none of the `--metrics-urls`.
+    /// The member's page is at none of the `--metrics-urls`, as of the search that began at this time.
     NotListed(Instant),
 }
 
@@ -57,13 +58,13 @@ struct Source {
 
 impl Scraper {
     pub(super) fn new(
-        login: &Client,
+        auth_client: &Client,
         endpoint: &str,
         metrics_urls: &[String],
         timeout: Duration,
     ) -> Self {
         Self {
-            login: login.clone(),
+            auth_client: auth_client.clone(),
             endpoint: endpoint.to_owned(),
             metrics_urls: metrics_urls.to_vec(),
             timeout,
@@ -76,7 +77,7 @@ impl Scraper {
         let state = self.state.lock().unwrap_or_else(PoisonError::into_inner).clone();
         if let State::Found(source) = &state {
             match self.fetch(source).await {
-                Ok(scrape) if is_of(&scrape, member) => return Ok(scrape),
+                Ok(scrape) if may_belong_to(&scrape, member) => return Ok(scrape),
                 Ok(_) => self.set(State::Searching),
                 Err(error) => {
                     self.set(State::Searching);
@@ -111,11 +112,13 @@ impl Scraper {
         attempts: usize,
     ) -> Result<Scrape, RequestError> {
         for _ in 0..attempts {
-            let http = HttpEndpoint::new(self.login.config(), url)?;
+            let http = HttpEndpoint::new(self.auth_client.config(), url)?;
             let source = Source { url: url.to_owned(), http };
             let scrape = self.fetch(&source).await?;
             // A page without an ID can only be attributed to the endpoint that serves it.
-            if is_of(&scrape, member) && (scrape.member_id.is_some() || url == self.endpoint) {
+            if may_belong_to(&scrape, member)
+                && (scrape.member_id.is_some() || url == self.endpoint)
+            {
                 self.set(State::Found(Arc::new(source)));
                 return Ok(scrape);
             }
@@ -156,9 +159,9 @@ impl Scraper {
                 "they are served only on the client port; try without --metrics-urls".into()
             );
         }
-        // A login can hang without quorum, and must not make the scrape time out.
+        // Authentication can hang without quorum, and must not make the scrape time out.
         let timeout = self.timeout.saturating_sub(start.elapsed()) / 2;
-        Top::fetch(&source.http, &self.login, timeout).await
+        Top::fetch(&source.http, &self.auth_client, timeout).await
     }
 
     fn set(&self, state: State) {
@@ -167,6 +170,6 @@ impl Scraper {
 }
 
 /// Whether the page may belong to `member`, that is, nothing shows that it belongs to another one.
-fn is_of(scrape: &Scrape, member: Option<MemberId>) -> bool {
+fn may_belong_to(scrape: &Scrape, member: Option<MemberId>) -> bool {
     scrape.member_id.zip(member).is_none_or(|(page, member)| page == member)
 }

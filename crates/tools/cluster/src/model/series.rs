@@ -164,35 +164,37 @@ impl Series {
         // The previous point: its time, its value, and its distance in time from the point before it.
         let mut before: Option<(i64, f64, i64)> = None;
         // Repeats a point's value in the following columns, up to the column `end` or until the value expires.
-        let hold = |found: &mut [Option<f64>], (last, held, pace): (i64, f64, i64), end: usize| {
-            let first = column_of(last) + 1;
-            if first >= end {
-                return;
-            }
-            let until = self.held_until(last, pace);
-            let end = if until < to { end.min(column_of(until)) } else { end };
-            found[first.min(end)..end].fill(Some(held));
-        };
+        let repeat =
+            |found: &mut [Option<f64>], (last, held, interval): (i64, f64, i64), end: usize| {
+                let first = column_of(last) + 1;
+                if first >= end {
+                    return;
+                }
+                let until = self.held_until(last, interval);
+                let end = if until < to { end.min(column_of(until)) } else { end };
+                found[first.min(end)..end].fill(Some(held));
+            };
         for (at, value) in line.between(from, to) {
             let (column, value) = (column_of(at), f64::from(value));
             if let Some(before) = before {
-                hold(&mut found, before, column);
+                repeat(&mut found, before, column);
             }
             found[column] = Some(found[column].map_or(value, |highest| highest.max(value)));
             before = Some((at, value, before.map_or(i64::MAX, |(last, ..)| at - last)));
         }
         if let Some(before) = before {
             // The newest column may have started after the last round.
-            hold(&mut found, before, columns);
+            repeat(&mut found, before, columns);
         }
         found
     }
 
-    /// When a round's value stops being current: at the next round, or when polling paused.
-    fn held_until(&self, at: i64, pace: i64) -> i64 {
+    /// When the value of the round at `at` stops being current: at the next round, or when polling paused. `interval`
+    /// is the time since the point before. All times are in milliseconds.
+    fn held_until(&self, at: i64, interval: i64) -> i64 {
         let next = self.rounds.partition_point(|round| *round <= at);
         let next = self.rounds.get(next).copied().unwrap_or(i64::MAX);
-        next.min(at.saturating_add(pace.saturating_mul(PAUSE_FACTOR)))
+        next.min(at.saturating_add(interval.saturating_mul(PAUSE_FACTOR)))
     }
 
     /// The maximum within a time span.

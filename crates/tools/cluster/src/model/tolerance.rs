@@ -8,10 +8,12 @@ use serde::Serialize;
 use super::reachability::Transport;
 use super::{MemberId, MemberSnapshot, ONCE_INTERVAL, PeerContact, Reach, Reachability, Role};
 
-/// Three default election timeouts. A shorter pause is a matter for the latency rules.
+/// How long a member or a link must make no progress to count as stalled: three default election timeouts. The latency
+/// rules report shorter pauses.
 pub(crate) const STALL_AFTER: Duration = Duration::from_secs(3);
 
-/// A shorter stall means nothing. Polls of one round are not simultaneous, so a busy member often appears stalled for a moment.
+/// Stalls shorter than this are ignored. Polls of one round are not simultaneous, so a busy member often appears
+/// stalled for a moment.
 pub(super) const POLL_SKEW: Duration = Duration::from_millis(ONCE_INTERVAL.as_millis() as u64 / 2);
 
 /// Bounds the search through combinations of failures. Nine voters tolerate this many.
@@ -58,8 +60,8 @@ pub(super) fn of(model: &Reachability) -> Tolerance {
     let are_connected = |one, other| works(one, other) && works(other, one);
     let working = voters(model, |state| state == Reach::Working);
     Tolerance {
-        at_least: failures(&working, &|rest| has_full_mesh(rest, needed, &are_connected)),
-        at_most: failures(&possible_voters(model), &|rest| may_elect(model, rest)),
+        at_least: max_failures(&working, &|rest| has_full_mesh(rest, needed, &are_connected)),
+        at_most: max_failures(&possible_voters(model), &|rest| may_elect(model, rest)),
     }
 }
 
@@ -98,16 +100,16 @@ pub(crate) fn has_full_mesh(
     needed: usize,
     are_connected: &impl Fn(MemberId, MemberId) -> bool,
 ) -> bool {
-    let Some(further) = needed.checked_sub(1) else { return true };
-    (0..voters.len().saturating_sub(further)).any(|at| {
+    let Some(rest_count) = needed.checked_sub(1) else { return true };
+    (0..voters.len().saturating_sub(rest_count)).any(|at| {
         let later = voters[at + 1..].iter().copied();
         let peers: Vec<_> = later.filter(|other| are_connected(voters[at], *other)).collect();
-        has_full_mesh(&peers, further, are_connected)
+        has_full_mesh(&peers, rest_count, are_connected)
     })
 }
 
-/// The largest number of failures after which the remaining voters always pass the test.
-fn failures(voters: &[MemberId], is_quorum: &impl Fn(&[MemberId]) -> bool) -> usize {
+/// The largest number of failures after which the remaining voters always satisfy `is_quorum`.
+fn max_failures(voters: &[MemberId], is_quorum: &impl Fn(&[MemberId]) -> bool) -> usize {
     let counts = 1..=FAILURES_MAX.min(voters.len());
     counts.take_while(|count| survives(voters, *count, 0, is_quorum)).count()
 }
@@ -119,7 +121,7 @@ fn survives(
     first: usize,
     is_quorum: &impl Fn(&[MemberId]) -> bool,
 ) -> bool {
-    let Some(further) = failures.checked_sub(1) else { return is_quorum(voters) };
+    let Some(rest_count) = failures.checked_sub(1) else { return is_quorum(voters) };
     (first..voters.len())
-        .all(|at| survives(&[&voters[..at], &voters[at + 1..]].concat(), further, at, is_quorum))
+        .all(|at| survives(&[&voters[..at], &voters[at + 1..]].concat(), rest_count, at, is_quorum))
 }

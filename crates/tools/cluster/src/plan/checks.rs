@@ -8,7 +8,7 @@ use crate::model::{
 };
 
 /// The maximum lag of a voter, in entries, while another voter is taken out of service.
-const CLOSE_ENOUGH: u64 = 1_000;
+const LAG_MAX: u64 = 1_000;
 
 /// If a database exceeds this fraction of its quota, a disarmed NOSPACE alarm would be raised again immediately.
 /// etcd-defrag uses the same limit.
@@ -50,7 +50,7 @@ pub(super) fn serving(cluster: &ClusterSnapshot) -> Check {
 
 /// Every started voter is healthy and keeps up with the log. A NOSPACE alarm is accepted, since such a member still serves reads.
 pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
-    let is_ill = |member: &&MemberSnapshot| {
+    let is_unhealthy = |member: &&MemberSnapshot| {
         let is_full = member.state
             == MemberState::Impaired { fault: Fault::Alarm { alarm: AlarmKind::Nospace } };
         // A stalled leader is the reason to transfer leadership, so it must not block that.
@@ -66,9 +66,9 @@ pub(super) fn all_healthy(cluster: &ClusterSnapshot) -> Check {
         }
         _ => member.label(),
     };
-    let ill: Vec<String> = voters(cluster).filter(is_ill).map(describe).collect();
-    let problem = format!("unhealthy members: {}", ill.join(", "));
-    Check::required("all members are healthy", ill.is_empty(), problem)
+    let unhealthy: Vec<String> = voters(cluster).filter(is_unhealthy).map(describe).collect();
+    let problem = format!("unhealthy members: {}", unhealthy.join(", "));
+    Check::required("all members are healthy", unhealthy.is_empty(), problem)
 }
 
 /// No voter is far behind: when one goes out of service, the others must take over immediately.
@@ -76,7 +76,7 @@ pub(super) fn all_close(cluster: &ClusterSnapshot) -> Check {
     let behind: Vec<String> = voters(cluster)
         .filter_map(|member| {
             let lag = *member.lag.known()?;
-            (lag > CLOSE_ENOUGH).then(|| format!("{} by {lag} entries", member.label()))
+            (lag > LAG_MAX).then(|| format!("{} by {lag} entries", member.label()))
         })
         .collect();
     let problem = format!("voters lag behind the leader: {}", behind.join(", "));
@@ -156,7 +156,8 @@ pub(super) fn without(cluster: &ClusterSnapshot, member: Option<&MemberSnapshot>
     }
 }
 
-/// While the voters' data differs, removing one of those that agree can cost the majority that shows which data is right.
+/// Checks that removing the voter `id` leaves voters that hold the same data. While the data differs, removing a voter
+/// that agrees with the majority can destroy the evidence of which data is right.
 pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Option<Check> {
     let wanted = "remaining voters hold the same data";
     let is_voter = voters(cluster).any(|voter| voter.id == id && voter.state.is_reached());
@@ -172,14 +173,14 @@ pub(super) fn keeps_the_majority(cluster: &ClusterSnapshot, id: MemberId) -> Opt
     if !differ_without(id) {
         return None;
     }
-    let odd = voters(cluster).find(|voter| !differ_without(voter.id));
+    let outlier = voters(cluster).find(|voter| !differ_without(voter.id));
     let found = format!(
         "{}: follow the consistency finding of `quoratectl doctor` first",
-        odd.map_or("the remaining voters hold different data".into(), |odd| {
-            format!("{} holds different data, and this member does not", odd.label())
+        outlier.map_or("the remaining voters hold different data".into(), |outlier| {
+            format!("{} holds different data, and this member does not", outlier.label())
         })
     );
-    let verdict = if odd.is_some() { Verdict::Blocks } else { Verdict::Warns };
+    let verdict = if outlier.is_some() { Verdict::Blocks } else { Verdict::Warns };
     Some(Check::new(wanted, found, false, verdict))
 }
 
@@ -286,7 +287,7 @@ pub(super) fn can_lead(cluster: &ClusterSnapshot, target: Option<&MemberSnapshot
     let (found, holds) = match target {
         Some(target) if target.is_learner => ("the target is a learner and cannot lead", false),
         Some(target) if !target.state.is_reached() => ("the target is not responding", false),
-        Some(target) if target.lag.known().is_some_and(|lag| *lag > CLOSE_ENOUGH) => {
+        Some(target) if target.lag.known().is_some_and(|lag| *lag > LAG_MAX) => {
             ("the target is too far behind the leader", false)
         }
         Some(target) if target.role.known() == Some(&Role::Leaderless) => {

@@ -7,7 +7,7 @@ use crate::model::{Access, ClusterSnapshot, MemberId, MemberSnapshot};
 use crate::plugin::Plugin;
 use crate::text::is_printable;
 
-/// Builds commands for one cluster.
+/// Builds `etcdctl` and `quoratectl` command lines for one cluster.
 pub(crate) struct Etcdctl<'a> {
     access: &'a Access,
     /// The endpoint for requests that any member can handle.
@@ -107,7 +107,8 @@ impl<'a> Etcdctl<'a> {
         {
             match self.assignment(flag) {
                 Some(assignment) if plugin.is_none() => before.push_str(&format!("{assignment} ")),
-                // The plugin sets the variables again, except those that a flag replaces.
+                // The plugin sets these variables itself, so the flag is left out. Only the endpoints and `extra_flag`
+                // must override them.
                 Some(_) if Some(flag) != endpoints.as_deref() && Some(flag) != extra_flag => {}
                 _ => after.push_str(&format!(" {}", quote(flag))),
             }
@@ -118,7 +119,8 @@ impl<'a> Etcdctl<'a> {
         format!("{before}{program}{after}")
     }
 
-    /// `etcdctl` rejects a flag whose environment variable is also set, so the variable is overridden instead.
+    /// `ETCDCTL_NAME=value` for a flag whose variable is set, otherwise `None`. `etcdctl` rejects a flag whose variable
+    /// is also set, so the command overrides the variable instead.
     fn assignment(&self, flag: &str) -> Option<String> {
         let (name, value) =
             flag.strip_prefix("--")?.split_once('=').unwrap_or((&flag[2..], "true"));

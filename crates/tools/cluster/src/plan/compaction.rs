@@ -35,7 +35,7 @@ pub(super) async fn compact(
             Ok(_) | Err(_) => {}
         }
     }
-    // Quorate rejects it at once, but its metrics say when it has finished.
+    // Quorate rejects the repeated request at once, so wait until its metrics show that the compaction has finished.
     let deadline = Instant::now() + FINISH_TIMEOUT;
     loop {
         let cluster = runner.poll().await;

@@ -71,7 +71,7 @@ pub(super) async fn compare(
     }
     let comparison = Comparison::new(revision, targets.iter().zip(fingerprints));
     let verdict = match suspect {
-        Some(suspect) => comparison.only_differs(suspect, leader),
+        Some(suspect) => comparison.confirm_suspect(suspect, leader),
         None => comparison.all_agree(),
     };
     verdict.map(StepOutput::Other).map_err(StepError::Refused)
@@ -150,7 +150,11 @@ impl<'a> Comparison<'a> {
     }
 
     /// Succeeds with a summary if a majority agrees, `suspect` differs from it, and replacing `suspect` is safe.
-    fn only_differs(&self, suspect: MemberId, leader: Option<MemberId>) -> Result<String, String> {
+    fn confirm_suspect(
+        &self,
+        suspect: MemberId,
+        leader: Option<MemberId>,
+    ) -> Result<String, String> {
         let (majority, others) = self.split()?;
         let find = |id| others.iter().find(|target| target.id() == id);
         let Some(divergent) = find(suspect) else {
@@ -223,7 +227,7 @@ mod tests {
         let targets: Vec<_> = cluster.members.iter().map(|m| Target::of(&cluster, m)).collect();
         let hashes = hashes.map(|hash| Fingerprint::Hash { hash, compact_revision: 0 });
         Comparison::new(9, targets.iter().zip(hashes))
-            .only_differs(MemberId(1), Some(MemberId(leader)))
+            .confirm_suspect(MemberId(1), Some(MemberId(leader)))
     }
 
     #[test]

@@ -128,7 +128,7 @@ pub(super) async fn execute(
         Action::DisarmCorrupt => disarm_corrupt(client).await,
         Action::CompareContents { except } => consistency::compare(runner, *except).await,
         Action::VerifyWrite => {
-            let lease = client.lease().grant(PROOF_TTL_S, 0).await?.id;
+            let lease = client.lease().grant(TEST_LEASE_TTL_S, 0).await?.id;
             client.lease().revoke(lease).await?;
             other("writes succeed")
         }
@@ -224,8 +224,10 @@ async fn disarm(
 
 /// TTL of the lease that verifies that writes succeed. It leaves time to revoke the lease, and lets it expire soon if
 /// the revocation fails.
-const PROOF_TTL_S: i64 = 10;
+const TEST_LEASE_TTL_S: i64 = 10;
 
+/// Writes the key if its `mod_revision` is still `read_at`. 0 means that the key must not exist, and only then is
+/// `lease` attached.
 async fn put(
     client: &Client,
     key: &[u8],
@@ -240,12 +242,13 @@ async fn put(
         lease: if read_at == 0 { lease } else { 0 },
         ..Default::default()
     };
-    let is_as_read = compare(key, KeyScope::One, pb::compare::CompareResult::Equal, read_at);
-    let answer = transact(client, is_as_read, pb::request_op::Request::RequestPut(put)).await?;
+    let is_unchanged = compare(key, KeyScope::One, pb::compare::CompareResult::Equal, read_at);
+    let answer = transact(client, is_unchanged, pb::request_op::Request::RequestPut(put)).await?;
     let revision = answer.header.unwrap_or_default().revision;
     Ok(StepOutput::Written { text: format!("written at revision {revision}"), revision })
 }
 
+/// Deletes one key if its `mod_revision` is still `read_at`, or a prefix if none of its keys is newer than `read_at`.
 async fn delete(
     client: &Client,
     key: &[u8],
@@ -258,12 +261,12 @@ async fn delete(
         range_end: end(key, reach),
         ..Default::default()
     };
-    let is_as_read = match reach {
+    let is_unchanged = match reach {
         KeyScope::One => compare(key, reach, Equal, read_at),
         KeyScope::Prefix => compare(key, reach, Less, read_at.saturating_add(1)),
     };
     let request = pb::request_op::Request::RequestDeleteRange(delete);
-    let answer = transact(client, is_as_read, request).await?;
+    let answer = transact(client, is_unchanged, request).await?;
     let deleted = answer.responses.iter().find_map(|response| match &response.response {
         Some(pb::response_op::Response::ResponseDeleteRange(answer)) => Some(answer.deleted),
         _ => None,

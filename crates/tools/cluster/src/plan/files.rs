@@ -27,7 +27,7 @@ pub(super) async fn save_snapshot(
     report_progress: &mut (dyn FnMut(String) + Send),
 ) -> Result<String, StepError> {
     let mut stream = source.maintenance().snapshot().await?;
-    let mut file = Part::create(path).await?;
+    let mut file = PartialFile::create(path).await?;
     let mut reported_at = Instant::now();
     while let Some(chunk) = stream.next().await? {
         file.write(&chunk).await?;
@@ -48,7 +48,7 @@ pub(super) async fn save_keys(
     prefix: &[u8],
     path: &Path,
 ) -> Result<String, StepError> {
-    let mut file = Part::create(path).await?;
+    let mut file = PartialFile::create(path).await?;
     let (mut from, end, mut revision, mut n_saved) = (first(prefix), prefix_end(prefix), 0, 0);
     loop {
         let request = pb::RangeRequest {
@@ -92,13 +92,13 @@ fn file_error(path: &Path) -> impl FnOnce(std::io::Error) -> StepError {
 }
 
 /// A file being written. Dropping it before `finish` deletes it.
-struct Part {
+struct PartialFile {
     file: File,
     part: PathBuf,
     path: PathBuf,
 }
 
-impl Part {
+impl PartialFile {
     async fn create(path: &Path) -> Result<Self, StepError> {
         if tokio::fs::try_exists(path).await.unwrap_or(false) {
             return Err(file_error(path)(ErrorKind::AlreadyExists.into()));
@@ -118,7 +118,7 @@ impl Part {
 
     /// Syncs the file, then gives it its final name.
     async fn finish(mut self) -> Result<(), StepError> {
-        let whole = async {
+        let publish = async {
             self.file.flush().await?;
             self.file.sync_all().await?;
             // Unlike rename, a hard link never replaces a file created meanwhile. Not every file system supports
@@ -132,11 +132,11 @@ impl Part {
             let dir = self.path.parent().unwrap_or(Path::new(".")).to_owned();
             tokio::task::spawn_blocking(move || quorate_files::sync_directory(&dir)).await?
         };
-        whole.await.map_err(file_error(&self.path))
+        publish.await.map_err(file_error(&self.path))
     }
 }
 
-impl Drop for Part {
+impl Drop for PartialFile {
     fn drop(&mut self) {
         // After `finish`, this only removes the temporary name. If it fails, the `.part` suffix marks the leftover.
         let _ = std::fs::remove_file(&self.part);

@@ -34,7 +34,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
         reclaimable_space(cluster),
     ];
     checks.extend(full_learner_check(cluster));
-    let blocking: Vec<_> = blocking_learners(cluster).filter(|_| has_alarm).collect();
+    let removed_learners: Vec<_> = blocking_learners(cluster).filter(|_| has_alarm).collect();
     let mut steps = reclaim_steps(cluster, &members);
     let etcdctl = Etcdctl::of(cluster);
     // Sizes can only be checked after defragmenting. etcd frees compacted pages on the next write, but accepts no
@@ -44,7 +44,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
         command: etcdctl.at(&targets(cluster, &members), &["endpoint", "status", "-w", "table"]),
         action: Action::VerifyBelowQuota,
     });
-    steps.extend(blocking.iter().map(|learner| remove_step(cluster, learner.id)));
+    steps.extend(removed_learners.iter().map(|learner| remove_step(cluster, learner.id)));
     steps.extend(disarm_steps(cluster, &alarms));
     steps.push(write_step(&etcdctl));
     let removal = |learner: &&MemberSnapshot| {
@@ -54,10 +54,10 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
             learner.label()
         )
     };
-    let mut effects: Vec<String> = blocking.iter().map(removal).collect();
+    let mut effects: Vec<String> = removed_learners.iter().map(removal).collect();
     effects.extend(defragment::effects(cluster, &members));
     effects.push("Every key keeps its current value. Older revisions are discarded.".into());
-    let (undo, confirmation) = match blocking.is_empty() {
+    let (undo, confirmation) = match removed_learners.is_empty() {
         true => ("None needed.", Confirmation::Simple),
         false => ("Add the learner again with an empty data directory.", Confirmation::Typed),
     };
@@ -76,7 +76,7 @@ pub(super) fn recover(cluster: &ClusterSnapshot) -> Plan {
 /// Compacts, then defragments `members` in order.
 fn reclaim_steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Step> {
     let revision = cluster.revision.last().copied().unwrap_or_default();
-    let compact = (history(cluster) != Some(0))
+    let compact = (uncompacted(cluster) != Some(0))
         .then(|| compact_step(cluster, revision, targets(cluster, members)));
     compact.into_iter().chain(defragment::steps(cluster, members)).collect()
 }
@@ -88,15 +88,15 @@ pub(crate) fn reclaim_without_down_voters(cluster: &ClusterSnapshot) -> Option<V
     running.members.retain(|member| !is_down(cluster, member));
     let steps =
         reclaim_steps(&running, &defragment::rolling_order(running.members.iter().collect()));
-    let tool = Etcdctl::of(cluster);
+    let commands = Etcdctl::of(cluster);
     let unguarded = |step: Step| match step.action {
         Action::Compact { revision, .. } => {
             command(cluster, &Operation::Compact { revision: Some(revision) })
         }
         Action::MoveLeader { leader, to } => {
-            Some(tool.quoratectl_at(&[leader], &["move-leader", &to.to_string()]))
+            Some(commands.quoratectl_at(&[leader], &["move-leader", &to.to_string()]))
         }
-        Action::Defragment { target, .. } => Some(tool.quoratectl_defrag(&target)),
+        Action::Defragment { target, .. } => Some(commands.quoratectl_defrag(&target)),
         _ => None,
     };
     (!recover(&running).is_blocked()).then(|| steps.into_iter().filter_map(unguarded).collect())
@@ -152,7 +152,7 @@ fn targets(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> Vec<Target
 }
 
 /// How many revisions a compaction would discard, if the members report it.
-fn history(cluster: &ClusterSnapshot) -> Option<i64> {
+fn uncompacted(cluster: &ClusterSnapshot) -> Option<i64> {
     let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.known().copied());
     // A store that was never compacted reports -1.
     Some(cluster.revision.known()? - compacted.max()?.max(0))
@@ -174,7 +174,7 @@ pub(crate) fn reclaimable_space(cluster: &ClusterSnapshot) -> Check {
             format!("space can be reclaimed: at most {percent:.0}% of the quota is in use ({who})");
         return Check::new(wanted, found, true, Verdict::Blocks);
     }
-    match history(cluster) {
+    match uncompacted(cluster) {
         Some(0) if !may_overstate_use(cluster) => {
             let found = format!(
                 "no space to reclaim: live data uses {percent:.0}% of the quota on {who}. Delete keys or raise the quota"
@@ -220,7 +220,7 @@ fn is_full(member: &MemberSnapshot, bytes: Option<&u64>) -> bool {
     quota_share(member, bytes).is_some_and(|share| share >= QUOTA_HEADROOM_LIMIT)
 }
 
-/// The voters' databases are small enough that a disarmed alarm would not return immediately.
+/// Checks that the voters' databases are small enough that a disarmed alarm would not return immediately.
 pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
     let wanted = "every voter's database is below 90% of its quota";
     // A voter that is cut off reports its size, but cannot raise the alarm until it returns.
@@ -246,7 +246,7 @@ pub(super) fn below_quota(cluster: &ClusterSnapshot) -> Check {
         "a voter is down, so follow the NOSPACE finding of `quoratectl doctor`"
     } else if !full.iter().any(|voter| is_full(voter, defragmented_size(voter))) {
         "defragment to release the free space"
-    } else if history(cluster).is_some_and(|revisions| revisions > 0) {
+    } else if uncompacted(cluster).is_some_and(|revisions| revisions > 0) {
         "compact and defragment first"
     } else {
         "if compaction and defragmentation have freed too little, delete keys or raise the quota"

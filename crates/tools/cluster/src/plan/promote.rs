@@ -59,7 +59,8 @@ pub(super) fn fitness_of_added(cluster: &ClusterSnapshot, learner: &MemberSnapsh
     room.into_iter().chain(replication(cluster, learner)).collect()
 }
 
-/// The new quorum may need the learner at once. Its share of a long log stays high long after it has been cut off.
+/// A blocking check if the learner is cut off or has stopped applying entries. The new quorum may need the learner at
+/// once, and the 90% rule does not notice: with a long log, a learner stays above 90% long after it was cut off.
 fn replication(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Option<Check> {
     let problem = if learner.leader.known() == Some(&None) {
         "has no leader"

@@ -17,7 +17,7 @@ use crate::membership::is_transient;
 use crate::model::{ClusterSnapshot, Collector, MemberId};
 
 /// The first step skips the repeated checks if the plan's snapshot is younger than this.
-const FRESH: Duration = Duration::from_secs(2);
+const PLAN_FRESH_FOR: Duration = Duration::from_secs(2);
 
 /// Timeout for taking a snapshot between two steps.
 const SNAPSHOT_TIMEOUT: Duration = Duration::from_secs(5);
@@ -334,7 +334,7 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
     /// The first check that currently fails.
     async fn blocking(&self) -> Result<Option<String>, PlanError> {
         let age = Timestamp::now().duration_since(self.plan.looked_at);
-        let is_fresh = self.at == 0 && age.unsigned_abs() <= FRESH;
+        let is_fresh = self.at == 0 && age.unsigned_abs() <= PLAN_FRESH_FOR;
         let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
         if needs_snapshot && !is_fresh {
             return Ok(blocking(&self.step.action, &*self.runner.poll().await));

@@ -12,9 +12,9 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     let now = cluster.revision.last().copied();
     let to = revision.or(now).unwrap_or_default();
     let before = cluster.members.iter().filter_map(|m| m.compact_revision.last().copied()).max();
-    let is_past = now.is_some_and(|now| (1..=now).contains(&to));
+    let exists = now.is_some_and(|now| (1..=now).contains(&to));
     let found = match now {
-        Some(now) if is_past => format!("revision {to} exists (current revision: {now})"),
+        Some(now) if exists => format!("revision {to} exists (current revision: {now})"),
         Some(now) => format!("revision {to} does not exist (current revision: {now})"),
         None => "the current revision is unknown".into(),
     };
@@ -26,7 +26,7 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     };
     let checks = vec![
         serving(cluster),
-        Check::new("revision exists", found, is_past, Verdict::Blocks),
+        Check::new("revision exists", found, exists, Verdict::Blocks),
         Check::new("there is history to compact", done, is_new, Verdict::Blocks),
     ];
     let effect = "Every key keeps its current value. Older revisions are discarded, and watches that start from one of them fail.";
@@ -163,9 +163,9 @@ pub(super) fn compare_step(
     gone: Option<MemberId>,
 ) -> Step {
     let what = match except {
-        Some(odd) => format!(
+        Some(suspect) => format!(
             "compare hashes: verify that {} differs from a majority that agrees",
-            cluster.label_of(odd)
+            cluster.label_of(suspect)
         ),
         None => "compare hashes: verify that all voters agree".to_owned(),
     };

@@ -8,6 +8,7 @@ use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 
 const CLIENT_TLS: [&str; 3] = ["cert-file", "key-file", "trusted-ca-file"];
 const PEER_TLS: [&str; 3] = ["peer-cert-file", "peer-key-file", "peer-trusted-ca-file"];
+/// A placeholder for the operator to fill in.
 const BALANCER_TARGET: &str = "URL_THAT_THE_BALANCER_FORWARDS_TO";
 
 /// A member that is about to be added.
@@ -138,11 +139,11 @@ impl NewMember<'_> {
             return old.client_urls.clone();
         }
         let known = self.cluster.members.iter().find_map(|member| {
-            let (scheme, _, client_port) = split(member.client_urls.first()?)?;
-            Some((scheme, client_port - split(member.peer_urls.first()?)?.2))
+            let (scheme, _, client_port) = url_parts(member.client_urls.first()?)?;
+            Some((scheme, client_port - url_parts(member.peer_urls.first()?)?.2))
         });
         let (scheme, offset) = known.unwrap_or(("http", -1));
-        let urls = self.peer_urls.iter().filter_map(|url| split(url));
+        let urls = self.peer_urls.iter().filter_map(|url| url_parts(url));
         urls.map(|(_, host, port)| format!("{scheme}://{host}:{}", port + offset)).collect()
     }
 }
@@ -152,7 +153,7 @@ fn uses_tls(urls: &[String]) -> bool {
 }
 
 /// The scheme, host and port. The port is signed, because the offset between two ports can be negative.
-fn split(url: &str) -> Option<(&str, &str, i32)> {
+fn url_parts(url: &str) -> Option<(&str, &str, i32)> {
     let url = MemberUrl::new(url);
     Some((url.scheme?, url.host, url.port?.into()))
 }

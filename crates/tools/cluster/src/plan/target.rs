@@ -12,6 +12,7 @@ use crate::model::{ClusterSnapshot, MemberId, MemberSnapshot, is_same};
 /// How long one address may take to identify itself.
 const CONFIRM_TIMEOUT: Duration = Duration::from_secs(5);
 
+/// How long `connect_to_read` waits for its quick attempt at the first address.
 const FIRST_ADDRESS_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// One member as the destination of a request. A step can only reach it through [`Target::connect`], so a load balancer
@@ -79,8 +80,8 @@ impl Target {
         &self.endpoint
     }
 
-    /// Like [`Target::connect`], for the audit's reads. If the first address leads to the member, this saves most of
-    /// the Status requests, which only rule out a gRPC proxy. `allowance` extends its timeout.
+    /// Like [`Target::connect`], for the audit's reads. It first tries one plain connection to the first address, which
+    /// saves most of the Status requests that rule out a gRPC proxy. `allowance` extends the timeout of that attempt.
     pub(crate) async fn connect_to_read(
         &self,
         client: &Client,
@@ -89,13 +90,13 @@ impl Target {
         let first = self.routes.first().filter(|url| **url == self.endpoint);
         let first =
             first.map(|url| Route::direct(url).with_timeout(FIRST_ADDRESS_TIMEOUT + allowance));
-        let routes = Vec::from_iter(first.into_iter().chain(self.searches()));
+        let routes = Vec::from_iter(first.into_iter().chain(self.search_routes()));
         connect_member(client, self.member, &routes).await.ok()
     }
 
     /// Connects to the first address at which this member confirms its ID.
     pub(crate) async fn connect(&self, client: &Client) -> Result<MemberClient, StepError> {
-        connect_member(client, self.member, &self.searches()).await.map_err(|errors| {
+        connect_member(client, self.member, &self.search_routes()).await.map_err(|errors| {
             StepError::Refused(format!(
                 "cannot confirm a connection to {} ({}), so the request was not sent. Run this \
                  from a host that can reach the member's advertised client URL",
@@ -105,7 +106,7 @@ impl Target {
         })
     }
 
-    fn searches(&self) -> Vec<Route<'_>> {
+    fn search_routes(&self) -> Vec<Route<'_>> {
         self.routes.iter().map(|url| Route::search(url).with_timeout(CONFIRM_TIMEOUT)).collect()
     }
 }

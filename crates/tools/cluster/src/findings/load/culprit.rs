@@ -16,7 +16,8 @@ pub(super) struct Culprit {
 }
 
 impl Culprit {
-    /// Looks at the calls of `methods`, measured by `weight`.
+    /// Finds the culprit among the requests to the gRPC `methods`. `weight` measures a row of the statistics, for
+    /// example in requests or in bytes.
     pub(super) fn of<'a>(
         loads: impl Iterator<Item = &'a MemberLoad> + Clone,
         methods: &[&str],
@@ -31,7 +32,7 @@ impl Culprit {
             rows.filter(|row| methods.contains(&row.method.as_str()))
         };
         let total: u64 = rows(|top| &top.methods).map(weight).sum();
-        let majority = |group: fn(&Usage) -> String| {
+        let dominant_row = |group: fn(&Usage) -> String| {
             let mut sums = BTreeMap::<String, u64>::new();
             rows(|top| &top.flows).find(|&row| {
                 let sum = sums.entry(group(row)).or_default();
@@ -40,8 +41,8 @@ impl Culprit {
             })
         };
         Self {
-            client: majority(|row| row.client.label()).map(|row| row.client.clone()),
-            prefix: majority(|row| row.prefix.clone()).map(|row| row.prefix.clone()),
+            client: dominant_row(|row| row.client.label()).map(|row| row.client.clone()),
+            prefix: dominant_row(|row| row.prefix.clone()).map(|row| row.prefix.clone()),
             unreadable: None,
         }
     }

@@ -1,4 +1,6 @@
 //! The rules about client load: large reads, write storms, lease leaks, slow watchers and failing requests.
+//!
+//! `top` is the request statistics by client and prefix, which only Quorate members provide.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -30,6 +32,7 @@ const OBSERVATION_MAX: Duration = Duration::from_secs(7);
 /// What a revision needs in the database beyond its key and value.
 const REVISION_OVERHEAD_BYTES: f64 = 64.0;
 
+/// The cap on the TTL in `are_mostly_renewed`.
 const RENEWAL_SECONDS_MAX: f64 = 900.0;
 
 const QUOTA_DEFAULT_BYTES: u64 = 2 << 30;
@@ -67,8 +70,8 @@ pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Threshol
     let is_undecided = |load: &MemberLoad| {
         let is_new =
             load.slow_watchers > Some(0) && load.slow_watchers_for < limits.slow_watcher_time;
-        let is_single = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
-        load.window < OBSERVATION_MAX && (is_new || is_single)
+        let is_one_off = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
+        load.window < OBSERVATION_MAX && (is_new || is_one_off)
     };
     let has_new_errors = |finding: &Finding| !is_observed_for(cluster, finding, ERROR_WINDOW_MIN);
     cluster.members.iter().any(is_warming_up)
@@ -234,7 +237,8 @@ pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict
     }
 }
 
-/// Finds the leaks that the leader's counters do not show: those from before it started, and those beside many renewals.
+/// Finds a leak in a sample of the leases. The leader's counters miss leaks from before the leader started, and leaks
+/// that are masked by many renewals of other leases.
 fn abandoned_leases(
     cluster: &ClusterSnapshot,
     count: &LeaseCount,
@@ -268,6 +272,7 @@ fn leak_finding(evidence: String) -> Finding {
         .advice("Stop the client, or make it reuse or revoke its leases. Leaked leases use memory until they expire.")
 }
 
+/// Adds the `lease prune` commands as remedies.
 fn with_prune(finding: Finding, cluster: &ClusterSnapshot) -> Finding {
     let prune =
         |flags: &[&str]| Etcdctl::of(cluster).quoratectl(&[&["lease", "prune"], flags].concat());

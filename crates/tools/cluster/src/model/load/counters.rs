@@ -58,17 +58,17 @@ pub struct MethodCounters {
     pub latency: Option<Histogram>,
 }
 
-/// Histogram buckets by method.
+/// Histogram buckets by method, as (upper bound, cumulative count).
 type Buckets<'a> = BTreeMap<&'a str, Vec<(f64, f64)>>;
 
 impl LoadCounters {
     pub fn parse(page: &str) -> Self {
         let mut counters = Self::default();
-        let (mut by_rpc, mut by_request) = (Buckets::new(), Buckets::new());
+        let (mut grpc_buckets, mut etcd_buckets) = (Buckets::new(), Buckets::new());
         for line in lines(page) {
             if let Some(rest) = line.strip_prefix("grpc_server_") {
                 if let Some(labels) = rest.strip_prefix("handling_seconds_bucket") {
-                    add_bucket(&mut by_rpc, unary_method(labels), labels);
+                    add_bucket(&mut grpc_buckets, unary_method(labels), labels);
                 } else if !line.ends_with(" 0") {
                     // Zero counters are skipped: half of a page is status codes that never occurred.
                     counters.add_rpc(rest);
@@ -76,15 +76,15 @@ impl LoadCounters {
             } else if let Some(labels) =
                 line.strip_prefix("etcd_server_request_duration_seconds_bucket")
             {
-                add_bucket(&mut by_request, successful_request(labels), labels);
+                add_bucket(&mut etcd_buckets, successful_request(labels), labels);
             } else if line.starts_with("etcd_") || line.starts_with("process_cpu") {
                 counters.add(line);
             }
         }
         // Prefer the request histograms of etcd 3.7 and Quorate. They cover the main methods even without
         // `--metrics=extensive`, and have finer buckets.
-        by_rpc.extend(by_request);
-        for (name, buckets) in by_rpc {
+        grpc_buckets.extend(etcd_buckets);
+        for (name, buckets) in grpc_buckets {
             if let Some(method) = counters.methods.get_mut(name) {
                 method.latency = Some(Histogram::new(buckets));
             }

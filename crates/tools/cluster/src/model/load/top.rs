@@ -86,13 +86,13 @@ impl Source {
 }
 
 impl Top {
-    /// Reads a member's statistics with the credentials of `login`. The error is a lower-case reason.
+    /// Reads a member's statistics with the credentials of `auth_client`. The error is a lower-case reason.
     pub(in crate::model) async fn fetch(
         pages: &HttpEndpoint,
-        login: &Client,
+        auth_client: &Client,
         timeout: Duration,
     ) -> Result<Self, String> {
-        let page = pages.get_as(login, "/quorate/load", timeout).await;
+        let page = pages.get_as(auth_client, "/quorate/load", timeout).await;
         let page = page.map_err(|error| error.message())?;
         match page.status {
             200 => serde_json::from_slice(&page.body)

@@ -1,4 +1,6 @@
 //! Turns successive samples of the load counters into rates.
+//!
+//! *Own* requests are the ones that this process sent. They are subtracted from the per-method rates.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -216,8 +218,8 @@ impl Interval<'_> {
             None => Some(now.clone()),
         });
         // Our own reads are in the histogram too. They read one absent key, so they are taken to be the fastest.
-        let foreign_share = requests / (requests + own_sent);
-        let quantile = |q: f64| latency.as_ref()?.quantile(1.0 - (1.0 - q) * foreign_share);
+        let others_share = requests / (requests + own_sent);
+        let quantile = |q: f64| latency.as_ref()?.quantile(1.0 - (1.0 - q) * others_share);
         Some(MethodLoad {
             per_second: requests / self.seconds,
             errors_per_second: errors.collect(),
