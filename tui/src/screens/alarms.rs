@@ -86,12 +86,12 @@ impl Screen for Alarms {
         let alarm = self.selected(world)?;
         let name = world.cluster.label_of(alarm.member);
         let word = quoted(&name);
-        let end = match alarm.kind {
+        let disarm = match alarm.kind {
             AlarmKind::Nospace => MenuEntry::new("reclaim space and disarm", "y", "disarm"),
             _ => MenuEntry::new("disarm", "y", format!("disarm {word}")),
         };
         let open = MenuEntry::new("show member details", "", format!("members {word}"));
-        Some(Menu::new(format!("{} on {name}", alarm.kind.label()), vec![end, open]))
+        Some(Menu::new(format!("{} on {name}", alarm.kind.label()), vec![disarm, open]))
     }
 
     fn list(&mut self) -> Option<&mut List> {

@@ -205,7 +205,7 @@ impl Screen for Access {
             let style = if at == self.tab { theme.strong } else { theme.quiet };
             spans.push(Span::styled(format!("{}   ", tab.to_uppercase()), style));
         }
-        let is_on = match (&self.error, self.auth.as_ref().map(|auth| auth.is_on)) {
+        let status = match (&self.error, self.auth.as_ref().map(|auth| auth.is_on)) {
             (Some(error), _) => world.not_read(error, self.read_at),
             (None, None) => "loading".into(),
             (None, Some(Some(true))) => "authentication is enabled".into(),
@@ -213,7 +213,7 @@ impl Screen for Access {
             (None, Some(None)) => "authentication status not reported by the server".into(),
         };
         let style = if self.error.is_some() { theme.warning } else { theme.quiet };
-        spans.push(Span::styled(is_on, style));
+        spans.push(Span::styled(status, style));
         area.message(1, &Line::from(spans));
         let rows = self.rows(world);
         if rows.is_empty() {

@@ -1,4 +1,4 @@
-//! The diff of one key's value between the earlier state and the live cluster.
+//! The diff of one key's value between an earlier state (an opened backup, point in time or file) and the live cluster.
 
 use std::sync::Arc;
 

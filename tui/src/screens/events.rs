@@ -24,7 +24,8 @@ fn id(event: &Event) -> String {
     format!("{} {}", event.at, event.text)
 }
 
-/// The time of day. Events derived from metrics show an age instead, because only their order is reliable.
+/// The event's time of day. An event derived from metrics shows its age instead, because only the order of such events
+/// is reliable.
 pub(super) fn time(event: &Event, world: &World) -> String {
     match event.source {
         Source::Metrics => format!("{} ago", world.short_age(event.at)),

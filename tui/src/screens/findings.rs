@@ -33,10 +33,11 @@ pub struct Findings {
     is_in_detail: bool,
     /// The selected remedy or link.
     item: Scroll,
-    /// How many lines the details are scrolled above the selected item. Drawing clamps this at the start of the text.
+    /// How many lines the details are scrolled above the selected item. `usize::MAX` means the top of the text, and
+    /// drawing replaces it with the real distance.
     lines_up: std::cell::Cell<usize>,
-    /// The displayed finding. Once resolved, it stays until another is selected.
-    open: Option<Finding>,
+    /// The finding in the details pane. Once resolved (`over_since` is set), it stays until another is selected.
+    displayed: Option<Finding>,
 }
 
 /// An ID that is stable while a finding's text changes.
@@ -77,34 +78,35 @@ impl Findings {
                 ],
             }
         };
-        let over = self.open.iter().filter(|finding| finding.over_since.is_some());
+        let over = self.displayed.iter().filter(|finding| finding.over_since.is_some());
         world.report.findings.iter().chain(over).map(row).collect()
     }
 
     /// Tracks the selected finding, so that it can be shown as resolved.
     fn track_selection(&mut self, world: &World) {
-        let now = |id: &str| world.report.findings.iter().find(|finding| identity(finding) == id);
+        let find_active =
+            |id: &str| world.report.findings.iter().find(|finding| identity(finding) == id);
         let selected = self.list.row(&self.rows(world)).map(|row| row.id.clone());
-        if let Some(open) = self.open.as_ref().map(identity)
-            && now(&open).is_none()
-            && self.list.selected.as_ref().is_none_or(|selected| *selected == open)
+        if let Some(id) = self.displayed.as_ref().map(identity)
+            && find_active(&id).is_none()
+            && self.list.selected.as_ref().is_none_or(|selected| *selected == id)
         {
-            let over = world.timeline.resolved().find(|finding| identity(finding) == open);
-            if let Some(finding) = &mut self.open {
+            let over = world.timeline.resolved().find(|finding| identity(finding) == id);
+            if let Some(finding) = &mut self.displayed {
                 let since = over.and_then(|over| over.over_since).unwrap_or(world.now);
                 finding.over_since.get_or_insert(since);
             }
-            self.list.select(open);
+            self.list.select(id);
             return;
         }
-        self.open = selected.as_deref().and_then(now).cloned();
-        if let Some(finding) = &self.open {
+        self.displayed = selected.as_deref().and_then(find_active).cloned();
+        if let Some(finding) = &self.displayed {
             self.list.select(identity(finding));
         }
     }
 
     fn items(&self) -> Vec<Item<'_>> {
-        let Some(finding) = &self.open else { return Vec::new() };
+        let Some(finding) = &self.displayed else { return Vec::new() };
         let remedies = finding.remedies.iter().map(Item::Remedy);
         remedies
             .chain(finding.places.iter().map(|location| Item::Location(location.into())))
@@ -115,7 +117,7 @@ impl Findings {
     fn detail(&self, world: &World, width: usize) -> (Vec<Line<'static>>, Vec<usize>) {
         let theme = &world.look.theme;
         let mut starts = Vec::new();
-        let mut lines = match &self.open {
+        let mut lines = match &self.displayed {
             Some(finding) => detail_lines(finding, world, width),
             None if world.report.findings.is_empty() => {
                 vec![Line::styled("no problems found", theme.strong)]
@@ -143,15 +145,16 @@ impl Findings {
             ]);
             wrap_line(&line, width, &world.look.symbols)
         };
+        // The rules that could not be checked, grouped by cause.
         for (rules, cause) in world.report.open_gaps() {
             let cause =
                 format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
             lines.extend(text(world.look.symbols.unsure, theme.info, &cause));
         }
-        // Always list the audit checks, because their text shows how old they are. List the other checks only if no
-        // finding is open.
+        // Always list these two slow checks, because their text says when they last ran. List the other passed checks
+        // only if no finding is displayed.
         let is_listed =
-            |rule| self.open.is_none() || ["consistency", "certificate"].contains(&rule);
+            |rule| self.displayed.is_none() || ["consistency", "certificate"].contains(&rule);
         for passed in world.report.passed.iter().filter(|passed| is_listed(passed.rule)) {
             lines.extend(text(world.look.symbols.done, theme.good, &passed.statement));
         }
@@ -193,11 +196,15 @@ impl Findings {
         let room = usize::from(inner.height);
         // Keep the selected item visible, including its continuation lines.
         let end = starts.get(self.item.at + 1).copied().unwrap_or(lines.len());
-        let lowest = end.saturating_sub(room).min(starts.get(self.item.at).copied().unwrap_or(end));
-        self.lines_up.set(self.lines_up.get().min(lowest));
-        let first =
-            if self.is_in_detail || self.open.is_none() { lowest - self.lines_up.get() } else { 0 };
-        let title = if self.open.is_some() { "DETAILS" } else { "CHECKS" };
+        let first_max =
+            end.saturating_sub(room).min(starts.get(self.item.at).copied().unwrap_or(end));
+        self.lines_up.set(self.lines_up.get().min(first_max));
+        let first = if self.is_in_detail || self.displayed.is_none() {
+            first_max - self.lines_up.get()
+        } else {
+            0
+        };
+        let title = if self.displayed.is_some() { "DETAILS" } else { "CHECKS" };
         let mut panel = Panel::new(title, look).focused(self.is_in_detail, look);
         if lines.len() > room {
             let text = format!("{} to {} of {}", first + 1, first + room, lines.len());
@@ -338,7 +345,7 @@ impl Screen for Findings {
             self.list.select(identity(finding));
             self.is_in_detail = true;
         }
-        self.open = None;
+        self.displayed = None;
         self.rewind();
         self.track_selection(world);
         Vec::new()

@@ -19,7 +19,7 @@ pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
     }
 }
 
-/// A message that needs several rows covers the bottom of the screen, below a rule.
+/// A message that needs several rows covers the bottom of the screen, below a horizontal line.
 fn draw_message(text: &str, world: &World, buffer: &mut Buffer, rect: Rect) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let width = usize::from(rect.width);
@@ -51,12 +51,13 @@ fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
     };
     let mut spans = vec![Span::raw(" ")];
     let mut used = 1;
-    let last = hints.len().saturating_sub(2);
-    let kept: usize = hints[last..].iter().map(|(key, word)| key.width() + word.width() + 4).sum();
+    let first_pinned = hints.len().saturating_sub(2);
+    let pinned_width: usize =
+        hints[first_pinned..].iter().map(|(key, word)| key.width() + word.width() + 4).sum();
     for (at, (key, word)) in hints.into_iter().enumerate() {
         let width = key.width() + 1 + word.width() + 3;
-        // Always keep the palette and help hints, which lead to everything else.
-        let room = area.width() + 3 - if at < last { kept } else { 0 };
+        // Reserve room for the last two hints. On a screen, these are the palette and help, which lead to everything else.
+        let room = area.width() + 3 - if at < first_pinned { pinned_width } else { 0 };
         if used + width > room {
             continue;
         }

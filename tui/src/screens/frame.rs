@@ -22,7 +22,7 @@ pub(super) fn screen_area(world: &World) -> Rect {
     content_area(world, Rect::new(0, 0, world.size.0, world.size.1))
 }
 
-/// What remains of `whole` after the header, the footer with the tab bar above it, and the bars.
+/// What remains of `whole` after the header, the footer with the tab bar above it, and the replay and note bars.
 fn content_area(world: &World, whole: Rect) -> Rect {
     let bars = world.playing.map_or(0, |_| replay_bar::LINES)
         + world.note.as_ref().map_or(0, |_| note_bar::LINES);

@@ -17,9 +17,9 @@ use crate::past::Origin;
 use crate::style::{Align, Area, clip, several};
 
 /// The minimum width reserved for the last breadcrumb segment.
-const PATH_MIN: usize = 16;
+const LAST_SEGMENT_MIN: usize = 16;
 
-/// Draws the header and the rule below it.
+/// Draws the header and the horizontal line below it.
 pub fn draw(app: &App, buffer: &mut Buffer, rect: Rect) {
     if app.world.has_cluster() {
         return draw_parts(app, buffer, rect, true);
@@ -73,7 +73,7 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
     let width_of =
         |spans: &[Span<'_>]| spans.iter().map(|span| span.content.width()).sum::<usize>();
     let path = app.path();
-    let needed = path.last().map_or(0, |last| last.width().min(PATH_MIN));
+    let needed = path.last().map_or(0, |last| last.width().min(LAST_SEGMENT_MIN));
     if votes.is_some() && area.width() < width_of(&right) + 4 + needed {
         right.remove(1);
     }
@@ -95,7 +95,8 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
     past_banner::draw(&location, world, &mut area);
 }
 
-/// Says how many checks could not run in full, below the status at column `x`.
+/// Shows how many checks could not run in full, below the status at column `x`. It counts only those that could change
+/// the status and that no warning explains.
 fn draw_not_checked(world: &World, is_interactive: bool, x: usize, area: &mut Area<'_>) {
     let rules: BTreeSet<_> =
         world.report.open_gaps().into_iter().flat_map(|(rules, _)| rules).collect();

@@ -32,12 +32,14 @@ const VERSIONS_MAX: usize = 50;
 
 #[derive(Debug, Default)]
 pub struct KeyScreen {
+    /// Whether the key is read from the live cluster or from an earlier state (an opened backup, point in time or
+    /// file).
     origin: Origin,
     key: Vec<u8>,
     /// Newest first.
     versions: Vec<Arc<KeyValue>>,
     /// Why there are no older versions, such as creation or compaction.
-    end: Option<&'static str>,
+    history_end: Option<&'static str>,
     /// The index of the displayed version in `versions`.
     at: usize,
     shows_diff: bool,
@@ -94,7 +96,7 @@ impl KeyScreen {
             return Vec::new();
         }
         match self.versions.last() {
-            Some(oldest) if self.end.is_none() && self.query_id.is_none() => {
+            Some(oldest) if self.history_end.is_none() && self.query_id.is_none() => {
                 let before = oldest.mod_revision - 1;
                 self.read(before, world)
             }
@@ -102,7 +104,8 @@ impl KeyScreen {
         }
     }
 
-    /// A revision at which the key had the displayed version. `None` for its current one.
+    /// A revision at which the key had the displayed version. `None` if the newest version of an existing key is
+    /// displayed.
     fn revision_shown(&self) -> Option<i64> {
         let replaced_at = match self.at.checked_sub(1) {
             Some(newer) => self.versions.get(newer)?.mod_revision,
@@ -163,7 +166,7 @@ impl KeyScreen {
             }
             area.skip();
         }
-        let text = match (self.query_id, self.end) {
+        let text = match (self.query_id, self.history_end) {
             (Some(_), _) => "loading".to_owned(),
             (None, Some(end)) => format!("{} {end}", symbols.unknown),
             (None, None) => {
@@ -232,12 +235,16 @@ impl Screen for KeyScreen {
                 self.shows_diff = !self.shows_diff;
                 self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
-                if self.shows_diff && self.at + 1 == self.versions.len() && self.end.is_none() {
+                if self.shows_diff
+                    && self.at + 1 == self.versions.len()
+                    && self.history_end.is_none()
+                {
                     return self.earlier(world);
                 }
             }
             Action::Refresh => {
-                (self.versions, self.at, self.end, self.is_gone) = (Vec::new(), 0, None, false);
+                (self.versions, self.at, self.history_end, self.is_gone) =
+                    (Vec::new(), 0, None, false);
                 (self.opened_revision, self.deleted) = (0, None);
                 return self.read(0, world);
             }
@@ -266,11 +273,11 @@ impl Screen for KeyScreen {
                     self.read_at = Some(world.now);
                 }
                 if value.version == 1 {
-                    self.end = Some("start of history");
+                    self.history_end = Some("start of history");
                 }
                 self.versions.push(Arc::new(value.clone()));
                 if self.versions.len() >= VERSIONS_MAX {
-                    self.end = Some("version limit reached");
+                    self.history_end = Some("version limit reached");
                 }
                 if !is_first && !self.shows_diff {
                     self.at = self.versions.len() - 1;
@@ -283,13 +290,15 @@ impl Screen for KeyScreen {
             Ok(Reply::Deleted(Some(Deleted { value, at, is_last }))) => {
                 self.read_at = Some(world.now);
                 if value.version == 1 {
-                    self.end = Some("start of history");
+                    self.history_end = Some("start of history");
                 }
                 (self.versions, self.deleted) =
                     (vec![Arc::new(value.clone())], Some((*at, *is_last)));
             }
-            Ok(Reply::Value(Found::Nothing)) => self.end = Some("start of history"),
-            Ok(Reply::Value(Found::Compacted)) => self.end = Some("older versions are compacted"),
+            Ok(Reply::Value(Found::Nothing)) => self.history_end = Some("start of history"),
+            Ok(Reply::Value(Found::Compacted)) => {
+                self.history_end = Some("older versions are compacted")
+            }
             Ok(_) => {}
             Err(error) => self.error = Some(error.clone()),
         }
@@ -330,21 +339,21 @@ impl Screen for KeyScreen {
             return world.has_cluster().then(|| Menu::new(printable(&self.key), entries));
         }
         let word = quoted_key(&self.key);
-        let asks = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
+        let confirmation = if self.key.starts_with(b"/registry/") { "typed" } else { "y" };
         let is_present = !self.is_gone && self.deleted.is_none();
         let gone = || (!is_present).then(|| "key not found".to_owned());
         let mut entries = vec![
             MenuEntry::new("edit the current value", "y", format!("edit {word}")).unless(gone()),
             MenuEntry::new("watch for changes", "", format!("watch {word}")),
-            MenuEntry::new("delete the key", asks, format!("del {word}")).unless(gone()),
+            MenuEntry::new("delete the key", confirmation, format!("del {word}")).unless(gone()),
         ];
         // The current version has nothing to restore.
-        let is_past = self.at > 0 || self.opened_revision != 0 || !is_present;
-        if let Some(shown) = self.versions.get(self.at).filter(|_| is_past) {
+        let can_restore = self.at > 0 || self.opened_revision != 0 || !is_present;
+        if let Some(shown) = self.versions.get(self.at).filter(|_| can_restore) {
             let revision = count(shown.mod_revision.unsigned_abs());
             let text = format!("restore this value (revision {revision})");
             let line = format!("put-back {word} {}", shown.mod_revision);
-            entries.insert(0, MenuEntry::new(text, asks, line));
+            entries.insert(0, MenuEntry::new(text, confirmation, line));
         }
         Some(Menu::new(printable(&self.key), entries))
     }
@@ -395,16 +404,23 @@ impl Screen for KeyScreen {
             let panel = Panel::new("HISTORY", &world.look);
             self.draw_history(world, &mut panel.around(&world.look, buffer, left));
         }
-        let of = |at: usize| {
+        let revision_of = |at: usize| {
             let value = self.versions.get(at);
             value.map_or_else(String::new, |value| count(value.mod_revision.unsigned_abs()))
         };
         let heading = match (self.shows_diff, self.versions.get(self.at + 1)) {
             (true, Some(_)) => {
-                format!("DIFF  {} {} {}", of(self.at + 1), symbols.advice, of(self.at))
+                format!(
+                    "DIFF  {} {} {}",
+                    revision_of(self.at + 1),
+                    symbols.advice,
+                    revision_of(self.at)
+                )
             }
-            (true, None) => format!("NO EARLIER VERSION: {}", self.end.unwrap_or("loading")),
-            (false, _) => format!("VALUE at revision {}", of(self.at)),
+            (true, None) => {
+                format!("NO EARLIER VERSION: {}", self.history_end.unwrap_or("loading"))
+            }
+            (false, _) => format!("VALUE at revision {}", revision_of(self.at)),
         };
         Panel::new(heading, &world.look).draw(&world.look, buffer, right);
         self.pane.draw(world, &mut Area::new(buffer, Panel::inner(right), symbols));

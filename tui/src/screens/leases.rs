@@ -34,7 +34,7 @@ pub struct LeaseScreen {
     query_id: Option<u64>,
     error: Option<String>,
     list: List,
-    /// The lease whose keys are shown.
+    /// The ID of the lease whose keys are shown.
     open: Option<i64>,
     keys: List,
 }

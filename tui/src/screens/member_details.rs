@@ -29,6 +29,7 @@ impl Field {
 pub struct Details<'a> {
     pub world: &'a World,
     pub member: &'a MemberSnapshot,
+    /// Whether the fields are for an export instead of the screen.
     pub is_exported: bool,
 }
 
@@ -102,7 +103,7 @@ impl Details<'_> {
         ]
     }
 
-    /// Scripts match exports, so they keep their released wording.
+    /// Chooses between the two wordings of a text. Exports keep their released wording, because scripts match it.
     fn wording<'a>(&self, on_screen: &'a str, exported: &'a str) -> &'a str {
         if self.is_exported { exported } else { on_screen }
     }

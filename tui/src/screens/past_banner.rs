@@ -1,4 +1,5 @@
-//! Says on every screen whether it shows the past or the live cluster, in place of the rule below the header.
+//! The banner that says whether a screen shows the live cluster or the past, which is an earlier state (an opened
+//! backup, point in time or file). It is drawn over the horizontal line below the header.
 
 use ratatui::buffer::Buffer;
 use ratatui::layout::Rect;
@@ -9,10 +10,10 @@ use crate::app::{Location, World};
 use crate::past::{Origin, PastState, Source};
 use crate::style::{Align, Area, count, printable_path};
 
-/// The screen's height is divided by this to get the maximum height of the warnings about an earlier state.
-const WARNINGS_SHARE: u16 = 3;
+/// The warnings about the earlier state take at most a third of the screen.
+const WARNINGS_DIVISOR: u16 = 3;
 
-/// Draws over the rule on the current line of `area`.
+/// Draws the banner on the current line of `area`.
 pub fn draw(location: &Location, world: &World, area: &mut Area<'_>) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     if location.origin() == Origin::Live {
@@ -33,7 +34,7 @@ pub fn draw(location: &Location, world: &World, area: &mut Area<'_>) {
     area.cell(0, area.width(), Align::Left, &(text + &padding), theme.warning.patch(theme.badge));
 }
 
-/// What identifies a state, the most important first.
+/// What identifies an earlier state, the most important first: its time and revision, or its revision and path.
 pub fn facts(past: &PastState, world: &World) -> [String; 2] {
     let revision = format!("revision {}", count(past.revision.unsigned_abs()));
     match &past.source {
@@ -50,10 +51,10 @@ pub fn draw_warnings(world: &World, buffer: &mut Buffer, rect: Rect) -> Rect {
     let Some(past) = &world.past else { return rect };
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let ids = past.cluster().zip(world.cluster.cluster_id.last().copied());
-    let foreign = ids.filter(|(its, own)| its != own);
+    let foreign = ids.filter(|(past_id, live_id)| past_id != live_id);
     let foreign = foreign.map(|(id, _)| format!("this state is of another cluster, {id}"));
     let mut area =
-        Area::new(buffer, Rect { height: rect.height / WARNINGS_SHARE, ..rect }, symbols);
+        Area::new(buffer, Rect { height: rect.height / WARNINGS_DIVISOR, ..rect }, symbols);
     for warning in foreign.iter().chain(&past.warnings) {
         area.cell(1, 1, Align::Left, symbols.warning, theme.warning);
         area.message(3, &Line::from(Span::styled(warning.as_str(), theme.warning)));

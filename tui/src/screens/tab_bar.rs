@@ -1,4 +1,4 @@
-//! The row above the footer: every main screen with its key, and the current one highlighted.
+//! The row above the footer: every main screen with its shortcut, and the current one highlighted.
 
 use std::ops::Range;
 
@@ -11,7 +11,7 @@ use crate::app::{App, Location};
 use crate::keymap::Action;
 use crate::style::{Area, highlighted};
 
-/// Each tab's name, and a short one. The short names fill exactly 80 columns.
+/// Each tab's action, name and short name. The short names fill exactly 80 columns.
 const TABS: [(Action, &str, &str); 11] = [
     (Action::Screen(1), "members", "members"),
     (Action::Screen(2), "findings", "findings"),
@@ -31,13 +31,13 @@ const TABS: [(Action, &str, &str); 11] = [
 enum Form {
     Padded,
     Spaced,
-    /// The key touches a short name, as in `htop`.
+    /// No space between the shortcut and the short name, as in `htop`.
     Compact,
     /// Only the current tab has a name.
     KeysOnly,
 }
 
-/// The tab that a screen belongs to. A key belongs to the tab that it was opened from.
+/// The tab that a screen belongs to. `None` for the screen of an etcd key, which keeps the tab that it was opened from.
 fn tab_of(location: &Location) -> Option<Action> {
     Some(Action::Screen(match location {
         Location::Members | Location::Member(_) => 1,
@@ -59,12 +59,14 @@ fn tab_of(location: &Location) -> Option<Action> {
     }))
 }
 
+/// The tab of the topmost screen that has one, or else the keys tab. The bottom of the stack counts only if it is the
+/// current screen.
 fn current(app: &App) -> Action {
     let opened = app.stack.iter().skip(1).rev().find_map(|screen| tab_of(&screen.location()));
     opened.or_else(|| tab_of(&app.screen().location())).unwrap_or(Action::Screen(4))
 }
 
-/// The tabs in one form, each with its columns.
+/// The tabs in one form, each with the terminal columns that it occupies.
 fn tabs_in(form: Form, app: &App) -> Vec<(Action, Range<usize>, Line<'static>)> {
     let (look, current, mut end) = (&app.world.look, current(app), 0);
     let tab = |(action, name, short): (Action, &str, &str)| {

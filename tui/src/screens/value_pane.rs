@@ -27,12 +27,13 @@ pub struct ValuePane {
     /// The view that the operator has chosen.
     view: Option<View>,
     is_revealed: bool,
-    /// Whether any version so far was secret. If so, all are hidden.
+    /// Whether any value shown in this pane so far was secret. If so, all its values are hidden until revealed.
     is_secret: bool,
     /// The rendering that the screen needs now.
     wanted: Option<RenderJob>,
     /// The background job and its query ID. At most one job runs at a time, however fast keys are pressed.
     running: Option<(u64, RenderJob)>,
+    /// The last finished job and its result.
     done: Option<(RenderJob, Arc<Rendered>)>,
 }
 

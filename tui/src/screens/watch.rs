@@ -44,7 +44,7 @@ pub struct Watch {
     while_paused: VecDeque<Event>,
     n_seen: u64,
     /// The revision to resume from when the screen is reopened. 0 before the first update.
-    next: i64,
+    next_revision: i64,
     error: Option<String>,
     list: List,
 }
@@ -64,6 +64,7 @@ impl Watch {
         events.truncate(CHANGES_MAX);
     }
 
+    /// Moves the events received while paused into the list.
     fn catch_up(&mut self) {
         while let Some(event) = self.while_paused.pop_back() {
             self.events.push_front(event);
@@ -159,7 +160,7 @@ impl Screen for Watch {
             return requests.into_iter().chain(self.start(0, world)).collect();
         }
         // Resume, to include the changes made while the screen was closed.
-        if self.query_id.is_some() { Vec::new() } else { self.start(self.next, world) }
+        if self.query_id.is_some() { Vec::new() } else { self.start(self.next_revision, world) }
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
@@ -177,7 +178,9 @@ impl Screen for Watch {
                     return crate::export::copy_key(&change.key);
                 }
             }
-            Action::Refresh if self.error.is_some() => return self.start(self.next, world),
+            Action::Refresh if self.error.is_some() => {
+                return self.start(self.next_revision, world);
+            }
             action => {
                 let rows = self.rows(world);
                 // At the top of the list, follow new changes.
@@ -200,12 +203,14 @@ impl Screen for Watch {
         match reply {
             Ok(Reply::Watch(WatchUpdate::Begun)) => self.is_running = true,
             Ok(Reply::Watch(WatchUpdate::Silent)) => self.is_running = false,
-            Ok(Reply::Watch(WatchUpdate::Reached(next))) => self.next = self.next.max(*next),
+            Ok(Reply::Watch(WatchUpdate::Reached(next))) => {
+                self.next_revision = self.next_revision.max(*next)
+            }
             Ok(Reply::Watch(WatchUpdate::Changes(changes))) => {
                 self.is_running = true;
                 self.n_seen += changes.len() as u64;
                 for change in changes {
-                    self.next = self.next.max(change.revision + 1);
+                    self.next_revision = self.next_revision.max(change.revision + 1);
                     self.push(Event::Change(change.clone()), is_frozen);
                 }
             }
@@ -286,8 +291,8 @@ impl Screen for Watch {
             return;
         }
         let mut columns = COLUMNS;
-        // No listed revision is above the next one.
-        columns[0].width = columns[0].width.max(count(self.next.unsigned_abs()).len());
+        // No listed revision exceeds `next_revision`, so its width suffices.
+        columns[0].width = columns[0].width.max(count(self.next_revision.unsigned_abs()).len());
         draw_table(&columns, &rows, &self.list, true, look, &mut area, 0);
     }
 }

@@ -40,6 +40,7 @@ impl<'a> Area<'a> {
         usize::from(self.rect.height.saturating_sub(self.line))
     }
 
+    /// Advances to the next line.
     pub fn skip(&mut self) {
         self.line = self.line.saturating_add(1);
     }
@@ -62,7 +63,7 @@ impl<'a> Area<'a> {
             Align::Right => width.saturating_sub(text.width()),
         };
         let left = self.rect.x + u16::try_from(x + indent).unwrap_or(u16::MAX);
-        // Reset the previous style, so that a marker on a dim rule is not dim.
+        // Reset the previous style, so that a marker on a dim horizontal line is not dim.
         let style = Style::reset().patch(style);
         self.buffer.set_stringn(left, self.rect.y + self.line, text, width, style);
     }

@@ -37,10 +37,11 @@ pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> 
     whole.iter().zip(names).map(with_id).collect()
 }
 
-/// The names without most of their common prefix and suffix.
+/// The names without most of their common prefix and suffix, aiming for `n_letters` characters. `cut` marks where text
+/// was removed.
 fn without_shared(names: &[Vec<char>], n_letters: usize, cut: &str) -> Vec<String> {
     let Some(first) = names.first().filter(|_| names.len() > 1) else { return Vec::new() };
-    let same = |from_end: bool, limit: usize| {
+    let common_length = |from_end: bool, limit: usize| {
         let at = |name: &Vec<char>, n: usize| {
             if from_end {
                 name.get(name.len().wrapping_sub(n + 1)).copied()
@@ -51,18 +52,18 @@ fn without_shared(names: &[Vec<char>], n_letters: usize, cut: &str) -> Vec<Strin
         (0..limit).take_while(|n| names.iter().all(|name| at(name, *n) == at(first, *n))).count()
     };
     let shortest = names.iter().map(Vec::len).min().unwrap_or(0);
-    let before = same(false, shortest);
-    let after = same(true, shortest - before);
+    let n_prefix = common_length(false, shortest);
+    let n_suffix = common_length(true, shortest - n_prefix);
     // Keep as much of the shared text as fits, nearest to the part that differs.
-    let longest = names.iter().map(Vec::len).max().unwrap_or(0) - before - after;
+    let longest = names.iter().map(Vec::len).max().unwrap_or(0) - n_prefix - n_suffix;
     let spare = n_letters.saturating_sub(longest + 2);
-    let kept_before = before.min(spare.div_ceil(2));
-    let before = before - kept_before;
-    let after = after - after.min(spare - kept_before);
+    let kept_prefix = n_prefix.min(spare.div_ceil(2));
+    let n_prefix = n_prefix - kept_prefix;
+    let n_suffix = n_suffix - n_suffix.min(spare - kept_prefix);
     let shown = |name: &Vec<char>| {
-        let own: String = name[before..name.len() - after].iter().collect();
+        let own: String = name[n_prefix..name.len() - n_suffix].iter().collect();
         let mark = |n: usize| if n > 0 { cut } else { "" };
-        format!("{}{own}{}", mark(before), mark(after))
+        format!("{}{own}{}", mark(n_prefix), mark(n_suffix))
     };
     names.iter().map(shown).collect()
 }

@@ -34,9 +34,11 @@ pub struct Symbols {
     pub unknown: &'static str,
     /// Marks a stale value.
     pub stale: &'static str,
+    /// The arrow before advice, and between the two sides of a diff.
     pub advice: &'static str,
     /// Marks truncated text.
     pub cut: &'static str,
+    /// A horizontal line.
     pub rule: &'static str,
     /// Separates items on a line.
     pub dot: &'static str,

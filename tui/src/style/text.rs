@@ -10,7 +10,7 @@ use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
 use super::Symbols;
 
 /// The length in bytes of the longest prefix that fits in `width` columns. The rest of the text is not read.
-fn fitting(text: &str, width: usize) -> usize {
+fn fitting_len(text: &str, width: usize) -> usize {
     // One more byte, because a combining mark may follow the last letter.
     if text.as_bytes()[..text.len().min(width.saturating_add(1))].is_ascii() {
         return text.len().min(width);
@@ -27,18 +27,18 @@ fn fitting(text: &str, width: usize) -> usize {
 /// The longest suffix that fits in `width` columns.
 fn tail(text: &str, width: usize) -> &str {
     let excess = text.width().saturating_sub(width);
-    let rest = &text[fitting(text, excess)..];
+    let rest = &text[fitting_len(text, excess)..];
     // The cut may fall within a wide character.
-    if rest.width() <= width { rest } else { &text[fitting(text, excess + 1)..] }
+    if rest.width() <= width { rest } else { &text[fitting_len(text, excess + 1)..] }
 }
 
 /// Truncates text to `width` columns, ending it with `cut`.
 pub fn clip(text: &str, width: usize, cut: &str) -> String {
-    if fitting(text, width) == text.len() {
+    if fitting_len(text, width) == text.len() {
         return text.to_owned();
     }
     let Some(room) = width.checked_sub(cut.width()) else { return String::new() };
-    [&text[..fitting(text, room)], cut].concat()
+    [&text[..fitting_len(text, room)], cut].concat()
 }
 
 /// Like [`clip`], but keeps the end.
@@ -54,7 +54,7 @@ pub fn clip_middle(text: &str, width: usize, cut: &str) -> String {
     if text.width() <= width {
         return text.to_owned();
     }
-    let (head, rest) = text.split_at(fitting(text, width / 2));
+    let (head, rest) = text.split_at(fitting_len(text, width / 2));
     head.to_owned() + &clip_start(rest, width.saturating_sub(head.width()), cut)
 }
 
@@ -66,7 +66,7 @@ pub fn wrapped_ranges(line: &str, width: usize) -> Vec<Range<usize>> {
     let (mut start, mut rows) = (spaces(line).saturating_sub(width - 1), Vec::new());
     loop {
         let rest = &line[start..];
-        let fit = fitting(rest, width);
+        let fit = fitting_len(rest, width);
         let length = match rest[fit..].chars().next() {
             // A character that is wider than the row must still be consumed.
             Some(next) if fit == 0 => next.len_utf8(),

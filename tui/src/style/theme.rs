@@ -49,7 +49,7 @@ pub enum Colours {
 pub struct Theme {
     /// Body text and values.
     pub text: Style,
-    /// Labels, units and rules.
+    /// Labels, units and separator lines.
     pub quiet: Style,
     /// The breadcrumb and titles.
     pub title: Style,
@@ -62,6 +62,7 @@ pub struct Theme {
     pub info: Style,
     /// The button that Enter presses.
     pub button: Style,
+    /// The accent colour, for the focused border, the cursor, marks and filters.
     pub key: Style,
     /// Reversed text, for the badges `WRITE` and `REPLAY` and for the cluster status.
     pub badge: Style,
@@ -80,7 +81,7 @@ pub struct Theme {
     series: [Style; 9],
 }
 
-/// Title, good, warning, critical, info.
+/// The colours of titles, and of good, warning, critical and informational text.
 type Shades = [Color; 5];
 
 const fn shades(numbers: [u8; 5]) -> Shades {

@@ -50,7 +50,8 @@ impl Input {
         }
     }
 
-    /// Inserts pasted text including newlines, for input that may contain a value.
+    /// Inserts pasted text including newlines, for a command line that may contain an etcd value. Text that would
+    /// exceed the maximum length is ignored.
     pub fn paste_whole(&mut self, text: &str) {
         let text = text.replace("\r\n", "\n").replace('\r', "\n");
         if self.text.len() + text.len() <= TEXT_MAX {

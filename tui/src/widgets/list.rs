@@ -21,13 +21,13 @@ pub struct Order {
 /// Where a list was last drawn, for mouse clicks.
 #[derive(Debug, Clone, Default)]
 pub struct Drawn {
-    /// The screen row of each visible item.
+    /// The screen row and row ID of each visible item.
     pub rows: Vec<(u16, String)>,
-    /// The screen row of the headings, and each heading's horizontal range.
+    /// The screen row of the headings, and each heading's horizontal range and column index.
     pub headings: (u16, Vec<(Range<u16>, usize)>),
     /// The horizontal range of the whole list.
     pub columns: Range<u16>,
-    /// The area of each item, if the list was drawn as panels instead of rows.
+    /// The area and row ID of each item, if the list was drawn as panels instead of rows.
     pub panels: Vec<(Rect, String)>,
 }
 
@@ -77,6 +77,7 @@ impl List {
         by_id.unwrap_or_else(|| self.scroll.at.min(shown.len().saturating_sub(1)))
     }
 
+    /// The selected row.
     pub fn row<'a>(&self, rows: &'a [Row]) -> Option<&'a Row> {
         let shown = self.shown(rows);
         shown.get(self.at(&shown)).copied()

@@ -206,7 +206,7 @@ impl Plot {
     }
 }
 
-/// Without braille, each trace is drawn with its position in the legend.
+/// Without braille, a trace is drawn with a digit or letter: its position in the legend, from 1.
 fn ascii_marker(index: usize) -> char {
     char::from_digit(index as u32 + 1, 36).unwrap_or('*')
 }
@@ -242,12 +242,12 @@ impl Canvas<'_> {
         self.paint(dots, last as f64, '.', self.look.theme.quiet, buffer);
     }
 
-    /// Renders the datasets off screen and copies their cells. A [`Chart`] applies only a colour, which the plain theme
-    /// does not have.
+    /// Renders the datasets off screen and copies their cells, because a [`Chart`] applies only a colour, and the plain
+    /// theme has only modifiers. `ascii` is the marker for terminals without UTF-8.
     fn paint<'a>(
         &self,
         datasets: impl Iterator<Item = Dataset<'a>>,
-        right: f64,
+        x_max: f64,
         ascii: char,
         style: Style,
         buffer: &mut Buffer,
@@ -256,7 +256,7 @@ impl Canvas<'_> {
             if self.look.symbols.is_utf8 { Marker::Braille } else { Marker::Custom(ascii) };
         let mut layer = Buffer::empty(self.rect);
         Chart::new(datasets.map(|dataset| dataset.marker(marker)).collect())
-            .x_axis(Axis::default().bounds([0.0, right]))
+            .x_axis(Axis::default().bounds([0.0, x_max]))
             .y_axis(Axis::default().bounds([0.0, self.top]))
             .render(self.rect, &mut layer);
         for (position, drawn) in self.rect.positions().zip(layer.content()) {

@@ -52,7 +52,8 @@ impl Scroll {
         top..(top + room).min(n_lines)
     }
 
-    /// Keeps the selected line in place on screen after lines were inserted or removed above it.
+    /// Keeps the selected line in place on screen when its index changes from `before` to `now`, because lines were
+    /// inserted or removed above it.
     pub fn follow(&mut self, before: usize, now: usize) {
         self.at = now;
         self.top.set((self.top.get() + now).saturating_sub(before));

@@ -9,7 +9,7 @@ use crate::style::{Align, Appearance, Area, clip_middle};
 const LEFT: usize = 5;
 const GAP: usize = 2;
 
-/// The columns that fit, as (index, x, width).
+/// The columns that fit, as (index in `columns`, x, width). Columns with the highest rank are dropped first.
 pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usize)> {
     let room = width.saturating_sub(LEFT + 1);
     let mut kept: Vec<usize> = (0..columns.len()).collect();
@@ -17,8 +17,8 @@ pub fn place_columns(columns: &[Column], width: usize) -> Vec<(usize, usize, usi
         kept.iter().map(|at| columns[*at].width + GAP).sum::<usize>().saturating_sub(GAP)
     };
     while kept.len() > 1 && needed(&kept) > room {
-        let Some(last) = (0..kept.len()).max_by_key(|at| columns[kept[*at]].rank) else { break };
-        kept.remove(last);
+        let Some(dropped) = (0..kept.len()).max_by_key(|at| columns[kept[*at]].rank) else { break };
+        kept.remove(dropped);
     }
     let n_growing = kept.iter().filter(|at| columns[**at].is_growing).count();
     let more = room.saturating_sub(needed(&kept)).checked_div(n_growing).unwrap_or(0);

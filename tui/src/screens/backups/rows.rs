@@ -1,4 +1,6 @@
 //! Builds the rows of the backups screen's two tables: the store's timelines, and the restore points of one timeline.
+//!
+//! A timeline is one unbroken history of a cluster. A drill is a test restore of a backup.
 
 use quorate_cluster::agent_json::{Timeline, Window, cluster_of};
 
@@ -46,7 +48,7 @@ pub fn timeline_row(timeline: &Timeline, world: &World) -> Row {
     let theme = &world.look.theme;
     let state = match (cluster_of(&timeline.id), world.cluster.cluster_id.last()) {
         (None, _) => Cell::text("imported", theme.quiet),
-        (Some(its), Some(own)) if its != *own => Cell::text("other cluster", theme.quiet),
+        (Some(id), Some(live)) if id != *live => Cell::text("other cluster", theme.quiet),
         (_, None) if timeline.is_current => Cell::text("newest", theme.text),
         _ if timeline.is_current => Cell::text("current", theme.good),
         _ => Cell::text("ended", theme.quiet),
@@ -65,6 +67,7 @@ pub fn timeline_row(timeline: &Timeline, world: &World) -> Row {
     Row::new(timeline.id.clone(), cells)
 }
 
+/// The text that says how the timeline began.
 pub fn origin(timeline: &Timeline) -> String {
     printable(timeline.origin_text.as_deref().unwrap_or_default().as_bytes())
 }

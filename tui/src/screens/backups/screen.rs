@@ -1,5 +1,8 @@
 //! The backups screen: lists the backup store's timelines, and the restore points of the selected timeline. Enter opens
 //! a restore point for browsing.
+//!
+//! A timeline is one unbroken history of a cluster. A restore point is a full backup, or a window within which any time
+//! can be restored.
 
 use std::sync::Arc;
 
@@ -22,7 +25,7 @@ use crate::screens::past_banner::facts;
 use crate::style::Area;
 use crate::widgets::{List, Listing, Panel, Row, draw_table, place_columns, split_top};
 
-/// More timelines than this scroll.
+/// The most rows that the timelines table shows at once.
 const TIMELINES_SHOWN: usize = 4;
 
 const SETUP: &str = "\
@@ -44,6 +47,7 @@ pub struct BackupsScreen {
     state: State,
     timelines: List,
     points: List,
+    /// Whether the timelines table has the focus, instead of the restore points.
     is_in_timelines: bool,
 }
 
@@ -55,6 +59,7 @@ enum State {
         query_id: u64,
         began: Timestamp,
     },
+    /// No store is configured. The text is the reason.
     NoStore(String),
     Failed(String),
     Listed {
@@ -84,6 +89,7 @@ impl BackupsScreen {
         all.map(|timeline| timeline_row(timeline, world)).collect()
     }
 
+    /// The selected timeline.
     fn timeline(&self, world: &World) -> Option<&Timeline> {
         let id = self.timelines.row(&self.timeline_rows(world))?.id.clone();
         self.backups()?.timelines.iter().find(|timeline| timeline.id == id)
@@ -119,12 +125,12 @@ impl BackupsScreen {
     ) {
         let (look, theme) = (&world.look, &world.look.theme);
         let mut area = Area::new(buffer, rect, &look.symbols);
-        let own = world.cluster.cluster_id.last();
+        let live_id = world.cluster.cluster_id.last();
         let mut clusters = backups.timelines.iter().filter_map(|timeline| cluster_of(&timeline.id));
-        let lacks_own = own.filter(|own| clusters.all(|cluster| cluster != **own));
-        let lacks_own =
-            lacks_own.map(|own| format!("the store has no backups of this cluster, {own}"));
-        for alert in lacks_own.into_iter().chain(alerts(backups)) {
+        let no_backups = live_id.filter(|id| clusters.all(|cluster| cluster != **id));
+        let no_backups =
+            no_backups.map(|own| format!("the store has no backups of this cluster, {own}"));
+        for alert in no_backups.into_iter().chain(alerts(backups)) {
             let text = format!("{} {alert}", look.symbols.warning);
             area.message(1, &Line::styled(text, theme.warning));
         }

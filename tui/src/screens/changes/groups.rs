@@ -11,7 +11,7 @@ const GROUPS_MAX: usize = 1000;
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Group {
     pub item: Item,
-    /// The number of differences of each kind, in the order of [`DifferenceKind::ALL`].
+    /// The number of deleted, changed and added keys, which is the order of [`DifferenceKind::ALL`].
     pub counts: [u64; 3],
 }
 
@@ -39,7 +39,8 @@ impl Group {
     }
 }
 
-/// The groups with the most deleted keys come first, because that is where a mistake usually is.
+/// Groups the differences under `prefix`. `differences` must be sorted by key. The groups with the most deleted keys
+/// come first, because that is where a mistake usually is.
 pub fn groups(differences: &[KeyDifference], prefix: &[u8]) -> Vec<Group> {
     let mut at = differences.partition_point(|changed| changed.key.as_slice() < prefix);
     let mut ranges = Vec::new();

@@ -132,7 +132,8 @@ impl Changes {
         }
     }
 
-    /// Brings `marked` in line with the list's marks, while the newly marked rows are still shown.
+    /// Updates `marked` from the list's marks. A row's keys must be stored now, because `groups` changes when another
+    /// prefix is opened.
     fn remember_marks(&mut self) {
         self.marked.retain(|id, _| self.list.marks.contains(id));
         for group in &self.groups {
@@ -226,7 +227,7 @@ impl Screen for Changes {
             && *own == query_id
         {
             match reply {
-                Ok(Reply::Past(PastReply::Busy(now))) => *activity = now.clone(),
+                Ok(Reply::Past(PastReply::Busy(latest))) => *activity = latest.clone(),
                 Ok(Reply::Past(PastReply::Compared(comparison))) => {
                     self.state = State::Done { comparison: Arc::clone(comparison), at: world.now };
                     self.regroup();

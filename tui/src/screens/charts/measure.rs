@@ -20,7 +20,8 @@ use crate::widgets::{Panel, Plot, Shape, TimeAxis, Trace};
 /// Database growth is only shown after observing it for this long.
 const GROWTH_WINDOW_MIN: Duration = Duration::from_mins(2);
 
-/// The time range for a chart that cannot be zoomed: the longest range for which this session has data.
+/// The time range for a chart that cannot be zoomed: the longest of 1, 2 and 5 minutes that this session's polls fill,
+/// but at least 1 minute and 30 polls.
 pub fn filled_span(world: &World) -> Duration {
     let observed =
         world.interval.saturating_mul(world.cluster.round.try_into().unwrap_or(u32::MAX));
@@ -131,6 +132,7 @@ fn database_notes(world: &World) -> (Option<f64>, Vec<String>) {
         return (None, vec!["quota unknown".into()]);
     };
     let mut notes = vec![format!("quota {}", bytes(quota))];
+    // Each member's growth in bytes per second, and the bytes left in its quota.
     let growing = members.iter().filter_map(|member| {
         let slope =
             world.timeline.series().growth(Measure::DbSize, member.id, GROWTH_WINDOW_MIN)?;

@@ -57,19 +57,20 @@ pub struct Charts {
     span: usize,
     /// Whether the operator has chosen the time range.
     is_zoomed: bool,
-    /// Steps between the cursor and the present. At 0 there is no cursor.
+    /// How many steps before the present the cursor is. At 0 there is no cursor.
     cursor: u32,
     /// The position of the selected chart in `CHARTS`.
-    measure: Scroll,
+    selection: Scroll,
     /// The metric that fills the screen.
     full: Option<Measure>,
 }
 
 impl Charts {
     fn selected(&self) -> Measure {
-        CHARTS[self.measure.at.min(CHARTS.len() - 1)]
+        CHARTS[self.selection.at.min(CHARTS.len() - 1)]
     }
 
+    /// The time between two cursor positions.
     fn step(&self) -> Duration {
         SPANS[self.span].0 / CURSOR_STEPS
     }
@@ -111,9 +112,9 @@ impl Charts {
     fn draw_grid(&self, world: &World, buffer: &mut Buffer, rect: Rect) -> usize {
         let n_columns = (rect.width / CHART_SIZE_MIN.0).clamp(1, GRID_COLUMNS_MAX);
         let rows: Vec<&[Measure]> = CHARTS.chunks(n_columns.into()).collect();
-        let selected_row = self.measure.at / usize::from(n_columns);
+        let selected_row = self.selection.at / usize::from(n_columns);
         let room = usize::from(rect.height / CHART_SIZE_MIN.1);
-        let rows = &rows[self.measure.window_at(selected_row, rows.len(), room)];
+        let rows = &rows[self.selection.window_at(selected_row, rows.len(), room)];
         let measures = rows.concat();
         for (measure, cell) in measures.iter().zip(grid(rect, n_columns, rows.len() as u16)) {
             self.chart(*measure, world).draw(world, buffer, cell);
@@ -192,7 +193,7 @@ impl Screen for Charts {
                 SPANS.iter().rposition(|(span, _)| *span <= filled_span(world)).unwrap_or(0);
         }
         if let Location::Charts(Some(measure)) = location {
-            self.measure.at = CHARTS.iter().position(|other| other == measure).unwrap_or(0);
+            self.selection.at = CHARTS.iter().position(|other| other == measure).unwrap_or(0);
             self.full = Some(*measure);
         }
         Vec::new()
@@ -211,7 +212,7 @@ impl Screen for Charts {
             Action::Left => self.move_cursor(10),
             Action::Right => self.move_cursor(-10),
             action => {
-                if self.measure.handle_action(action, CHARTS.len()) {
+                if self.selection.handle_action(action, CHARTS.len()) {
                     self.full = self.full.map(|_| self.selected());
                 }
             }

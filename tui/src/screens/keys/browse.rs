@@ -1,4 +1,6 @@
 //! Scrolling through the key tree: loads rows as they become visible, and evicts those far away.
+//!
+//! A gap is a single row that stands for a range of keys that are not loaded.
 
 use super::screen::Keys;
 use super::tree::Node;
@@ -14,27 +16,28 @@ const LINES_KEPT: usize = 600;
 const EVICTION_FACTOR: usize = 4;
 
 /// Screen rows not available to the tree.
-const LINES_AROUND: u16 = 10;
+const NON_TREE_LINES: u16 = 10;
 
-fn kept(world: &World) -> usize {
+fn rows_kept(world: &World) -> usize {
     LINES_KEPT.max(2 * usize::from(world.size.1))
 }
 
 impl Keys {
     /// Queries the visible gaps, starting from the side that the selection is coming from.
     pub(super) fn load_visible_gaps(&mut self, world: &mut World) -> Vec<Request> {
-        // The file of `--open` is still being opened.
+        // The snapshot file given with `--open` cannot be read until it has been opened.
         if self.origin == Origin::Past && world.past.is_none() {
             return Vec::new();
         }
         // Distance is meaningless in a sorted or filtered list, so nothing is evicted and loading stops at the limit.
-        if self.is_sorted_or_filtered() && self.root.n_nodes() > EVICTION_FACTOR * kept(world) {
+        if self.is_sorted_or_filtered() && self.root.n_nodes() > EVICTION_FACTOR * rows_kept(world)
+        {
             return Vec::new();
         }
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
         let selected = self.list.at(&shown);
-        let room = usize::from(world.size.1.saturating_sub(LINES_AROUND)).max(1);
+        let room = usize::from(world.size.1.saturating_sub(NON_TREE_LINES)).max(1);
         let window = self.list.scroll.window_at(selected, shown.len(), room);
         // The row ID of each visible gap, and whether to read that gap from its end.
         let visible: Vec<(String, bool)> = shown[window.clone()]
@@ -80,11 +83,11 @@ impl Keys {
         self.is_going_up = matches!(action, Action::Up | Action::PageUp);
         self.list.handle_action(action, &rows);
         let shown = self.list.shown(&rows);
-        let now = self.list.at(&shown);
+        let after = self.list.at(&shown);
         let is_gap = |at: &usize| shown[*at].id.starts_with("gap ");
         let gap = match action {
-            Action::PageUp => (now..before).rev().find(is_gap),
-            Action::PageDown => (before + 1..now).find(is_gap),
+            Action::PageUp => (after..before).rev().find(is_gap),
+            Action::PageDown => (before + 1..after).find(is_gap),
             _ => None,
         };
         if let Some(gap) = gap {
@@ -103,7 +106,7 @@ impl Keys {
         let rows = self.rows(world);
         let shown = self.list.shown(&rows);
         let (n_before, before) = (shown.len(), self.list.at(&shown));
-        let from_end = self.root.read_from_end(query_id);
+        let backward_gap = self.root.gap_read_backward(query_id);
         if !self.root.fill(query_id, answer) {
             return false;
         }
@@ -114,7 +117,7 @@ impl Keys {
         }
         let shown = self.list.shown(&rows);
         let selected = self.list.selected.as_ref();
-        let now = if from_end.is_some() && from_end.as_ref() == selected {
+        let after = if backward_gap.is_some() && backward_gap.as_ref() == selected {
             // The selection moved up onto the gap, so select the loaded key nearest to the previous selection. The rest
             // of the gap keeps the same ID.
             (before + shown.len()).saturating_sub(n_before)
@@ -122,8 +125,8 @@ impl Keys {
             shown.iter().position(|row| Some(&row.id) == selected).unwrap_or(before)
         };
         if selected.is_some() {
-            let id = shown.get(now).map(|row| row.id.clone());
-            self.list.scroll.follow(before, now);
+            let id = shown.get(after).map(|row| row.id.clone());
+            self.list.scroll.follow(before, after);
             self.list.selected = id;
         }
         true
@@ -131,7 +134,7 @@ impl Keys {
 
     /// Bounds memory by evicting rows far from the selection.
     pub(super) fn evict_distant_rows(&mut self, world: &World) {
-        let kept = kept(world);
+        let kept = rows_kept(world);
         if self.root.n_nodes() <= EVICTION_FACTOR * kept || self.is_sorted_or_filtered() {
             return;
         }
@@ -139,8 +142,8 @@ impl Keys {
         self.root.evict_outside(&(before.saturating_sub(kept)..before + kept));
         let rows = self.rows(world);
         let selected = self.list.selected.as_ref();
-        if let Some(now) = rows.iter().position(|row| Some(&row.id) == selected) {
-            self.list.scroll.follow(before, now);
+        if let Some(after) = rows.iter().position(|row| Some(&row.id) == selected) {
+            self.list.scroll.follow(before, after);
         }
     }
 }

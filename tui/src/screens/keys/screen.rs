@@ -1,5 +1,8 @@
 //! The keys screen: browses the keys of the live cluster or of an earlier state as a tree, with a second pane that
 //! shows the space used by each prefix.
+//!
+//! An earlier state (`Origin::Past`) is an opened backup, point in time or file. In the tree, a folder is a key prefix,
+//! and a gap is a range of keys that are not loaded.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -38,7 +41,7 @@ pub struct Keys {
     pub(super) origin: Origin,
     pub(super) root: Folder,
     pub(super) list: List,
-    /// What each marked row stands for. The row itself may be collapsed or evicted.
+    /// The keys that each marked row stands for, by row ID. The row itself may be collapsed or evicted.
     marked: BTreeMap<String, KeySelection>,
     space: Space,
     /// Whether the space pane has the focus, instead of the tree.
@@ -147,6 +150,7 @@ impl Keys {
         listing
     }
 
+    /// The action menu for the keys of an earlier state.
     fn past_menu(&self, world: &World) -> Option<Menu> {
         let (chosen, mut entries) = (self.chosen_keys(world), Vec::new());
         if world.has_cluster() {
@@ -184,7 +188,7 @@ impl Keys {
             true => String::new(),
             false => format!("   filter: {:?}", self.list.filter.text()),
         };
-        let old = match is_live && world.cluster.is_quorum_lost() {
+        let stale = match is_live && world.cluster.is_quorum_lost() {
             true => "   local read, may be stale",
             false => "",
         };
@@ -198,7 +202,7 @@ impl Keys {
         let spans = vec![
             Span::styled(name, theme.strong),
             Span::styled(n_keys + &age, theme.quiet),
-            Span::styled(old, theme.warning),
+            Span::styled(stale, theme.warning),
             Span::styled(filter, theme.key),
         ];
         area.message(1, &Line::from(spans));
@@ -396,8 +400,8 @@ impl Screen for Keys {
         let mut entries = vec![MenuEntry::new("watch for changes", "", format!("watch {word}"))];
         let del = if is_key { "delete the key" } else { "delete all keys with this prefix" };
         let line = if is_key { format!("del {word}") } else { format!("del {word} --prefix") };
-        let asks = if is_key && !key.starts_with(b"/registry/") { "y" } else { "typed" };
-        entries.push(MenuEntry::new(del, asks, line));
+        let confirmation = if is_key && !key.starts_with(b"/registry/") { "y" } else { "typed" };
+        entries.push(MenuEntry::new(del, confirmation, line));
         if is_key {
             let open = MenuEntry::new("show value and history", "", format!("key {word}"));
             let edit = MenuEntry::new("edit the value", "y", format!("edit {word}"));

@@ -42,9 +42,9 @@ pub struct Space {
     /// The query ID and start time of the watch that counts writes.
     watching: Option<(u64, Timestamp)>,
     /// For how long writes were counted, once that has ended.
-    pub(super) counted: Option<Duration>,
+    pub(super) counted_for: Option<Duration>,
     /// Queries to cancel at the next opportunity.
-    abandoned: Vec<u64>,
+    to_cancel: Vec<u64>,
 }
 
 /// A running scan, with its progress in keys, or in bytes of a file.
@@ -118,9 +118,10 @@ impl Space {
         requests
     }
 
+    /// Queues the scan and the watch for cancellation.
     fn abandon(&mut self) {
-        self.abandoned.extend(self.scan.take().map(|scan| scan.query_id));
-        self.abandoned.extend(self.watching.take().map(|(query_id, _)| query_id));
+        self.to_cancel.extend(self.scan.take().map(|scan| scan.query_id));
+        self.to_cancel.extend(self.watching.take().map(|(query_id, _)| query_id));
     }
 
     /// Cancels the running queries.
@@ -130,7 +131,7 @@ impl Space {
     }
 
     fn cancellations(&mut self) -> Vec<Request> {
-        self.abandoned.drain(..).map(|query_id| Request::Do(Effect::Forget(query_id))).collect()
+        self.to_cancel.drain(..).map(|query_id| Request::Do(Effect::Forget(query_id))).collect()
     }
 
     pub fn on_reply(&mut self, query_id: u64, reply: &Response) {
@@ -164,9 +165,9 @@ impl Space {
         if let Some((query_id, since)) = self.watching
             && now.duration_since(since).unsigned_abs() >= WATCH_SPAN
         {
-            self.counted = Some(now.duration_since(since).unsigned_abs());
+            self.counted_for = Some(now.duration_since(since).unsigned_abs());
             self.watching = None;
-            self.abandoned.push(query_id);
+            self.to_cancel.push(query_id);
         }
         self.cancellations()
     }
@@ -176,8 +177,8 @@ impl Space {
         self.pages.last().map(|(page, _)| page)
     }
 
-    /// The prefix that is shown. At first this is the level at which the keys diverge, because a single row such as
-    /// `/registry/` tells nothing.
+    /// The usage of the prefix that is shown. With no prefix open, this is the level at which the keys diverge, because
+    /// a single row such as `/registry/` tells nothing.
     pub(super) fn node(&self) -> Option<&Node> {
         let mut node = &self.usage.as_ref()?.root;
         if let Some(Item::Prefix(prefix)) = self.page() {

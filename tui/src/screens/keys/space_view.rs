@@ -1,4 +1,6 @@
 //! Builds and draws the rows of the space pane: the size, key count and write rate of each prefix or key.
+//!
+//! `Origin::Past` and the `FILE_` columns are for an opened backup or snapshot file, which has no write rate.
 
 use quorate_keyspace::usage::{Breakdown, Node, Part, Usage};
 use ratatui::buffer::Buffer;
@@ -26,8 +28,8 @@ const SIZE_COLUMNS: [Column; 6] = [
     Column::text("GRAPH", BAR_CELLS, 4),
 ];
 
-/// The index of the write rate in [`SIZE_COLUMNS`]. A file has none.
-const WRITES: usize = 4;
+/// The index of the write rate in [`SIZE_COLUMNS`].
+const WRITES_COLUMN: usize = 4;
 
 const FILE_SIZE_COLUMNS: [Column; 5] =
     [SIZE_COLUMNS[0], SIZE_COLUMNS[1], SIZE_COLUMNS[2], SIZE_COLUMNS[3], SIZE_COLUMNS[5]];
@@ -38,7 +40,7 @@ const FILE_VERSION_COLUMNS: [Column; 2] =
 const VERSION_COLUMNS: [Column; 2] =
     [Column::growing("KEY", 18), Column::numeric("WRITES SINCE CREATION", 23, 1)];
 
-/// One row of sizes.
+/// A row's part of the keys and bytes under the open prefix.
 struct Share {
     item: Item,
     name: String,
@@ -125,13 +127,13 @@ impl Space {
             Cell::number(part, bar(part, world), theme.info),
         ];
         if self.origin == Origin::Live {
-            cells.insert(WRITES, writes);
+            cells.insert(WRITES_COLUMN, writes);
         }
         cells
     }
 
     fn writes_per_second(&self, item: &Item) -> Option<f64> {
-        let seconds = self.counted?.as_secs_f64();
+        let seconds = self.counted_for?.as_secs_f64();
         let writes = match item {
             Item::Prefix(prefix) => {
                 let below = self.writes.range(prefix.clone()..);
@@ -194,12 +196,12 @@ fn shares(usage: &Usage, node: &Node) -> Vec<Share> {
         keys: child.size.keys,
         bytes: child.size.live_bytes,
     });
-    let is_own = |key: &[u8]| {
+    let is_direct = |key: &[u8]| {
         key.starts_with(&node.prefix)
             && !node.children.iter().any(|child| key.starts_with(&child.prefix))
     };
-    let own = usage.largest_keys.iter().filter(|entry| is_own(&entry.key));
-    let keys = own.map(|entry| Share::of_key(&entry.key, entry.bytes, &node.prefix));
+    let direct = usage.largest_keys.iter().filter(|entry| is_direct(&entry.key));
+    let keys = direct.map(|entry| Share::of_key(&entry.key, entry.bytes, &node.prefix));
     let mut shares: Vec<Share> = prefixes.chain(keys).collect();
     shares.sort_by_key(|share| std::cmp::Reverse(share.bytes));
     let keys = node.size.keys - shares.iter().map(|share| share.keys).sum::<u64>();

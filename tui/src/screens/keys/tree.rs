@@ -103,11 +103,11 @@ impl Folder {
 
     /// Finds the descendant folder with this prefix.
     pub fn find(&mut self, prefix: &[u8]) -> Option<&mut Folder> {
-        let around = self.nodes.iter_mut().find_map(|node| match node {
+        let child = self.nodes.iter_mut().find_map(|node| match node {
             Node::Folder(folder) if prefix.starts_with(&folder.prefix) => Some(folder),
             Node::Folder(_) | Node::Key(_) | Node::Gap(_) => None,
         })?;
-        if around.prefix == prefix { Some(around) } else { around.find(prefix) }
+        if child.prefix == prefix { Some(child) } else { child.find(prefix) }
     }
 
     /// The first gap that matches, and its parent's prefix.
@@ -147,8 +147,8 @@ impl Folder {
         Some(Query::Folder { prefix: prefix.to_vec(), from, to, is_from_end })
     }
 
-    /// The row ID of the gap that this query reads from the end.
-    pub fn read_from_end(&mut self, query_id: u64) -> Option<String> {
+    /// The row ID of this query's gap, if the query reads the gap from its end.
+    pub fn gap_read_backward(&mut self, query_id: u64) -> Option<String> {
         let (_, gap) = self.gap(&|gap| gap.query_id == Some(query_id) && gap.is_from_end)?;
         Some(gap.id())
     }
@@ -167,7 +167,8 @@ impl Folder {
         self.evict(&mut 0, kept);
     }
 
-    /// `line` counts the rows of the expanded tree during the walk. Adjacent idle gaps are merged.
+    /// `line` counts the rows of the expanded tree during the walk. Adjacent gaps are merged, unless one is being read
+    /// or has an error.
     fn evict(&mut self, line: &mut usize, kept: &Range<usize>) {
         let mut nodes: Vec<Node> = Vec::new();
         for mut node in std::mem::take(&mut self.nodes) {
@@ -331,7 +332,7 @@ mod tests {
         let (from, to) = (b"/c".into(), vec![0]);
         let query = Query::Folder { prefix: vec![], from, to, is_from_end: true };
         assert_eq!(root.start_read(b"/c", 3, true), Some(query));
-        assert_eq!(root.read_from_end(3).as_deref(), Some("gap /c"));
+        assert_eq!(root.gap_read_backward(3).as_deref(), Some("gap /c"));
         root.evict_outside(&(0..1));
         assert!(root.fill(3, Ok(vec![key("/c")])), "what is being read stays");
     }

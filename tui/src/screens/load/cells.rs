@@ -38,6 +38,7 @@ impl Reading {
         Self { severity: self.severity.into_iter().chain(severity).min(), ..self }
     }
 
+    /// Applies `severity` if the value exceeds `limit`.
     pub fn above(self, limit: f64, severity: Severity) -> Self {
         self.rated(self.value.filter(|value| *value > limit).map(|_| severity))
     }
@@ -54,7 +55,7 @@ impl Reading {
         }
     }
 
-    /// For running text. A symbol accompanies the colour.
+    /// The value for use outside a table, preceded by the symbol of its severity.
     pub fn span(self, look: &Appearance) -> Span<'static> {
         let text = self.text(look);
         match self.severity {

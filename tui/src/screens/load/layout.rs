@@ -21,7 +21,7 @@ const WIDE: u16 = 140;
 /// From this height on, the totals are panels.
 const TALL: u16 = 34;
 
-/// A panel's borders and a table's headings.
+/// The rows taken by a panel's borders and a table's headings.
 const TABLE_FRAME: u16 = 3;
 
 /// The height that a table needs to be useful.

@@ -16,8 +16,9 @@ use crate::widgets::{Cell, Column, Row};
 /// etcd logs a request that takes longer (`--warning-apply-duration`).
 const SLOW_REQUEST: Duration = Duration::from_millis(100);
 
-/// Half of etcd's default heartbeat interval, and the limit of its alert on slow member communication.
+/// Half of etcd's default heartbeat interval.
 const PEER_RTT_NOTABLE: Duration = Duration::from_millis(50);
+/// The threshold of etcd's alert on slow member communication.
 const PEER_RTT_WARNING: Duration = Duration::from_millis(150);
 
 const MEMBER_COLUMNS: [Column; 13] = [

@@ -27,7 +27,7 @@ impl Pane {
         }
     }
 
-    /// Whether only Quorate has the data.
+    /// Whether the pane needs the statistics of the top (heaviest) requests, which only Quorate members report.
     pub fn needs_top(self) -> bool {
         matches!(self, Self::Clients | Self::Slowest)
     }

@@ -25,7 +25,7 @@ impl<'a> Scope<'a> {
         self.members().filter_map(|member| member.load.known())
     }
 
-    /// Quorate's request statistics.
+    /// Each member's `Top`: the statistics of its heaviest clients, prefixes and requests, which only Quorate reports.
     pub fn tops(self) -> impl Iterator<Item = (&'a MemberSnapshot, &'a Top)> {
         self.members().filter_map(|member| Some((member, member.load.known()?.known_top()?)))
     }

@@ -62,7 +62,8 @@ impl LoadScreen {
         }
     }
 
-    /// Whether every member whose load is shown reports request statistics by prefix.
+    /// Whether every member whose load is shown reports `Top`, Quorate's statistics of the heaviest clients and
+    /// prefixes.
     fn has_top(&self, world: &World) -> bool {
         let scope = self.scope(world);
         scope.load_error().is_none() && scope.loads().all(|load| load.known_top().is_some())
@@ -72,6 +73,7 @@ impl LoadScreen {
         // In a replay, the sample comes from the recording and the time can jump, so a new sample is always due.
         let is_due = world.playing.is_some()
             || self.sampled_at.is_none_or(|at| world.age(Some(at)) >= SAMPLE_INTERVAL);
+        // Before the first load metrics, it is unknown whether the members run Quorate and so need no sample.
         let may_be_quorate = self.scope(world).members().all(|member| member.load.is_warming_up());
         let is_needed = !self.has_top(world) && !may_be_quorate && world.frozen.is_none();
         if !is_due || !is_needed || self.query_id.is_some() {

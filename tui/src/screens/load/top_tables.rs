@@ -1,4 +1,5 @@
-//! The tables by client and by prefix: from Quorate's request statistics, or on etcd from a sample of writes.
+//! The tables by client and by prefix. They come from `Top`, a Quorate member's statistics of its heaviest requests, or
+//! on etcd from a sample of writes. A flow is the traffic of one client with one method on one prefix.
 
 use std::collections::BTreeMap;
 
@@ -76,6 +77,7 @@ struct Rates {
     errors: f64,
     sent: f64,
     received: f64,
+    /// Upper bounds on the requests and bytes that the server did not count.
     missed_requests: f64,
     missed_bytes: f64,
 }
@@ -117,11 +119,11 @@ fn usage_table(
     groups.sort_by(|a, b| b.1.weight().total_cmp(&a.1.weight()));
     let window = scope.tops().map(|(_, top)| top.window_seconds).reduce(f64::max);
     let mut caption = window.map(|seconds| format!("last {seconds:.0} s")).unwrap_or_default();
-    let most =
+    let highest =
         |value: fn(&Rates) -> f64| groups.iter().map(|group| value(&group.1)).fold(0.0, f64::max);
-    if most(|rates| rates.missed_bytes) > 0.0 {
-        let requests = Format::PerSecond.of(most(|rates| rates.missed_requests)).text(look);
-        let bytes = Format::BytesPerSecond.of(most(|rates| rates.missed_bytes)).text(look);
+    if highest(|rates| rates.missed_bytes) > 0.0 {
+        let requests = Format::PerSecond.of(highest(|rates| rates.missed_requests)).text(look);
+        let bytes = Format::BytesPerSecond.of(highest(|rates| rates.missed_bytes)).text(look);
         caption += &format!("; rates may be up to {requests} and {bytes} too low");
     }
     let total = |value: fn(&Rates) -> f64| groups.iter().map(|group| value(&group.1)).sum::<f64>();
@@ -130,9 +132,10 @@ fn usage_table(
         let own = flows.iter().filter(|((group, _), _)| group == name);
         let heaviest = own.max_by(|a, b| a.1.weight().total_cmp(&b.1.weight()));
         let heaviest = heaviest.map(|((_, text), _)| text.trim_end().to_owned());
-        let if_most = |part: f64, all: f64, rule| scope.severity(rule).filter(|_| part > all / 2.0);
-        let large_reads = if_most(rates.sent, all_sent, "large-reads");
-        let write_storm = if_most(rates.received, all_received, "write-storm");
+        let if_dominant =
+            |part: f64, all: f64, rule| scope.severity(rule).filter(|_| part > all / 2.0);
+        let large_reads = if_dominant(rates.sent, all_sent, "large-reads");
+        let write_storm = if_dominant(rates.received, all_received, "write-storm");
         let readings = [
             Format::PerSecond.of(rates.requests),
             Format::PerSecond.of(rates.errors).above(0.0, Severity::Info),

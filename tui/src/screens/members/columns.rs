@@ -22,9 +22,9 @@ pub enum Column {
     Database,
     /// Bytes in use.
     InUse,
-    /// Bytes of the file.
+    /// The size of the database file.
     Size,
-    /// Bytes allowed.
+    /// The backend quota.
     Quota,
     Alarms,
     /// Fsync p99.
@@ -145,22 +145,22 @@ impl Column {
         }
     }
 
-    fn width(self, members: &[MemberSnapshot], screen: usize, symbols: &Symbols) -> usize {
+    fn width(self, members: &[MemberSnapshot], screen_width: usize, symbols: &Symbols) -> usize {
         let longest = |text: fn(&MemberSnapshot) -> String, at_least: usize, at_most: usize| {
             let widths = members.iter().map(|member| symbols.displayed(&text(member)).width());
             widths.max().unwrap_or(0).clamp(at_least, at_most)
         };
         match self {
             // At most a quarter of the screen. Longer names are shortened so that they stay distinct.
-            Self::Name => longest(MemberSnapshot::label, 6, (screen / 4).max(12)),
-            Self::State if screen < 99 => STATE_WIDTH - 2,
+            Self::Name => longest(MemberSnapshot::label, 6, (screen_width / 4).max(12)),
+            Self::State if screen_width < 99 => STATE_WIDTH - 2,
             Self::State => STATE_WIDTH,
             Self::Id => 16,
             Self::Version => longest(|m| m.version.last().cloned().unwrap_or_default(), 7, 14),
             Self::Term => 5,
             Self::Index => longest(index, 10, 14),
             Self::Lag => 5,
-            Self::Database if screen < 99 => 9,
+            Self::Database if screen_width < 99 => 9,
             Self::Database => 15,
             Self::Alarms => 8,
             Self::InUse | Self::Size | Self::Quota => 8,

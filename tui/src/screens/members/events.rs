@@ -16,7 +16,7 @@ pub fn draw(world: &World, buffer: &mut Buffer, rect: Rect) {
     let (look, theme) = (&world.look, &world.look.theme);
     let mut area = Area::new(buffer, Panel::inner(rect), &look.symbols);
     let width = area.width().saturating_sub(TEXT_LEFT);
-    // In a replay, the timeline also holds the events that come later.
+    // In a replay, the event history also holds events after the playback position.
     let is_past = |at| world.playing.is_none() || at <= world.cluster.at;
     let mut events = world.timeline.events().rev().filter(|event| is_past(event.at)).peekable();
     if events.peek().is_none() {

@@ -19,6 +19,7 @@ const INDENT: usize = 5;
 const BORDER_ROWS: usize = 2;
 /// If one cause affects more rules than this, they are counted instead of named.
 const RULES_NAMED_MAX: usize = 5;
+/// The rules whose passed checks are listed when there are no findings.
 const NOTABLE_RULES: [&str; 5] = ["consistency", "quota", "compaction", "certificate", "backup"];
 
 /// The heights that the panel needs, including its borders.
@@ -182,20 +183,20 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
         let start = [Span::raw("   "), Span::styled(format!("{sign} "), style)];
         hanging(&start, text, text_width(width), theme.text, symbols)
     };
-    let groups = world.report.open_gaps();
-    let mut lines = match (world.report.findings.is_empty(), groups.is_empty()) {
+    let not_checked = world.report.open_gaps();
+    let mut lines = match (world.report.findings.is_empty(), not_checked.is_empty()) {
         (false, _) => Vec::new(),
         (true, true) => remark(symbols.good, theme.good, "no problems found"),
         (true, false) => {
             remark(symbols.good, theme.good, "no problems found by the checks that ran")
         }
     };
-    for (rules, first) in groups {
+    for (rules, cause) in not_checked {
         let what = match rules.len() {
             ..=RULES_NAMED_MAX => rules.join(", "),
             n_rules => several(n_rules as u64, "rule"),
         };
-        let text = format!("not checked: {what} ({})", first.reason);
+        let text = format!("not checked: {what} ({})", cause.reason);
         lines.extend(remark(symbols.unsure, theme.info, &text));
     }
     lines

@@ -67,8 +67,8 @@ pub fn draw_tiles(world: &World, has_status: bool, buffer: &mut Buffer, rect: Re
     }
     let width_of = |tiles: &[Tile]| tiles.iter().map(|tile| tile.width).sum::<usize>();
     while width_of(&tiles) > area.width() {
-        let last = tiles.iter().map(|tile| tile.rank).max();
-        tiles.retain(|tile| Some(tile.rank) != last);
+        let highest = tiles.iter().map(|tile| tile.rank).max();
+        tiles.retain(|tile| Some(tile.rank) != highest);
     }
     // Spare width goes into the gaps. It depends only on the terminal, so nothing moves when values change.
     let gap = (area.width() - width_of(&tiles)) / tiles.len().max(1);
@@ -140,6 +140,7 @@ fn status(world: &World) -> Tile {
 fn quorum(world: &World) -> Tile {
     let (cluster, look) = (&*world.cluster, &world.look);
     let model = cluster.reachability();
+    // Critical without a quorum. A warning if there are several voters and none can fail.
     let style = match (model.can_lose.map(|tolerance| tolerance.at_most), model.votes().voters) {
         (None, 1..) => look.theme.critical,
         (Some(0), 2..) => look.theme.warning,
@@ -160,7 +161,7 @@ fn quorum(world: &World) -> Tile {
     Tile { label: "QUORUM", width, rank: 5, value }
 }
 
-/// The age of the last backup, highlighted after about a day.
+/// The age of the last backup, highlighted if it exceeds the `backup_age` threshold.
 fn backup(world: &World) -> (String, Style) {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     match &world.last_backup {

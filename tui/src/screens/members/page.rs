@@ -42,9 +42,9 @@ pub fn draw(screen: &Members, world: &World, buffer: &mut Buffer, rect: Rect) {
             rest
         }
     };
-    let least = if has_events { rest.height / 3 } else { 0 };
-    let wanted = needs.all.clamp(least, FINDINGS_ROWS_GRANTED.max(rest.height / 2));
-    let chart_rows = Some(rest.height.saturating_sub(wanted))
+    let findings_min = if has_events { rest.height / 3 } else { 0 };
+    let findings_rows = needs.all.clamp(findings_min, FINDINGS_ROWS_GRANTED.max(rest.height / 2));
+    let chart_rows = Some(rest.height.saturating_sub(findings_rows))
         .filter(|rows| *rows >= Plot::HEIGHT_MIN && !world.cluster.members.is_empty());
     let (charts, bottom) = split_top(rest, chart_rows.unwrap_or(0));
     if !charts.is_empty() {

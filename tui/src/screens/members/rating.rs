@@ -19,6 +19,8 @@ const RULES: [(Measure, &str); 5] = [
     (Measure::OpenFiles, "files"),
 ];
 
+/// The worst severity among the relevant findings about the member. This includes `explained`, the latency findings
+/// that are reported only as evidence of a load finding.
 fn worst(
     member: &MemberSnapshot,
     world: &World,
@@ -75,7 +77,7 @@ pub fn mark(member: &MemberSnapshot, world: &World) -> (&'static str, Style) {
             (symbols.critical, theme.critical)
         }
         MemberState::Unreachable { .. } => (symbols.unsure, theme.info),
-        // Undecided until a peer has been polled.
+        // The member does not respond, and whether it is down is unknown until a peer has been polled.
         MemberState::Silent { .. } => (symbols.stale, theme.quiet),
         MemberState::NeverStarted | MemberState::NotPolled => (symbols.waiting, theme.quiet),
     }

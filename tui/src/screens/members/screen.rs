@@ -18,6 +18,7 @@ use crate::widgets::{Cell, List, Listing, Row, Scroll};
 #[derive(Debug, Default)]
 pub struct Members {
     pub(super) list: List,
+    /// The position of the selected finding.
     pub(super) finding: Scroll,
     /// Whether the findings panel has the focus.
     pub(super) is_in_findings: bool,
@@ -179,32 +180,32 @@ pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let name = quoted(&member.label());
     let id = member.id;
     let is_leader = member.role.known() == Some(&Role::Leader);
-    let answers = member.state.is_reached();
-    let silent = || (!answers).then(|| "not responding".to_owned());
-    let voter = (!member.is_learner).then(|| "already a voter".to_owned());
-    let unconfirmed =
-        (!member.state.is_removable() && !answers).then(|| "not confirmed down".to_owned());
-    let leads = || is_leader.then(|| "already the leader".to_owned());
-    let learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
+    let responds = member.state.is_reached();
+    let if_silent = || (!responds).then(|| "not responding".to_owned());
+    let if_voter = (!member.is_learner).then(|| "already a voter".to_owned());
+    let if_unconfirmed =
+        (!member.state.is_removable() && !responds).then(|| "not confirmed down".to_owned());
+    let if_leader = || is_leader.then(|| "already the leader".to_owned());
+    let if_learner = || member.is_learner.then(|| "a learner cannot lead".to_owned());
     let has_alarm =
         world.cluster.alarms.last().into_iter().flatten().any(|alarm| alarm.member == id);
-    let no_alarm = (!has_alarm).then(|| "no active alarm".to_owned());
+    let if_no_alarm = (!has_alarm).then(|| "no active alarm".to_owned());
     let title =
         format!("{} {} {}", member.label(), world.look.symbols.dot, state_label(member, 40));
     let entries = vec![
         MenuEntry::new("show details", "", format!("members {name}")),
-        MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(silent()),
+        MenuEntry::new("defragment", "y", format!("defrag {name}")).unless(if_silent()),
         MenuEntry::new("make leader", "y", format!("move-leader {name}"))
-            .unless(leads().or_else(learner).or_else(silent)),
+            .unless(if_leader().or_else(if_learner).or_else(if_silent)),
         MenuEntry::new("save a snapshot", "y", format!("snapshot {}.db {name}", member.label()))
-            .unless(silent()),
-        MenuEntry::new("disarm alarm", "y", format!("disarm {name}")).unless(no_alarm),
+            .unless(if_silent()),
+        MenuEntry::new("disarm alarm", "y", format!("disarm {name}")).unless(if_no_alarm),
         MenuEntry::new("promote to voter", "y", format!("member-promote {name}"))
-            .unless(voter.or_else(silent)),
+            .unless(if_voter.or_else(if_silent)),
         MenuEntry::new("replace with a new member", "typed", format!("member-replace {name}"))
-            .unless(unconfirmed.clone()),
+            .unless(if_unconfirmed.clone()),
         MenuEntry::new("remove permanently", "typed", format!("member-remove {name}"))
-            .unless(unconfirmed),
+            .unless(if_unconfirmed),
     ];
     Menu::new(title, entries)
 }

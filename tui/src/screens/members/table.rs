@@ -86,7 +86,7 @@ pub fn draw_rows(
         (&world.cluster.members, &world.cluster.unmatched_endpoints);
     // Keep one more column free, for the border.
     let columns = place(members, area.width().saturating_sub(1), &look.symbols);
-    let mut drawn = places(&columns, rect.width, area.position());
+    let mut drawn = click_targets(&columns, rect.width, area.position());
     if !members.is_empty() {
         for Placed { column, x, width } in &columns {
             area.cell(*x, *width, column.align(), heading(column.heading()), look.theme.quiet);
@@ -113,7 +113,7 @@ pub fn draw_rows(
             area.cell(2, 1, Align::Left, look.symbols.marked, look.theme.key);
         }
         drawn.rows.push((area.position().1, id.clone()));
-        row(member, name, has_focus && at == selected, &columns, world, &mut area);
+        draw_row(member, name, has_focus && at == selected, &columns, world, &mut area);
     }
     list.drawn.replace(drawn);
     if shown.is_empty() && !members.is_empty() {
@@ -121,13 +121,13 @@ pub fn draw_rows(
         area.skip();
     }
     for endpoint in unmatched_endpoints {
-        unmatched(endpoint, look, &mut area);
+        draw_unmatched(endpoint, look, &mut area);
     }
     n_hidden
 }
 
 /// The positions of the headings, for mouse clicks.
-fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
+fn click_targets(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     let heading = |placed: &Placed| {
         let x = left + placed.x as u16;
         let at = Column::DISPLAY_ORDER.iter().position(|column| *column == placed.column);
@@ -140,8 +140,8 @@ fn places(columns: &[Placed], width: u16, (left, top): (u16, u16)) -> Drawn {
     }
 }
 
-/// Draws an endpoint that matches no member. Its finding has the full text.
-fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'_>) {
+/// Draws an endpoint that matches no member. The row may be cut off, but the finding about it has the full text.
+fn draw_unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'_>) {
     let state = match &unmatched.state {
         UnmatchedState::Silent { reason } => reason.clone(),
         UnmatchedState::Refused { reason, refusal } => {
@@ -159,7 +159,7 @@ fn unmatched(unmatched: &UnmatchedEndpoint, look: &Appearance, area: &mut Area<'
     area.skip();
 }
 
-fn row(
+fn draw_row(
     member: &MemberSnapshot,
     name: &str,
     is_selected: bool,
