@@ -292,7 +292,7 @@ impl<'a> EffectRunner<'a> {
             }
             Effect::Begin { id, plan } => self.runner.begin(id, *plan, world),
             Effect::Stop => self.runner.stop(),
-            Effect::ForgetActs(paths) => {
+            Effect::DeleteJournals(paths) => {
                 // A journal that cannot be deleted is reported again at the next start.
                 let mut failed = paths.iter().filter_map(|path| std::fs::remove_file(path).err());
                 self.status_message =

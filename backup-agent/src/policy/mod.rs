@@ -6,6 +6,6 @@ mod schedule;
 
 pub use duration::parse_duration;
 pub use retention::{
-    Decision, KeptBackup, Reason, RetentionPolicy, plan_retention, retention_reference,
+    Decision, Reason, RetentionCandidate, RetentionPolicy, plan_retention, retention_reference,
 };
 pub use schedule::{Due, Jitter, Schedule, next_due};

@@ -59,7 +59,7 @@ impl RetentionPolicy {
 
 /// The facts about a backup that retention needs.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct KeptBackup {
+pub struct RetentionCandidate {
     pub id: String,
     /// Its timeline.
     pub cluster_id: String,
@@ -146,7 +146,7 @@ pub struct Decision {
 /// The policy is empty, so it would delete everything but the newest backup.
 pub fn plan_retention(
     policy: &RetentionPolicy,
-    history: &[KeptBackup],
+    history: &[RetentionCandidate],
     now: Timestamp,
 ) -> Result<Vec<Decision>> {
     if policy.is_empty() {
@@ -156,7 +156,7 @@ pub fn plan_retention(
              --keep-monthly, --keep-within.",
         ));
     }
-    let mut by_series: BTreeMap<&str, Vec<&KeptBackup>> = BTreeMap::new();
+    let mut by_series: BTreeMap<&str, Vec<&RetentionCandidate>> = BTreeMap::new();
     for backup in history {
         by_series.entry(&backup.series).or_default().push(backup);
     }
@@ -171,7 +171,7 @@ pub fn plan_retention(
 /// Decides on the backups of one series, given newest first.
 fn decide_series(
     policy: &RetentionPolicy,
-    backups: &[&KeptBackup],
+    backups: &[&RetentionCandidate],
     now: Timestamp,
     decisions: &mut Vec<Decision>,
 ) {
@@ -202,7 +202,7 @@ fn decide_series(
             reasons.push(Reason::Unwanted);
         }
         let keep = !matches!(reasons[..], [Reason::Unwanted | Reason::DisputedExpired]);
-        let KeptBackup { id, cluster_id, taken_at, .. } = (*backup).clone();
+        let RetentionCandidate { id, cluster_id, taken_at, .. } = (*backup).clone();
         decisions.push(Decision { id, cluster_id, taken_at, keep, reasons });
     }
 }

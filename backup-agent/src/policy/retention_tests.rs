@@ -9,19 +9,19 @@ fn at(text: &str) -> Timestamp {
     text.parse().expect("a timestamp")
 }
 
-fn backup(cluster_id: &str, taken_at: Timestamp, is_valid_backup: bool) -> KeptBackup {
+fn backup(cluster_id: &str, taken_at: Timestamp, is_valid_backup: bool) -> RetentionCandidate {
     let id = format!("{cluster_id}-{taken_at}");
     let (cluster_id, series) = (cluster_id.to_owned(), cluster_id.to_owned());
-    KeptBackup { id, cluster_id, series, taken_at, is_valid_backup, is_newest: false }
+    RetentionCandidate { id, cluster_id, series, taken_at, is_valid_backup, is_newest: false }
 }
 
 const NOW: &str = "2026-11-21T12:30:00Z";
 
-fn decide(policy: &RetentionPolicy, history: &[KeptBackup]) -> Vec<Decision> {
+fn decide(policy: &RetentionPolicy, history: &[RetentionCandidate]) -> Vec<Decision> {
     plan_retention(policy, history, at(NOW)).expect("a plan")
 }
 
-fn hourly_history(n: i64) -> Vec<KeptBackup> {
+fn hourly_history(n: i64) -> Vec<RetentionCandidate> {
     let newest = at("2026-11-21T12:00:00Z");
     (0..n).map(|i| backup("c", newest - SignedDuration::from_hours(i), true)).collect()
 }
@@ -80,7 +80,7 @@ fn the_highest_revision_stays_whatever_its_date() {
     assert_eq!(plan[2].reasons, [Reason::Newest]);
 }
 
-fn any_history() -> impl Strategy<Value = Vec<KeptBackup>> {
+fn any_history() -> impl Strategy<Value = Vec<RetentionCandidate>> {
     let one = (0u8..3, 0i64..2_000_000, prop::bool::weighted(0.85));
     prop::collection::vec(one, 0..60).prop_map(|rows| {
         let base = at("2026-10-30T00:00:00Z");
@@ -123,7 +123,7 @@ proptest! {
         prop_assert_eq!(plan.len(), history.len());
         prop_assert!(plan.iter().all(|d| !d.reasons.is_empty()));
 
-        let kept = |b: &KeptBackup| plan.iter().any(|d| d.id == b.id && d.keep);
+        let kept = |b: &RetentionCandidate| plan.iter().any(|d| d.id == b.id && d.keep);
         for cluster in ["c0", "c1", "c2"] {
             let valid: Vec<_> = history.iter()
                 .filter(|b| b.cluster_id == cluster && b.is_valid_backup && b.taken_at <= now).collect();

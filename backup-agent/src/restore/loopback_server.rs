@@ -188,7 +188,7 @@ pub fn auth_refused(who: &str, error: &ClientError) -> AgentError {
         format!("{who} requires authentication: {error}"),
         on_host_or_in_pod(
             "Pass --user and --password-file for a user with the root role.",
-            advice::CHART_LOGIN,
+            advice::CHART_CREDENTIALS,
         ),
     )
 }

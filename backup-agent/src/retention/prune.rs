@@ -14,7 +14,7 @@ use crate::format::manifest::Manifest;
 use crate::format::pin::Pin;
 use crate::format::timeline_name::{number, selector};
 use crate::policy::{
-    Decision, KeptBackup, Reason, RetentionPolicy, plan_retention, retention_reference,
+    Decision, Reason, RetentionCandidate, RetentionPolicy, plan_retention, retention_reference,
 };
 use crate::resolve::{Target, resolve, windows};
 use crate::store::SnapshotStore;
@@ -105,7 +105,7 @@ pub fn plan_prune(
 }
 
 /// A timeline's backups as retention sees them.
-fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
+fn history(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
     let series = catalogue.series(timeline);
     let is_later =
         |other: &str| catalogue.series(other) == series && number(other) > number(timeline);
@@ -113,7 +113,7 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<KeptBackup> {
         true => None,
         false => resolve(catalogue, Some(&selector(timeline)), &Target::Latest).ok(),
     };
-    let kept = |backup: &Manifest| KeptBackup {
+    let kept = |backup: &Manifest| RetentionCandidate {
         id: backup.id.to_string(),
         cluster_id: timeline.to_owned(),
         series: series.to_owned(),

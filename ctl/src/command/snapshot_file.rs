@@ -3,7 +3,7 @@
 
 use super::key::text;
 use crate::failure::{Failure, Outcome, exit};
-use crate::offline::{files_failure, stopped_failure, warn_of_lost};
+use crate::offline::{files_failure, stopped_failure, warn_of_lost_entries};
 use crate::print::{Output, Printer};
 use crate::progress::show_growth;
 use crate::terminal::log;
@@ -146,7 +146,7 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
     let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
     let exported = export_or_salvage(&stopped, policy, args)?;
-    warn_of_lost(&exported);
+    warn_of_lost_entries(&exported);
     warn_of_damage(&exported.findings);
     let written = &exported.rescued;
     // `tail` counts the log entries that are not known to be committed.
@@ -282,7 +282,7 @@ impl Opened {
             let state = dir.path().join("state.db");
             let stopped = StoppedMember::new(path, None, files.lock_timeout);
             let exported = stopped.export(TailPolicy::CommittedOnly, &state);
-            warn_of_lost(&exported.map_err(stopped_failure)?);
+            warn_of_lost_entries(&exported.map_err(stopped_failure)?);
             let opened = Opened::open_file(&state, files.lock_timeout)?;
             return Ok(Opened { _export: Some(dir), ..opened });
         }

@@ -173,7 +173,7 @@ impl Jobs {
     }
 
     /// The latest prefix deletion. Its keys were saved to a file.
-    pub fn last_deletion_of_many(&self) -> Option<&Job> {
+    pub fn last_prefix_deletion(&self) -> Option<&Job> {
         let has_deleted = |job: &&Job| {
             let is_done = |step: &JobStep| matches!(step.state, StepState::Done(_));
             job.deletes_prefix && job.steps.iter().all(is_done)

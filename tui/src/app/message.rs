@@ -43,7 +43,7 @@ pub enum Message {
         progress: Progress,
     },
     /// An action has ended. Holds its audit record, for the event timeline.
-    ActEnded(Box<AuditRecord>),
+    ActionEnded(Box<AuditRecord>),
     /// A status message to show, such as the result of writing a file.
     Notice(String),
     /// An external program has exited and returned the terminal.
@@ -162,7 +162,7 @@ pub enum Effect {
     /// Stop the running action after its current step.
     Stop,
     /// Delete the journals of interrupted actions.
-    ForgetActs(Vec<PathBuf>),
+    DeleteJournals(Vec<PathBuf>),
     /// Cancel the query with this ID, and release the file or plan that it made.
     Forget(u64),
 }

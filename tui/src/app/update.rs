@@ -80,7 +80,7 @@ pub fn update(app: &mut App, message: Message) -> Vec<Effect> {
             requests
         }
         Message::Operation { id, progress } => note_progress(app, id, &progress),
-        Message::ActEnded(record) => {
+        Message::ActionEnded(record) => {
             app.world.timeline.record_action(&record);
             Vec::new()
         }

@@ -230,7 +230,7 @@ fn last_action(world: &World) -> Result<Vec<Request>, String> {
 /// Plans the undo of the latest key change. Fails if that change deleted a prefix, which only quoratectl can undo.
 fn undo_last_change(world: &mut World) -> Result<Vec<Request>, String> {
     let id = world.jobs.last_undoable();
-    if let Some(later) = world.jobs.last_deletion_of_many()
+    if let Some(later) = world.jobs.last_prefix_deletion()
         && id.is_none_or(|id| id < later.id)
     {
         let title = &later.title;
@@ -368,7 +368,7 @@ fn dismiss_interrupted(world: &mut World) -> Result<Vec<Request>, String> {
     world.update_findings(&newest);
     let paths = gone.into_iter().map(|act| act.path).collect();
     Ok(vec![
-        Request::Do(Effect::ForgetActs(paths)),
+        Request::Do(Effect::DeleteJournals(paths)),
         Request::ShowMessage("interrupted actions dismissed".into()),
     ])
 }

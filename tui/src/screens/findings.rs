@@ -146,7 +146,7 @@ impl Findings {
             wrap_line(&line, width, &world.look.symbols)
         };
         // The rules that could not be checked, grouped by cause.
-        for (rules, cause) in world.report.open_gaps() {
+        for (rules, cause) in world.report.unexplained_gaps() {
             let cause =
                 format!("not checked: {}: {}. {}", rules.join(", "), cause.reason, cause.remedy);
             lines.extend(text(world.look.symbols.unsure, theme.info, &cause));

@@ -99,7 +99,7 @@ fn draw_parts(app: &App, buffer: &mut Buffer, rect: Rect, is_interactive: bool) 
 /// the status and that no warning explains.
 fn draw_not_checked(world: &World, is_interactive: bool, x: usize, area: &mut Area<'_>) {
     let rules: BTreeSet<_> =
-        world.report.open_gaps().into_iter().flat_map(|(rules, _)| rules).collect();
+        world.report.unexplained_gaps().into_iter().flat_map(|(rules, _)| rules).collect();
     let n_checks = rules.len();
     if n_checks == 0 || world.cluster.round == 0 {
         return;

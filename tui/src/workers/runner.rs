@@ -207,7 +207,7 @@ struct RecordSink {
 impl RecordSink {
     async fn record(self, record: AuditRecord) {
         self.recorder.act(&record);
-        let _ = self.answers.send(Message::ActEnded(Box::new(record))).await;
+        let _ = self.answers.send(Message::ActionEnded(Box::new(record))).await;
     }
 }
 

@@ -73,7 +73,7 @@ impl Administrators {
             on_host_or_in_pod(
                 "Pass --user root with --password-file, or a certificate for root with --cert \
                  and --key.",
-                advice::CHART_LOGIN,
+                advice::CHART_CREDENTIALS,
             ),
         ))
     }

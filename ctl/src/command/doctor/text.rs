@@ -141,7 +141,7 @@ impl Page {
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
     fn remarks(&mut self, report: &Report, is_healthy: bool) {
         // An open gap is a group of rules that could not run, for a cause that no warning explains.
-        let gaps = report.open_gaps().into_iter().map(|(rules, cause)| match rules.len() {
+        let gaps = report.unexplained_gaps().into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
             n_rules => format!("{}: {}", counted(n_rules, "check"), cause.reason),
         });

@@ -183,7 +183,7 @@ fn remarks(world: &World, width: u16) -> Vec<Line<'static>> {
         let start = [Span::raw("   "), Span::styled(format!("{sign} "), style)];
         hanging(&start, text, text_width(width), theme.text, symbols)
     };
-    let not_checked = world.report.open_gaps();
+    let not_checked = world.report.unexplained_gaps();
     let mut lines = match (world.report.findings.is_empty(), not_checked.is_empty()) {
         (false, _) => Vec::new(),
         (true, true) => remark(symbols.good, theme.good, "no problems found"),

@@ -26,7 +26,7 @@ pub use leases::is_overdue;
 pub use method::Method;
 pub use monitoring::examine_for_monitoring;
 pub(crate) use ports::follow as follow_ports;
-pub use ports::{LocalMember, Port, PortedMember, Ports};
+pub use ports::{LocalMember, PeerPortMember, Port, Ports};
 pub use results::{
     AnonymousAccess, Audit, BackupStatus, Certificate, CertificateRole, Certificates, Comparison,
     Dated, Gap, GapKind, LeaseCount, MemberHash, MemberRevision,

@@ -40,7 +40,7 @@ pub struct Ports {
     /// By the URL of the metrics. Only read while no endpoint responds.
     pub has_leader: BTreeMap<String, bool>,
     /// The member list of a peer port. Only read while no endpoint responds.
-    pub members: Vec<PortedMember>,
+    pub members: Vec<PeerPortMember>,
     /// The members that run on this host, if the program has looked for them.
     pub local: Vec<LocalMember>,
 }
@@ -56,7 +56,7 @@ pub enum Port {
 
 /// An entry of a peer port's member list.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct PortedMember {
+pub struct PeerPortMember {
     pub id: MemberId,
     /// Escaped for display.
     pub name: String,
@@ -201,7 +201,7 @@ async fn members(
     config: &Config,
     endpoints: &[String],
     local: &[&LocalMember],
-) -> Vec<PortedMember> {
+) -> Vec<PeerPortMember> {
     let configured = local.iter().flat_map(|local| &local.peer_urls).map(|url| (url.clone(), None));
     let guessed = endpoints.iter().filter_map(|endpoint| {
         let host = endpoint.trim_end_matches('/').strip_suffix(":2379")?;
@@ -219,7 +219,7 @@ async fn read_members(
     config: &Config,
     url: String,
     guessed_from: Option<String>,
-) -> Option<Vec<PortedMember>> {
+) -> Option<Vec<PeerPortMember>> {
     let page = http_get(config, &url, "/members", PROBE_TIMEOUT).await.ok()?;
     let mut listed: Vec<Listed> = serde_json::from_slice(&page.body).ok()?;
     listed.sort_by(|one, other| one.name.cmp(&other.name));
@@ -236,7 +236,7 @@ async fn read_members(
         urls.retain(|url| are_local || !is_loopback(url));
         members.push(async move {
             let ports = join_all(urls.iter().map(|url| connect(url))).await;
-            PortedMember {
+            PeerPortMember {
                 id: MemberId(member.id),
                 name: printable(member.name.as_bytes()),
                 is_learner: member.is_learner,

@@ -111,16 +111,20 @@ fn an_absent_or_starting_agent_is_no_problem() {
             status.last_success = age.map(|age| samples::moment() - age);
         })
     };
-    assert!(starting(None).findings.is_empty() && starting(None).open_gaps().is_empty());
+    assert!(starting(None).findings.is_empty() && starting(None).unexplained_gaps().is_empty());
     assert_eq!(starting(Some(Duration::from_hours(99))).findings[0].severity, Severity::Warning);
 }
 
 #[test]
 fn only_unexplained_gaps_that_could_warn_are_open() {
     let dead = report(|cluster| *cluster = samples::one_down());
-    assert!(dead.not_checked.len() > 12 && dead.open_gaps().is_empty(), "{:#?}", dead.open_gaps());
+    assert!(
+        dead.not_checked.len() > 12 && dead.unexplained_gaps().is_empty(),
+        "{:#?}",
+        dead.unexplained_gaps()
+    );
     let unreachable = report(|cluster| *cluster = samples::unreachable());
-    let [(tolerance, _), (rules, cause)] = &unreachable.open_gaps()[..] else {
+    let [(tolerance, _), (rules, cause)] = &unreachable.unexplained_gaps()[..] else {
         panic!("{unreachable:#?}")
     };
     assert_eq!(tolerance, &["quorum"]);

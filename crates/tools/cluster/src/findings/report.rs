@@ -261,7 +261,7 @@ impl Report {
 
     /// Like [`Report::not_checked_by_cause`], but only the unchecked rules that could change the verdict and that no
     /// warning explains. Empty if there is a critical finding.
-    pub fn open_gaps(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
+    pub fn unexplained_gaps(&self) -> Vec<(Vec<&'static str>, &NotChecked)> {
         let worst = self.findings.iter().map(|finding| finding.severity).min();
         by_cause(self.not_checked.iter().filter(|entry| match entry.kind {
             _ if worst == Some(Severity::Critical) => false,

@@ -29,7 +29,7 @@ const fn rule(name: &'static str, check: Check, passed: &'static str) -> Rule {
 
 impl Rule {
     /// Marks a rule whose findings are all informational.
-    const fn only_notes(self) -> Self {
+    const fn info_only(self) -> Self {
         Self { can_warn: false, ..self }
     }
 
@@ -67,11 +67,11 @@ pub(super) const RULES: &[Rule] = &[
     rule("member-started", members::started, "no member was added without being started"),
     rule("member-lag", members::lag, "no voter lags behind the leader").needs(status),
     rule("member-lists", members::lists_agree, "the members agree on the member list").needs(status),
-    rule("learner", learners::learner, "no learner is waiting to be promoted").only_notes(),
+    rule("learner", learners::learner, "no learner is waiting to be promoted").info_only(),
     rule("alarm", space::alarm, "no alarm is active"),
     rule("quota", space::quota, "no database is close to its quota").needs(|m| fresh(&m.db_quota).filter(|_| !m.has_no_quota())),
-    rule("fragmentation", space::fragmentation, "no large database is mostly free space").needs(status).only_notes(),
-    rule("compaction", counters::compaction, "old revisions are not piling up").only_notes(),
+    rule("fragmentation", space::fragmentation, "no large database is mostly free space").needs(status).info_only(),
+    rule("compaction", counters::compaction, "old revisions are not piling up").info_only(),
     rule("large-reads", load::large_reads, "recent reads were small on average").needs(|m| fresh(&m.load)),
     rule("write-storm", load::write_storm, "writes neither threaten the quota nor queue up"),
     rule("lease-leak", load::lease_leak, "leases are not piling up"),
@@ -81,15 +81,15 @@ pub(super) const RULES: &[Rule] = &[
     rule("commit", latency::commit, "recent backend commits were fast").needs(metrics),
     rule("read-latency", latency::linearizable_read, "linearizable reads are fast").needs(status),
     rule("peer-latency", network::peer_latency, "round trips to the leader are within the heartbeat interval").needs(status),
-    rule("slow-applies", counters::slow_applies, "slow applies were rare, on average since the members started").needs(metrics).only_notes(),
-    rule("failed-proposals", counters::failed_proposals, "failed proposals were rare, on average since the members started").needs(metrics).only_notes(),
+    rule("slow-applies", counters::slow_applies, "slow applies were rare, on average since the members started").needs(metrics).info_only(),
+    rule("failed-proposals", counters::failed_proposals, "failed proposals were rare, on average since the members started").needs(metrics).info_only(),
     rule("versions", versions::versions, "all members run the same version").needs(status),
-    rule("release", releases::release, "no member runs a release on the list of data-loss bugs").needs(status).only_notes(),
-    rule("settings", settings::settings, "quotas, feature gates and the use of TLS are the same on all members").needs(metrics).only_notes(),
+    rule("release", releases::release, "no member runs a release on the list of data-loss bugs").needs(status).info_only(),
+    rule("settings", settings::settings, "quotas, feature gates and the use of TLS are the same on all members").needs(metrics).info_only(),
     rule("certificate", certificates::certificates, "no certificate is invalid or about to expire"),
-    rule("anonymous-access", exposure::anonymous_access, "clients without credentials are rejected").needs(status).only_notes(),
-    rule("clock", host::clock, "the members' clocks agree with this host's").needs(|m| fresh(&m.clock_ahead_seconds)).only_notes(),
+    rule("anonymous-access", exposure::anonymous_access, "clients without credentials are rejected").needs(status).info_only(),
+    rule("clock", host::clock, "the members' clocks agree with this host's").needs(|m| fresh(&m.clock_ahead_seconds)).info_only(),
     rule("files", host::files, "no member is close to its open file limit").needs(|m| fresh(&m.open_files)),
-    rule("metrics", exposure::metrics, "every responding member's metrics are readable").only_notes(),
+    rule("metrics", exposure::metrics, "every responding member's metrics are readable").info_only(),
     rule("backup", backup::backup, "there is a recent backup"),
 ];

@@ -10,7 +10,7 @@ use super::{
     ClusterSnapshot, Fault, MemberId, MemberSnapshot, MemberState, PeerContact, Quorum, Tolerance,
     links, tolerance,
 };
-use crate::audit::PortedMember;
+use crate::audit::PeerPortMember;
 use crate::plan::runs_quorate;
 
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize)]
@@ -175,7 +175,7 @@ fn of_member(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> MemberReach 
 }
 
 /// A member that is known only from a peer port's member list. An open port does not show that it works.
-fn of_peer_port_entry(member: &PortedMember) -> MemberReach {
+fn of_peer_port_entry(member: &PeerPortMember) -> MemberReach {
     let (state, evidence) = match member.is_down {
         true => (Reach::Broken, Evidence::PeerPort),
         false => (Reach::Unknown, Evidence::None),
