@@ -1,5 +1,5 @@
 //! One module per command, each with its arguments, validation and requests. `dispatch` routes to
-//! them, `connect` creates the client, and `print` formats the output.
+//! them, `crate::connect` creates the client, and `crate::print` formats the output.
 
 pub mod alarm;
 pub mod auth;

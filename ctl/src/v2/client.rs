@@ -283,7 +283,10 @@ impl HttpResponse {
     }
 
     /// Like [`HttpResponse::expect`], but the error carries the server's message.
-    pub fn accept(self, statuses: &[StatusCode]) -> Result<HttpResponse, RequestError> {
+    pub fn expect_with_message(
+        self,
+        statuses: &[StatusCode],
+    ) -> Result<HttpResponse, RequestError> {
         #[derive(Deserialize)]
         struct ErrorBody {
             message: String,

@@ -11,7 +11,7 @@ use crate::recover::member::MemberSetup;
 use crate::restore::data_dir::QUOTA_DEFAULT;
 
 /// The flag that makes a member leave its cluster at every start.
-pub(super) const FORCE: &str = "force-new-cluster";
+pub(super) const FORCE_NEW_CLUSTER: &str = "force-new-cluster";
 /// These conflict with `--initial-cluster`.
 const DISCOVERY: [&str; 4] =
     ["discovery", "discovery-srv", "discovery-token", "discovery-endpoints"];
@@ -40,7 +40,8 @@ impl Change {
         let configured = configured.map_or(QUOTA_DEFAULT, i64::cast_unsigned);
         let raised = quota.filter(|quota| *quota > configured);
         changes.extend(raised.map(|bytes| change("quota-backend-bytes", Some(bytes.to_string()))));
-        let removed = DISCOVERY.into_iter().chain([FORCE]).map(|name| change(name, None));
+        let removed =
+            DISCOVERY.into_iter().chain([FORCE_NEW_CLUSTER]).map(|name| change(name, None));
         changes.extend(removed.filter(|change| !change.holds_for(member)));
         changes
     }
@@ -52,7 +53,9 @@ impl Change {
             (Some(wanted), found) => found.is_some_and(|found| items(found) == items(wanted)),
             // A running member reports its startup settings, and the operator may have added the
             // flag since.
-            (None, found) => found.is_none() && (self.name != FORCE || self.is_written(member)),
+            (None, found) => {
+                found.is_none() && (self.name != FORCE_NEW_CLUSTER || self.is_written(member))
+            }
         }
     }
 

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use super::change::{Change, FORCE};
+use super::change::{Change, FORCE_NEW_CLUSTER};
 use crate::recover::member::ContainerSpec;
 
 /// Returns the index range of the words that set the flag `name`, and the flag's value. The last
@@ -14,7 +14,7 @@ pub fn find<'a, S: AsRef<str>>(words: &'a [S], name: &str) -> Option<(Range<usiz
             Some(value) => Some((at..at + 1, value)),
             None if !rest.is_empty() => None,
             // A Boolean flag never takes the next word as its value.
-            None if name == FORCE => Some((at..at + 1, "true")),
+            None if name == FORCE_NEW_CLUSTER => Some((at..at + 1, "true")),
             None => Some((at..at + 2, words.get(at + 1)?.as_ref())),
         }
     })
@@ -34,6 +34,7 @@ pub fn edit_words(words: &mut Vec<String>, change: &Change) -> bool {
     true
 }
 
+/// Fails if an argument looks like an inline shell script, as with `sh -c`.
 pub fn reject_script(words: &[String]) -> Result<(), String> {
     match words.iter().any(|word| word.contains(" --") || word.contains('\n')) {
         true => Err("the server is started by a shell script".to_owned()),
@@ -41,7 +42,7 @@ pub fn reject_script(words: &[String]) -> Result<(), String> {
     }
 }
 
-/// Changes a container's command. A setting that is not a flag becomes a variable.
+/// Changes a container's command. A setting that is not among its arguments is changed in its environment.
 pub fn edit_container(spec: &mut ContainerSpec, changes: &[Change]) -> Result<(), String> {
     spec.obstacle.clone().map_or(Ok(()), Err)?;
     reject_script(&spec.arguments)?;

@@ -92,7 +92,7 @@ pub type CommitObserver = Arc<dyn Fn(Duration) + Send + Sync>;
 /// `Default` gives the production settings.
 #[derive(Clone)]
 pub struct BackendOptions {
-    /// The engine of a new state; an existing one must match.
+    /// The engine for a new database. An existing database must already use it.
     pub engine: EngineKind,
     /// The layout of each redb database that is created or rewritten. With `None`, a rewrite keeps the layout, so that the
     /// release that wrote the database can still open it.

@@ -29,7 +29,7 @@ pub struct Listing<Backup, KeyLoss, Origin = IgnoredAny> {
     #[serde(default)]
     pub recorded: Vec<Window>,
     pub timelines: Vec<Timeline<Origin>>,
-    /// The IDs of the backups that retention keeps.
+    /// The IDs of the backups that retention never deletes.
     pub pinned: Vec<String>,
     pub key_losses: Vec<KeyLoss>,
     /// Empty unless there are several stores.
@@ -70,11 +70,13 @@ pub fn cluster_of(timeline: &str) -> Option<ClusterId> {
 /// Revisions that can all be restored: a backup, and the deltas that follow it without a gap.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Window {
-    /// The timeline.
+    /// The timeline's ID, despite the field's name.
     #[serde(default)]
     pub cluster_id: String,
+    /// The first and last revision.
     pub from: i64,
     pub to: i64,
+    /// The first and last point in time.
     pub since: Timestamp,
     pub until: Timestamp,
     /// False if the window consists only of backups of one revision. Only the agent knows this.

@@ -11,7 +11,7 @@ pub async fn run(session: &Session, is_on: bool) -> Outcome {
     let mut client = session.client().await?;
     let method = if is_on { Method::PUT } else { Method::DELETE };
     let response = client.call(&HttpRequest::new(method, &["v2", "auth", "enable"])).await?;
-    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(if is_on { "Authentication Enabled" } else { "Authentication Disabled" });
     Ok(())
 }

@@ -47,7 +47,7 @@ pub async fn add(session: &Session) -> Outcome {
         HttpRequest::new(Method::POST, &["v2", "members"]).json(&PeerUrls { peer_urls: urls });
     let response = client.call(&request).await?;
     let response = match response.status {
-        StatusCode::CONFLICT => response.accept(&[StatusCode::CREATED])?,
+        StatusCode::CONFLICT => response.expect_with_message(&[StatusCode::CREATED])?,
         _ => response.expect(&[StatusCode::CREATED])?,
     };
     let added: Member = response.json()?;
@@ -101,7 +101,7 @@ pub async fn update(session: &Session) -> Outcome {
         client.call(&HttpRequest::new(Method::PUT, &["v2", "members", id]).json(&body)).await?;
     match response.status {
         StatusCode::NOT_FOUND | StatusCode::CONFLICT => {
-            response.accept(&[StatusCode::NO_CONTENT])?
+            response.expect_with_message(&[StatusCode::NO_CONTENT])?
         }
         _ => response.expect(&[StatusCode::NO_CONTENT])?,
     };

@@ -53,7 +53,7 @@ pub async fn add(session: &Session) -> Outcome {
     }
     let role = Role { role: name.clone(), ..Role::default() };
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
-    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("Role {name} created"));
     Ok(())
 }
@@ -73,7 +73,7 @@ pub async fn get(session: &Session) -> Outcome {
 pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
-    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("Role {name} removed"));
     Ok(())
 }
@@ -100,7 +100,7 @@ pub async fn change(session: &Session, is_grant: bool) -> Outcome {
         false => role.revoke = permissions,
     }
     let response = client.call(&request(Method::PUT, &name).json(&role)).await?;
-    let after: Role = response.accept(&[StatusCode::OK])?.json()?;
+    let after: Role = response.expect_with_message(&[StatusCode::OK])?.json()?;
     if after == before {
         let done = if is_grant { "granted" } else { "revoked" };
         print_text(format!("Role unchanged; already {done}"));
@@ -132,7 +132,7 @@ fn canonical_path(path: &str) -> Outcome<String> {
 }
 
 async fn read(client: &mut Client, name: &str) -> Result<Role, RequestError> {
-    client.call(&request(Method::GET, name)).await?.accept(&[StatusCode::OK])?.json()
+    client.call(&request(Method::GET, name)).await?.expect_with_message(&[StatusCode::OK])?.json()
 }
 
 async fn client_and_name(session: &Session) -> Outcome<(Client, String)> {

@@ -37,7 +37,7 @@ pub async fn list(session: &Session) -> Outcome {
     session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
     let response = client.call(&HttpRequest::new(Method::GET, &["v2", "auth", "users"])).await?;
-    let list: List = response.accept(&[StatusCode::OK])?.json()?;
+    let list: List = response.expect_with_message(&[StatusCode::OK])?.json()?;
     list.users.iter().flatten().for_each(|user| print_line(&user.user));
     Ok(())
 }
@@ -51,7 +51,7 @@ pub async fn add(session: &Session) -> Outcome {
     };
     let change = Change { user: name, password: &password, ..Change::default() };
     let response = client.call(&request(Method::PUT, name).json(&change)).await?;
-    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("User {name} created"));
     Ok(())
 }
@@ -59,7 +59,7 @@ pub async fn add(session: &Session) -> Outcome {
 pub async fn get(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::GET, &name)).await?;
-    let user: User = response.accept(&[StatusCode::OK])?.json()?;
+    let user: User = response.expect_with_message(&[StatusCode::OK])?.json()?;
     print_line(format!("User: {}", user.user));
     let roles: Vec<String> = user.roles.into_iter().flatten().map(|role| role.role).collect();
     // etcdctl prints one extra space per role, and scripts cut by column.
@@ -70,7 +70,7 @@ pub async fn get(session: &Session) -> Outcome {
 pub async fn remove(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let response = client.call(&request(Method::DELETE, &name)).await?;
-    response.accept(&[StatusCode::OK, StatusCode::CREATED])?;
+    response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
     print_line(format!("User {name} removed"));
     Ok(())
 }
@@ -88,7 +88,10 @@ pub async fn change_roles(session: &Session, is_grant: bool) -> Outcome {
         true => Change { user: &name, grant: &roles, ..Change::default() },
         false => Change { user: &name, revoke: &roles, ..Change::default() },
     };
-    client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
+    client
+        .call(&request(Method::PUT, &name).json(&change))
+        .await?
+        .expect_with_message(&[StatusCode::OK])?;
     print_line(format!("User {name} updated"));
     Ok(())
 }
@@ -97,7 +100,10 @@ pub async fn change_password(session: &Session) -> Outcome {
     let (mut client, name) = client_and_name(session).await?;
     let password = prompt_password("New password: ")?;
     let change = Change { user: &name, password: &password, ..Change::default() };
-    client.call(&request(Method::PUT, &name).json(&change)).await?.accept(&[StatusCode::OK])?;
+    client
+        .call(&request(Method::PUT, &name).json(&change))
+        .await?
+        .expect_with_message(&[StatusCode::OK])?;
     print_line("Password updated");
     Ok(())
 }

@@ -1,4 +1,4 @@
-//! Decodes HPACK header blocks.
+//! Decodes HPACK header blocks (RFC 7541).
 
 use super::huffman;
 use super::table::{Field, Name, TABLE_BYTES_MAX, Table};

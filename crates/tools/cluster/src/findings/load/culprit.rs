@@ -32,6 +32,7 @@ impl Culprit {
             rows.filter(|row| methods.contains(&row.method.as_str()))
         };
         let total: u64 = rows(|top| &top.methods).map(weight).sum();
+        // The row that takes its group's sum above half of the total.
         let dominant_row = |group: fn(&Usage) -> String| {
             let mut sums = BTreeMap::<String, u64>::new();
             rows(|top| &top.flows).find(|&row| {
@@ -48,7 +49,7 @@ impl Culprit {
     }
 
     /// Adds what is known to a finding's title, evidence and remedies.
-    pub(super) fn name_in(self, mut finding: Finding) -> Finding {
+    pub(super) fn add_to(self, mut finding: Finding) -> Finding {
         let prefix = self.prefix.filter(|prefix| !prefix.is_empty());
         let prefix = prefix.map(|prefix| match prefix.as_str() {
             "\0" => "all keys".to_owned(),

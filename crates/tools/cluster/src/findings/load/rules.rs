@@ -154,7 +154,7 @@ pub fn large_reads(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdic
             ));
         }
         let culprit = Culprit::of([load].into_iter(), &READ_METHODS, |row| row.response_bytes);
-        Some(culprit.name_in(finding))
+        Some(culprit.add_to(finding))
     });
     let limits = &thresholds.load;
     let unclear = loads(cluster).filter(|(_, load)| {
@@ -223,7 +223,7 @@ fn find_write_storm(
         true => Culprit::of(all, &WRITE_METHODS, |row| row.request_bytes),
         false => Culprit::of(all, &WRITE_METHODS, |row| row.requests),
     };
-    Ok(Some(culprit.name_in(finding)))
+    Ok(Some(culprit.add_to(finding)))
 }
 
 pub fn lease_leak(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -313,7 +313,7 @@ fn find_lease_leak(
     let all = loads(cluster).map(|(_, load)| load);
     // Once the leak has stopped, the clients that grant leases now did not cause it.
     let culprit = is_growing.then(|| Culprit::of(all, &["LeaseGrant"], |row| row.requests));
-    Ok(Some(culprit.unwrap_or_default().name_in(finding)))
+    Ok(Some(culprit.unwrap_or_default().add_to(finding)))
 }
 
 pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verdict {
@@ -337,8 +337,8 @@ pub fn slow_watchers(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
             unreadable: load.top.as_ref().and_then(|top| top.reason()).map(str::to_owned),
         };
         match worst {
-            Some(_) => culprit.name_in(finding),
-            None => culprit.name_in(finding.remedy(Remedy::manual(
+            Some(_) => culprit.add_to(finding),
+            None => culprit.add_to(finding.remedy(Remedy::manual(
                 "find the client: on the member's host, `ss -tn` shows its connection with a large Send-Q",
                 &[],
             ))),
@@ -392,7 +392,7 @@ fn failing_methods(cluster: &ClusterSnapshot, limits: &LoadLimits) -> Vec<Findin
             .subject(method)
             .evidence(format!("{failed:.0} of {requests:.0} requests per second fail"))
             .advice(error_advice(code));
-        Some(Culprit::of(failing.map(|(_, load)| load), &[name], |row| row.errors).name_in(finding))
+        Some(Culprit::of(failing.map(|(_, load)| load), &[name], |row| row.errors).add_to(finding))
     });
     findings.collect()
 }
