@@ -13,6 +13,7 @@ use crate::kubectl::{items, message, text};
 use crate::process::cannot_run;
 use crate::session::Session;
 
+/// The FILE operand, which must be a regular file or not exist yet.
 pub fn file(arguments: &Arguments) -> Result<&Path> {
     match (arguments.operand(1).map(Path::new), arguments.operand(2)) {
         (Some(file), None) if !file.exists() || file.is_file() => Ok(file),

@@ -1,5 +1,5 @@
-//! Runs the dashboard on a snapshot or a stopped member's directory, for `--open`. It has no cluster to connect or write
-//! to.
+//! Runs the dashboard on a snapshot or a stopped member's directory, for `--open`. There is no cluster connection.
+//! `world.past` holds the file once it is open.
 
 use std::collections::VecDeque;
 use std::io;
@@ -31,8 +31,8 @@ pub async fn run(
     signals: &mut mpsc::Receiver<u8>,
 ) -> io::Result<ExitCode> {
     let mut app = App::new(world);
-    let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut worker = PastWorker::new(None, answer.clone());
+    let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
+    let mut worker = PastWorker::new(None, sender.clone());
     let (width, height) = crossterm::terminal::size()?;
     let mut waiting =
         VecDeque::from([Message::Resized(width, height), Message::OpenFile(path.into())]);
@@ -55,7 +55,7 @@ pub async fn run(
                     Effect::AskPast { query_id, query, .. } => {
                         worker.ask(query_id, query, Vec::new())
                     }
-                    Effect::Render { query_id, job } => render(query_id, job, answer.clone()),
+                    Effect::Render { query_id, job } => render(query_id, job, sender.clone()),
                     effect => waiting.extend(perform_local(effect, screen)?.map(Message::Notice)),
                 }
             }

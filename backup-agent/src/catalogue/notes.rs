@@ -33,6 +33,7 @@ const REMEMBERED_MAX: usize = 50;
 /// A member that was restored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Restored {
+    /// The backup's ID.
     pub id: String,
     /// The cluster token.
     pub token: String,
@@ -52,7 +53,7 @@ pub fn notes_object(timeline: &str) -> String {
 }
 
 impl Notes {
-    /// Reads the notes of a cluster. Call only if the store's listing contains the notes object.
+    /// Reads the notes of a cluster, whose directory is `timeline`. Call only if the store's listing contains the notes object.
     pub async fn read(store: &dyn SnapshotStore, timeline: &str) -> Self {
         let read = store.get_bytes(&notes_object(timeline), SIZE_MAX).await;
         let notes = read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
@@ -68,7 +69,7 @@ impl Notes {
         self.successors.drain(..n_old);
     }
 
-    /// Records a restored member. Returns when it was last restored with the same IDs, if ever.
+    /// Records a restored member. Returns when it was last restored from the same backup with the same token, if ever.
     pub fn add_restored(&mut self, restored: Restored) -> Option<Timestamp> {
         let is_same = |earlier: &&Restored| {
             (&earlier.id, &earlier.token, &earlier.member)

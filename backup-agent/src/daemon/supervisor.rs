@@ -25,7 +25,7 @@ use crate::error::Result;
 const DELIVERY_GRACE: Duration = Duration::from_secs(10);
 
 impl Daemon {
-    /// Runs until `stop` is cancelled, or the given number of runs is done.
+    /// Runs until `stop` is cancelled, or the number of backups that `--runs` sets has run.
     pub async fn run(
         reloader: Reloader,
         options: DaemonOptions,
@@ -108,11 +108,12 @@ impl Daemon {
                 return self.status.update(|status| {
                     (status.role, status.lease_error) = (decision.role, decision.error);
                     (status.active_agent, status.standby_problem) = (None, None);
-                    // Clear these times. If this agent neither records nor runs drills, they would become stale and
+                    // Clear the mirrored timestamps. If this agent neither records nor runs drills, they would become stale and
                     // trigger alerts.
                     (status.recorded_at, status.recorded_revision) = (None, None);
                     status.last_proved_at = None;
-                    // Only a healthy standby has a current verdict. Its times may come from a dead agent's lease.
+                    // Only a healthy standby has a current verdict. Otherwise its timestamps may come from a dead
+                    // agent's lease, so the store must be read first.
                     status.is_reading_store = !status.healthy;
                 });
             }
@@ -124,7 +125,8 @@ impl Daemon {
                 {
                     self.notifications.taken_over_by(&lease.holder);
                 }
-                // A restarted agent has no verdict yet. Keep the last one, but not through a crash loop.
+                // An active agent that has just restarted has no verdict yet. Keep its last one, but for at most one
+                // lease duration, so that a crash loop is not hidden.
                 let starting = decision.holder.as_ref().filter(|lease| lease.report.is_starting());
                 starting_since = starting.map(|_| starting_since.unwrap_or(decision.at));
                 let is_restart =

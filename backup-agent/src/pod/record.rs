@@ -1,4 +1,4 @@
-//! What a release remembers outside its volumes, in the ConfigMap `RELEASE-cluster`.
+//! The state that a Helm release keeps outside its volumes, in the ConfigMap `RELEASE-cluster`.
 
 use std::collections::BTreeSet;
 
@@ -14,7 +14,7 @@ pub struct Record {
     pub bootstrap: Option<Bootstrap>,
     /// Set before the first server starts, and never cleared.
     pub has_had_data: bool,
-    /// The ordinals of the pods that have found their volume empty before the founding.
+    /// The ordinals of the pods that found their volume empty before the cluster was bootstrapped.
     pub empty_volumes: BTreeSet<u32>,
     /// The cluster that the release serves. Only a recovery replaces it.
     pub cluster_id: Option<ClusterId>,
@@ -27,7 +27,9 @@ pub struct Record {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Bootstrap {
+    /// Create (found) a new, empty cluster.
     Found,
+    /// Wait for a snapshot file to restore.
     WaitForFile,
 }
 
@@ -35,9 +37,9 @@ pub enum Bootstrap {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Shrinking {
     pub replicas: u32,
-    /// The StatefulSet's generation. Any later one has the size that is wanted.
+    /// The StatefulSet's generation before scaling. In any later one, its own size applies.
     pub generation: i64,
-    /// In case Helm is interrupted.
+    /// When this expires, in case Helm is interrupted.
     pub until: Timestamp,
 }
 
@@ -49,7 +51,7 @@ pub struct Scale {
 }
 
 impl Record {
-    /// `None` unless this record shows that the cluster was never founded.
+    /// `None` unless this record shows that the cluster was never bootstrapped.
     pub fn pending_bootstrap(&self) -> Option<Bootstrap> {
         self.bootstrap.filter(|_| !self.has_had_data && self.cluster_id.is_none())
     }

@@ -25,7 +25,7 @@ pub struct SurvivorFacts {
     pub server: ServerKind,
     /// Hexadecimal. Only the WAL records it, so it is empty if that is lost.
     pub cluster_id: String,
-    /// `None` if the WAL is lost, which journals and replies hold as an empty string.
+    /// `None` if the WAL is lost. Journals and replies encode `None` as an empty string.
     #[serde(serialize_with = "write_id", deserialize_with = "read_id")]
     pub member_id: Option<MemberId>,
     /// Members according to the database and the WAL.
@@ -66,7 +66,7 @@ pub struct BackupFacts {
     pub manifest: Manifest,
     /// The deltas that are restored on top of it.
     pub recorded: Option<RecordedFacts>,
-    /// Seconds since the last change in it: every write since then is lost.
+    /// Seconds since the backup's last change: every write since then is lost.
     pub age_seconds: i64,
 }
 

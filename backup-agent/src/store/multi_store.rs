@@ -36,7 +36,7 @@ impl MultiStore {
         &'a self,
         request: impl Fn(&'a dyn SnapshotStore) -> BoxFuture<'a, Result<T>>,
     ) -> Result<Vec<T>> {
-        let (mut responses, mut last) = (Vec::new(), None);
+        let (mut responses, mut last_error) = (Vec::new(), None);
         for replica @ Replica { store, .. } in healthy_first(self) {
             if !responses.is_empty() && replica.is_unavailable() {
                 continue;
@@ -46,11 +46,11 @@ impl MultiStore {
                 Err(error) => {
                     tracing::warn!(store = %store.describe(), %error, "cannot list the store");
                     note_failure(replica, &error);
-                    last = Some(error);
+                    last_error = Some(error);
                 }
             }
         }
-        match last {
+        match last_error {
             Some(error) if responses.is_empty() => Err(error),
             _ => Ok(responses),
         }
@@ -67,7 +67,7 @@ fn note_failure(replica: &Replica, error: &AgentError) {
 /// Tries each store until one succeeds.
 macro_rules! first {
     ($self:ident, $store:ident => $call:expr) => {{
-        let mut last = None;
+        let mut last_error = None;
         for replica in healthy_first($self) {
             let $store = &replica.store;
             match $call.await {
@@ -75,11 +75,11 @@ macro_rules! first {
                 Err(error) => {
                     note_failure(replica, &error);
                     tracing::warn!(store = %$store.describe(), %error, "trying the next store");
-                    last = Some(error);
+                    last_error = Some(error);
                 }
             }
         }
-        Err(last.unwrap_or(AgentError::Cancelled))
+        Err(last_error.unwrap_or(AgentError::Cancelled))
     }};
 }
 
@@ -127,15 +127,15 @@ impl SnapshotStore for MultiStore {
     }
 
     async fn stat(&self, name: &str) -> Result<Option<StoredObject>> {
-        let mut last = None;
+        let mut last_error = None;
         for Replica { store, .. } in healthy_first(self) {
             match store.stat(name).await {
                 Ok(Some(object)) => return Ok(Some(object)),
                 Ok(None) => {}
-                Err(error) => last = Some(error),
+                Err(error) => last_error = Some(error),
             }
         }
-        last.map_or(Ok(None), Err)
+        last_error.map_or(Ok(None), Err)
     }
 
     /// Lists the union of all stores. If sizes differ, the smaller copy is assumed to be truncated.

@@ -94,6 +94,7 @@ impl FromStr for StoreSpec {
             return Err(invalid(format!("\"{name}\" is not a store option")));
         }
         let spec = Self { location: url.parse()?, options };
+        // Reject invalid values now, rather than on first use.
         spec.s3_options(&S3Options::default())?;
         spec.keep()?;
         Ok(spec)
@@ -107,19 +108,19 @@ fn invalid(what: String) -> AgentError {
 impl StoreSpec {
     /// The common S3 options, overridden by this store's own.
     pub fn s3_options(&self, common: &S3Options) -> Result<S3Options> {
-        let mut all = common.clone();
-        let (mut id_file, mut secret_file) = all.key_files.take().unzip();
-        let (mut lock_days, mut lock_mode) = all.lock.map(|lock| (lock.days, lock.mode)).unzip();
+        let mut s3 = common.clone();
+        let (mut id_file, mut secret_file) = s3.key_files.take().unzip();
+        let (mut lock_days, mut lock_mode) = s3.lock.map(|lock| (lock.days, lock.mode)).unzip();
         for (name, value) in &self.options {
             let text = || Some(value.clone());
             match name.as_str() {
-                "endpoint" => all.endpoint = text(),
-                "region" => all.region = text(),
-                "path-style" => all.path_style = Some(parsed(name, value)?),
-                "sse" => all.sse = text(),
-                "sse-kms-key-id" => all.sse_kms_key_id = text(),
-                "checksum" => all.checksum = chosen(name, value)?,
-                "cacert" => all.ca_file = Some(value.into()),
+                "endpoint" => s3.endpoint = text(),
+                "region" => s3.region = text(),
+                "path-style" => s3.path_style = Some(parsed(name, value)?),
+                "sse" => s3.sse = text(),
+                "sse-kms-key-id" => s3.sse_kms_key_id = text(),
+                "checksum" => s3.checksum = chosen(name, value)?,
+                "cacert" => s3.ca_file = Some(value.into()),
                 "access-key-id-file" => id_file = Some(PathBuf::from(value)),
                 "secret-access-key-file" => secret_file = Some(PathBuf::from(value)),
                 "object-lock-days" => lock_days = Some(parsed(name, value)?),
@@ -129,12 +130,12 @@ impl StoreSpec {
         }
         // Zero days disables the lock for this store.
         let lock = lock_days.filter(|days| *days > 0);
-        all.lock = lock.map(|days| ObjectLock { days, mode: lock_mode.unwrap_or_default() });
-        all.key_files = id_file.zip(secret_file);
-        Ok(all)
+        s3.lock = lock.map(|days| ObjectLock { days, mode: lock_mode.unwrap_or_default() });
+        s3.key_files = id_file.zip(secret_file);
+        Ok(s3)
     }
 
-    /// This store's own keep rules, if any.
+    /// This store's own retention policy, if any.
     pub fn keep(&self) -> Result<Option<RetentionPolicy>> {
         let mut own = RetentionPolicy::default();
         for (name, value) in &self.options {

@@ -72,7 +72,7 @@ async fn prune(client: &Client, earlier: &Lease, is_dry_run: bool) -> Outcome<bo
     Ok(is_unused)
 }
 
-/// `None` if the lease has keys or has expired.
+/// Fetches a lease. `None` if it has keys or has expired.
 async fn if_empty(client: &Client, id: i64) -> Outcome<Option<Lease>> {
     let lease = client.lease().time_to_live(id, true).await?;
     Ok((lease.keys.is_empty() && lease.ttl > 0).then_some(lease))

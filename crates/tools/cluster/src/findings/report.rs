@@ -8,6 +8,7 @@ use super::{Location, Remedy, Thresholds, coverage, load};
 use crate::audit::{Gap, GapKind};
 use crate::model::{ClusterSnapshot, Measure, MemberId, Reach, Reachability, Value};
 
+/// Ordered most severe first, so `min` is the worst and `< Info` is at least a warning.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Severity {
@@ -246,10 +247,10 @@ impl Report {
     pub fn sort(&mut self) {
         self.findings.sort_by_key(|finding| finding.severity);
         for at in 0..self.findings.len() {
-            let Some(own) = self.findings[at].causal_depth() else { continue };
+            let Some(depth) = self.findings[at].causal_depth() else { continue };
             let earlier = &self.findings[..at];
-            if let Some(first) = earlier.iter().position(|other| other.causal_depth() > Some(own)) {
-                self.findings[first..=at].rotate_right(1);
+            if let Some(to) = earlier.iter().position(|other| other.causal_depth() > Some(depth)) {
+                self.findings[to..=at].rotate_right(1);
             }
         }
     }

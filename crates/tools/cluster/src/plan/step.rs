@@ -240,7 +240,7 @@ pub enum Action {
 }
 
 impl Action {
-    /// Whether it changes the cluster.
+    /// Whether the action changes the cluster.
     pub fn changes_cluster(&self) -> bool {
         !matches!(
             self,
@@ -253,7 +253,7 @@ impl Action {
         )
     }
 
-    /// Whether the operator has to do it manually.
+    /// Whether the operator has to perform the action manually.
     pub fn is_manual(&self) -> bool {
         matches!(self, Self::WaitForStart { .. })
     }
