@@ -57,14 +57,14 @@ impl CopyCommand {
         }
         let spool = Spool::open(&self.spool_dir)?;
         let mut copied = Vec::new();
-        for (catalogue, from) in &catalogues {
-            for backup in &self.requested(catalogue)? {
-                for (other, to) in &catalogues {
-                    let is_missing = |pin: &Pin| !other.pins(&backup.id).any(|has| has == *pin);
-                    for pin in catalogue.pins(&backup.id).filter(is_missing) {
+        for (at_source, from) in &catalogues {
+            for backup in &self.requested(at_source)? {
+                for (at_target, to) in &catalogues {
+                    let is_missing = |pin: &Pin| !at_target.pins(&backup.id).any(|has| has == *pin);
+                    for pin in at_source.pins(&backup.id).filter(is_missing) {
                         pin.set(to.as_ref(), backup).await?;
                     }
-                    let is_present = other.backups.iter().any(|known| known.id == backup.id)
+                    let is_present = at_target.backups.iter().any(|known| known.id == backup.id)
                         || copied.iter().any(|copy: &CopiedBackup| {
                             copy.id == backup.id && copy.to == to.describe()
                         });
@@ -82,9 +82,9 @@ impl CopyCommand {
         }
         let mut n_changes = 0;
         if self.id.is_none() {
-            for (catalogue, from) in &catalogues {
-                for (other, to) in &catalogues {
-                    n_changes += self.copy_deltas(catalogue, from, other, to).await?;
+            for (at_source, from) in &catalogues {
+                for (at_target, to) in &catalogues {
+                    n_changes += self.copy_deltas(at_source, from, at_target, to).await?;
                 }
             }
         }
@@ -101,19 +101,18 @@ impl CopyCommand {
         Ok(())
     }
 
-    /// Copies the deltas whose revisions the store `to` lacks, and returns their number. `catalogue` lists `from`, and
-    /// `other` lists `to`.
+    /// Copies the deltas whose revisions the store `to` lacks, and returns their number.
     async fn copy_deltas(
         &self,
-        catalogue: &Catalogue,
+        at_source: &Catalogue,
         from: &Arc<dyn SnapshotStore>,
-        other: &Catalogue,
+        at_target: &Catalogue,
         to: &Arc<dyn SnapshotStore>,
     ) -> Result<usize> {
         let (scope, mut n_copied) = (self.cluster_id.as_deref(), 0);
-        for timeline in catalogue.timelines().filter(|timeline| in_scope(timeline, scope)) {
-            let coverage = other.coverage(timeline);
-            for delta in catalogue.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
+        for timeline in at_source.timelines().filter(|timeline| in_scope(timeline, scope)) {
+            let coverage = at_target.coverage(timeline);
+            for delta in at_source.deltas_of(timeline).filter(|delta| !coverage.includes(delta)) {
                 let bytes = from.get_bytes(&delta.object, DELTA_SIZE_MAX).await?;
                 to.put_bytes(&delta.object, bytes).await?;
                 n_copied += 1;

@@ -18,11 +18,11 @@ pub(super) const UNAVAILABLE: &str = "unreachable or too slow";
 /// # Errors
 /// No store accepted it.
 pub(super) async fn put_to_each(
-    all: &Arc<dyn SnapshotStore>,
+    stores: &Arc<dyn SnapshotStore>,
     name: &str,
     bytes: &Bytes,
 ) -> Result<Option<String>> {
-    let replicas = replicas(all);
+    let replicas = replicas(stores);
     let write = async |at: usize| (at, replicas[at].store.put_bytes(name, bytes.clone()).await);
     // An unavailable store is only tried if there is no other.
     let has_choice = replicas.iter().any(|replica| !replica.is_unavailable());

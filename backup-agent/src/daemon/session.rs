@@ -1,8 +1,8 @@
 //! One connection of the recorder to one member.
 //!
-//! The watch and the linearizable reads go to the same member. `recorded_at` advances only when a read has returned the
-//! cluster's revision and the store holds every change up to that revision. A partitioned member therefore cannot make
-//! a stalled recording look current.
+//! The watch and the linearizable reads go to the same member. The status field `recorded_at` advances only when a read
+//! has returned the cluster's revision and the store holds every change up to that revision. A partitioned member
+//! therefore cannot make a stalled recording look current.
 //!
 //! A timeline is one unbroken history of the cluster; a restore or a wipe starts the next. A checkpoint is a small object
 //! in the store with the recorder's position, and hashes (fingerprints) of the last revisions.
@@ -148,7 +148,7 @@ impl<'a> Session<'a> {
                 let _ = tokio::time::timeout(DRAIN_TIMEOUT, self.catch_up()).await;
                 return Err(Interruption::Stopped);
             }
-            self.follow_backups()?;
+            self.handle_new_backup()?;
         }
     }
 
@@ -172,7 +172,7 @@ impl<'a> Session<'a> {
 
     /// Reads the cluster's current revision, and then reads the watch until it has delivered that revision.
     async fn catch_up(&mut self) -> Result<(), Interruption> {
-        let (at, until) = (Timestamp::now(), Instant::now());
+        let (at, read_start) = (Timestamp::now(), Instant::now());
         let header = linearizable_read(&self.member).await.map_err(broken)?;
         if !self.recording.is_plausible(&format!("{:x}", header.cluster_id), header.revision) {
             return Err(broken("another cluster answers at this endpoint"));
@@ -191,7 +191,7 @@ impl<'a> Session<'a> {
         self.recording.confirm(Confirmed { revision: header.revision, at });
         let (timeline, tail) =
             (self.recording.timeline().to_owned(), self.recording.tail().clone());
-        let watched = Watched { timeline, since: self.opened_at, until, tail };
+        let watched = Watched { timeline, since: self.opened_at, until: read_start, tail };
         self.recorder.requests.watch_link.report(self.proxied.is_none().then_some(watched));
         Ok(())
     }
@@ -226,7 +226,7 @@ impl<'a> Session<'a> {
 
     /// Handles a full backup that the scheduler has just stored. Ends the session if that backup is in another
     /// timeline.
-    fn follow_backups(&mut self) -> Result<(), Interruption> {
+    fn handle_new_backup(&mut self) -> Result<(), Interruption> {
         if !self.state.backups.has_changed().unwrap_or_default() {
             return Ok(());
         }
@@ -290,7 +290,7 @@ impl<'a> Session<'a> {
             self.recording.checkpoint(SignedDuration::try_from(self.recorder.every).ok());
         let name = checkpoint_object(self.recording.timeline());
         put_to_each(&self.recorder.store, &name, &checkpoint.encode()).await?;
-        // Write a checkpoint the first time `recorded_at` advances, without waiting for the periodic one.
+        // Stays `None` until a revision is confirmed, so that `publish` then writes a checkpoint at once.
         self.checkpointed_at = self.recording.confirmed().map(|_| Instant::now());
         Ok(())
     }

@@ -35,7 +35,7 @@ pub struct Workspace {
     pub hosts: Hosts,
     /// Members that start hooks have started on this host.
     pub hook_processes: RefCell<HookProcesses>,
-    /// What the planner has found in the survivor's export, if it ran in this process.
+    /// The planner's findings about the survivor's export, if planning ran in this process.
     pub planned: Option<Inspected>,
     /// The snapshot's verified content, so that a large file is read only once during an outage.
     pub content: OnceCell<SnapshotContent>,
@@ -82,7 +82,7 @@ impl Workspace {
         Managed { host: self.host(host), id: &in_place.id, member }
     }
 
-    /// The edits of the member at `index`.
+    /// The configuration edits for the member at `index`.
     pub fn edits(&self, in_place: &InPlace, index: usize) -> Result<Reconfiguration> {
         let (_, member) = in_place.member(index);
         if member.is_embedded() {

@@ -21,13 +21,13 @@ use crate::system::progress::Progress;
 pub const BUMP: u64 = 1_000_000_000;
 /// The default backend quota, in bytes.
 pub const QUOTA_DEFAULT: u64 = 2 << 30;
-/// The maximum quota that etcd recommends.
-const QUOTA_USUAL: u64 = 8 << 30;
+/// The smallest quota for a large database. It is the maximum that etcd recommends.
+const QUOTA_LARGE: u64 = 8 << 30;
 
 /// The quota, in bytes, for a database of this size. `None` if the default leaves 25% headroom. A database at its quota rejects writes.
 pub fn quota_for(size_bytes: u64) -> Option<u64> {
     let is_tight = size_bytes + size_bytes / 4 > QUOTA_DEFAULT;
-    is_tight.then(|| (size_bytes * 3 / 2).next_multiple_of(1 << 30).max(QUOTA_USUAL))
+    is_tight.then(|| (size_bytes * 3 / 2).next_multiple_of(1 << 30).max(QUOTA_LARGE))
 }
 
 #[derive(Clone, Debug)]
@@ -108,18 +108,18 @@ pub async fn restore(
         bump_revision: target.bump_revision,
     };
     let file = snapshot.to_owned();
-    let made = blocking(move || {
+    let created = blocking(move || {
         let _progress = Progress::work("writing the data directory");
         datadir::restore(&file, &options).map_err(restore_error)
     })
     .await?;
     let restored = inspect_database(&data_dir.database()).await?;
-    compare(content, &restored, made.revision, target.bump_revision)?;
+    compare(content, &restored, created.revision, target.bump_revision)?;
     staging.map(Staging::publish).transpose()?;
     Ok(RestoredMember {
-        cluster_id: ClusterId(made.cluster_id),
-        member_id: MemberId(made.member_id),
-        revision: made.revision,
+        cluster_id: ClusterId(created.cluster_id),
+        member_id: MemberId(created.member_id),
+        revision: created.revision,
         total_keys: content.total_keys,
         hash_kv: restored.hash_kv,
     })
@@ -179,7 +179,7 @@ fn restore_error(error: FileError) -> AgentError {
 mod tests {
     use super::*;
 
-    /// A large database gets 50% headroom, and at least `QUOTA_USUAL`.
+    /// A large database gets 50% headroom, and at least `QUOTA_LARGE`.
     #[test]
     fn large_databases_need_a_quota() {
         assert_eq!(quota_for(1 << 30), None);

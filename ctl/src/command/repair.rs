@@ -50,7 +50,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
     }
     // With `--lost`, the remaining voters' data is compared before planning.
     let cluster = guard::inspect(session, |_| args.lost).await?;
-    let member = find(&cluster, args.member.trim())?;
+    let member = find_member(&cluster, args.member.trim())?;
     let (name, peer_urls) = (args.name, Vec::new());
     let operation = match args.lost {
         true if cluster.member(member).is_some_and(|found| found.state.is_reached()) => {
@@ -106,7 +106,7 @@ fn how_to_resume(done: &[Step]) -> &'static str {
     done.iter().rev().find_map(hint).unwrap_or_default()
 }
 
-fn find(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
+fn find_member(cluster: &ClusterSnapshot, wanted: &str) -> Outcome<MemberId> {
     let id = wanted.parse().ok().and_then(|id| cluster.member(id));
     let named: Vec<_> = cluster.members.iter().filter(|member| member.name == wanted).collect();
     match (id, &named[..]) {

@@ -25,9 +25,9 @@ pub struct Tls {
 impl Tls {
     /// Loads the given files. Fails if one is missing or invalid.
     pub fn new(files: Files) -> Outcome<Tls> {
-        let is_named = !files.ca.is_empty() || !files.cert.is_empty() || !files.key.is_empty();
+        let has_files = !files.ca.is_empty() || !files.cert.is_empty() || !files.key.is_empty();
         let tls = Tls { files, cached: OnceCell::new() };
-        if is_named {
+        if has_files {
             tls.config()?;
         }
         Ok(tls)
@@ -59,13 +59,13 @@ fn configure(files: &Files) -> Outcome<Arc<ClientConfig>> {
         std::fs::File::open(path)
             .map_err(|error| tls_error(format!("open {path}: {}", crate::go::io_text(&error))))?;
     }
-    let authorities = match ca.as_str() {
+    let cas = match ca.as_str() {
         "" => TrustedCas::from_system(),
         path => TrustedCas::new(certificates(path)?).map_err(|error| unusable(path, &error))?,
     };
     let cannot = |error: &dyn std::fmt::Display| tls_error(format!("cannot set up TLS: {error}"));
     let provider = Arc::new(rustls::crypto::aws_lc_rs::default_provider());
-    let trust = ServerTrust::verifying(authorities, provider.clone()).map_err(|e| cannot(&e))?;
+    let trust = ServerTrust::verifying(cas, provider.clone()).map_err(|e| cannot(&e))?;
     let builder = ClientConfig::builder_with_provider(provider)
         .with_safe_default_protocol_versions()
         .map_err(|error| cannot(&error))?

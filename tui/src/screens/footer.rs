@@ -49,6 +49,7 @@ fn draw_hints(app: &App, buffer: &mut Buffer, rect: Rect) {
             all.map(|(action, word)| (world.keymap.label(action, false), word)).collect()
         }
     };
+    // A hint is its key, a space, its word and a gap of 3 columns. The last gap may overflow the row.
     let mut spans = vec![Span::raw(" ")];
     let mut used = 1;
     let first_pinned = hints.len().saturating_sub(2);

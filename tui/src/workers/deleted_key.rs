@@ -30,14 +30,14 @@ const SAMPLES: i64 = 64;
 pub(super) async fn deleted(source: &mut Source, key: &[u8]) -> Result<Option<Deleted>, ReadError> {
     let request =
         pb::RangeRequest { key: key.to_vec().into(), count_only: true, ..Default::default() };
-    let now = source.range(request).await?.header.map_or(0, |header| header.revision);
-    let from = (now - FULL_SCAN_REVISIONS).max(1);
+    let current = source.range(request).await?.header.map_or(0, |header| header.revision);
+    let from = (current - FULL_SCAN_REVISIONS).max(1);
     let member = source.best().await?;
-    let full_scan = scan_history(&member, key, from, now);
+    let full_scan = scan_history(&member, key, from, current);
     match tokio::time::timeout(FULL_SCAN_TIMEOUT, full_scan).await {
         Ok(Ok(Some(found))) => Ok(Some(found)),
         Ok(Ok(None)) => sample_history(source, key, from).await,
-        Ok(Err(_)) | Err(_) => sample_history(source, key, now).await,
+        Ok(Err(_)) | Err(_) => sample_history(source, key, current).await,
     }
 }
 
@@ -82,8 +82,8 @@ async fn scan_history(
         }
     }
     let deletion = last.filter(|event| event.r#type() == mvccpb::event::EventType::Delete);
-    let pair = deletion.and_then(|event| Some((event.kv?.mod_revision, event.prev_kv?)));
-    Ok(pair.map(|(at, was)| Deleted { value: to_key_value(was, false), at, is_last: true }))
+    let found = deletion.and_then(|event| Some((event.kv?.mod_revision, event.prev_kv?)));
+    Ok(found.map(|(at, was)| Deleted { value: to_key_value(was, false), at, is_last: true }))
 }
 
 /// Samples the history before a revision for a version of the key.

@@ -18,12 +18,12 @@ pub async fn reject_healthy_cluster(access: &Access, survivors: &[WithData<'_>])
     for WithData { member, facts, .. } in survivors.iter().filter(|own| own.member.is_running) {
         if probe(access, member.setup.client_url().map_or("", String::as_str)).await.has_quorum {
             let error = not_lost(member.setup.name());
-            let alone = "It is a single-member cluster. If it was started without its data, restore a \
+            let hint = "It is a single-member cluster. If it was started without its data, restore a \
                          backup with --in-place --from-backup latest. To restore over newer data, stop \
                          the member first. To add a host, run `quorate-backup-agent rejoin` on that host.";
             let is_alone = facts.members.len() == 1;
             return Err(if is_alone {
-                AgentError::refused(error.to_string(), alone)
+                AgentError::refused(error.to_string(), hint)
             } else {
                 error
             });
@@ -93,8 +93,8 @@ pub fn check_hosts(
     let (size, work_dir) = (in_place.inventory.size_bytes(), &planner.work_dir);
     let download = if in_place.source_member.is_none() { size } else { 0 };
     check_scratch_space(work_dir, download)?;
-    let is_shared = device(work_dir) == device(&in_place.first().real_data_dir);
-    check_data_space(members[0], size, if is_shared { size } else { 0 })?;
+    let is_same_disk = device(work_dir) == device(&in_place.first().real_data_dir);
+    check_data_space(members[0], size, if is_same_disk { size } else { 0 })?;
     members[1..].iter().try_for_each(|member| check_data_space(member, size, 0))
 }
 

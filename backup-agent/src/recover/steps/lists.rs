@@ -6,8 +6,8 @@ use crate::recover::{InPlace, Mode, Workspace};
 pub fn steps_of(workspace: &Workspace) -> Vec<Step<'_>> {
     let steps = match workspace.request.mode() {
         Mode::Manual => manual(workspace),
-        Mode::InPlace(hosts) => in_place(workspace, hosts),
-        Mode::Embedded(hosts) => embedded(workspace, hosts),
+        Mode::InPlace(plan) => in_place(workspace, plan),
+        Mode::Embedded(plan) => embedded(workspace, plan),
     };
     steps.into_iter().flatten().collect()
 }

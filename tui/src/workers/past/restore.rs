@@ -108,8 +108,8 @@ pub async fn execute(
         Steps::Saved(journal) => journal,
         Steps::New { plan, undo_file } => {
             let (progress, is_new) = (phase("saving the undo file"), !undo_file.exists());
-            let created = Box::pin(Journal::create(&undo_file, &plan, &progress));
-            match until_stopped(created, &mut stop).await {
+            let creating = Box::pin(Journal::create(&undo_file, &plan, &progress));
+            match until_stopped(creating, &mut stop).await {
                 Some(Ok(journal)) => journal,
                 Some(Err(error)) => {
                     let hint = error.hint().unwrap_or("--undo-file names another file.");
@@ -129,9 +129,9 @@ pub async fn execute(
     let progress = phase("writing");
     let on_watch =
         |time: Duration| report(format!("watching the restored keys for {} s", time.as_secs()));
-    let executed =
+    let executing =
         Box::pin(restore::execute(&mut journal, client, &writes.safeguards, progress, on_watch));
-    let cause = match until_stopped(executed, &mut stop).await {
+    let cause = match until_stopped(executing, &mut stop).await {
         Some(Ok(outcome)) => return summary(&outcome, journal.path()),
         Some(Err(
             error @ (Error::OtherCluster { .. } | Error::RolledBack { .. } | Error::Undone),

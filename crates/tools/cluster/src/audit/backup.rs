@@ -44,7 +44,7 @@ const PASS_BACKUP_STATUS: &str = "Pass the status file or metrics URL of this cl
 pub enum BackupSource {
     /// The file of the agent's `--status-file`.
     File(PathBuf),
-    /// The address of the agent's `--metrics-address`.
+    /// The URL of the agent's `--metrics-address`.
     Page(String),
     /// An agent command that inspects the store.
     Agent(Vec<String>),
@@ -64,7 +64,7 @@ impl BackupSource {
     }
 
     /// Returns the status, and the ID of the backed-up cluster if the source reveals it.
-    async fn ask(
+    async fn read(
         &self,
         cluster: Option<ClusterId>,
     ) -> Result<(BackupStatus, Option<ClusterId>), String> {
@@ -116,7 +116,7 @@ pub(super) async fn look_up(
         Gap::new("no backup agent on this host", PASS_BACKUP_STATUS)
             .with_kind(GapKind::NotApplicable)
     })?;
-    let (status, backed_up) = source.ask(cluster).await.map_err(|cause| {
+    let (status, backed_up) = source.read(cluster).await.map_err(|cause| {
         let cause = printable(cause.as_bytes());
         let mut remedy = "Check that the backup agent is running.".to_owned();
         if let BackupSource::File(_) = source {

@@ -127,7 +127,7 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
         Severity::Info => "repeated leader changes at an unknown time",
         Severity::Warning | Severity::Critical => "frequent leader changes",
     };
-    let when = (severity == Severity::Info).then(|| {
+    let gap = (severity == Severity::Info).then(|| {
         let window = short_duration(LEADER_CHANGE_WINDOW);
         Gap::new(
             format!("cannot tell how many of the leader changes happened in the last {window}"),
@@ -140,7 +140,7 @@ pub(super) fn changes(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Ve
          Check fsync latency, or raise the heartbeat interval and the election timeout.")
         .chart(Measure::Fsync)
         .chart(Measure::RoundTrip);
-    Verdict::Partly(vec![finding], when.into_iter().collect())
+    Verdict::Partly(vec![finding], gap.into_iter().collect())
 }
 
 /// How many members may have started within `span`. Each start explains one leader change, as in a rolling restart. A

@@ -8,15 +8,15 @@ use crate::model::{ClusterSnapshot, MemberSnapshot, MemberState};
 use crate::plan::{Operation, commands, doubt_about_learner, ready_share};
 use crate::text::short_duration;
 
-/// Reports learners, which are meant to be promoted. The promote plan decides whether one may be.
+/// Reports learners, which are meant to be promoted. The promote plan decides whether that is safe.
 pub(super) fn learner(cluster: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     each(cluster, |member| {
         let is_started = member.is_learner && member.state != MemberState::NeverStarted;
-        is_started.then(|| of_learner(cluster, member))
+        is_started.then(|| learner_finding(cluster, member))
     })
 }
 
-fn of_learner(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
+fn learner_finding(cluster: &ClusterSnapshot, learner: &MemberSnapshot) -> Finding {
     let title = format!("{} is a learner (non-voting member)", learner.label());
     let finding = Finding::new("learner", Severity::Info, title).about([learner.id]);
     if let Some(doubt) = doubt_about_learner(cluster, learner.id) {

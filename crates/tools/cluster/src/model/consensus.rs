@@ -35,7 +35,7 @@ impl ConsensusTimer {
         push(&mut self.statuses, took);
     }
 
-    /// The fastest of the latest reads.
+    /// The fastest of the latest `REPEATS` reads. Zero with fewer samples.
     pub(super) fn recurring_read(&self) -> Duration {
         let latest = self.reads.iter().rev().take(REPEATS).min();
         latest.copied().filter(|_| self.reads.len() >= REPEATS).unwrap_or_default()

@@ -13,13 +13,13 @@ use super::plan::Values;
 use super::{Journal, Plan};
 use crate::{Namespace, Progress, Result, Selection, View};
 
-/// What the operator contributes to the checks before and after the writes.
+/// The operator's settings for the checks before and after the writes.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Safeguards {
     pub encryption: EncryptionConfig,
     /// The operator states that no running kube-controller-manager has seen the deletion.
     pub controllers_restarted: bool,
-    /// How long the restored keys must last. By default, only Kubernetes objects are watched.
+    /// How long to watch the restored keys for deletion. By default, only Kubernetes objects are watched.
     pub watch: Option<Duration>,
 }
 
@@ -103,6 +103,7 @@ impl Plan {
         }
         if !ranks.is_empty() {
             let mut order = Vec::from_iter(0..self.steps.len());
+            // Unranked steps go last, except for namespaces that have the rank `usize::MAX`.
             order.sort_by_key(|step| ranks.get(step).copied().unwrap_or(usize::MAX - 1));
             self.steps = order.iter().map(|step| self.steps[*step].clone()).collect();
             if let Values::Journal(_, indexes) = &mut self.values {
@@ -144,12 +145,12 @@ impl Review {
                 ));
             }
         }
-        let keys: BTreeSet<_> = registry
+        let encryption_keys: BTreeSet<_> = registry
             .items
             .iter()
             .filter_map(|item| Some(item.encrypted.as_ref()?.to_string()))
             .collect();
-        self.warnings.extend(keys.into_iter().map(|encrypted| {
+        self.warnings.extend(encryption_keys.into_iter().map(|encrypted| {
             Finding::new(
                 format!("some values are {encrypted}"),
                 "The API server must still have that key, or it cannot list their resource.",

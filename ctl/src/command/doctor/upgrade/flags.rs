@@ -164,12 +164,12 @@ pub(super) fn check(target: Target, local: &Local<'_>) -> Option<Finding> {
     let finding = Finding::new(RULE, severity, title)
         .about([local.member.id])
         .evidence(Vec::from_iter(evidence).join("; "))
-        .advice(String::from_iter(edits) + &restart(local));
+        .advice(String::from_iter(edits) + &restart_advice(local));
     Some(finding)
 }
 
 /// The advice that follows the edits: how to apply them, or make them permanent.
-fn restart(local: &Local<'_>) -> String {
+fn restart_advice(local: &Local<'_>) -> String {
     match (&local.installation.control, local.installation.kind) {
         (_, Kind::Kubeadm) => {
             "If etcd.local.extraArgs in kubeadm's ClusterConfiguration has these \
