@@ -48,14 +48,14 @@ pub fn ask_secret(question: &str) -> Result<String> {
     eprint!("{question} (hidden): ");
     let mut bytes = std::io::Read::bytes(stdin.lock()).map_while(std::io::Result::ok);
     let mut line = Vec::new();
-    let end = bytes.find(|byte| {
+    let terminator = bytes.find(|byte| {
         line.push(*byte);
         [b'\n', CTRL_C].contains(byte)
     });
     // If the terminal is gone, there is nothing to restore.
     let _ = tcsetattr(&stdin, OptionalActions::Now, &visible);
     eprintln!();
-    match end {
+    match terminator {
         Some(b'\n') => Ok(String::from_utf8_lossy(&line).trim_end_matches(['\r', '\n']).to_owned()),
         _ => Err(AgentError::Cancelled),
     }

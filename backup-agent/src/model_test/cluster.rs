@@ -24,6 +24,7 @@ pub struct Data {
     pub state: State,
     pub compact_revision: i64,
     pub raft_index: u64,
+    /// The uncompacted events, by revision.
     rows: BTreeMap<i64, Vec<Event>>,
 }
 

@@ -11,7 +11,7 @@ use quorate_installation::{Control, Installation, Product, ProductSettings, host
 use super::text::quote;
 
 /// Unit flags that the reset omits: they join a cluster, hold a secret, or have no effect on it.
-const OMITTED: [&str; 5] = ["server", "cluster-init", "token", "agent-token", "vpn-auth"];
+const OMITTED_FLAGS: [&str; 5] = ["server", "cluster-init", "token", "agent-token", "vpn-auth"];
 const OMITTED_PREFIXES: [&str; 3] = ["etcd-s3", "datastore-", "kube-"];
 
 /// The product's reset procedure as unnumbered steps of one or two lines. Empty for other
@@ -63,7 +63,7 @@ pub fn reset_procedure(installation: &Installation, snapshot: &Path, id: &str) -
 /// and the config files, so nothing has to be edited.
 fn reset_command(settings: &ProductSettings, snapshot: &Path) -> String {
     let kept = settings.flags.iter().filter(|(name, _)| {
-        !OMITTED.contains(&name.as_str())
+        !OMITTED_FLAGS.contains(&name.as_str())
             && !OMITTED_PREFIXES.iter().any(|prefix| name.starts_with(prefix))
     });
     let kept = kept.map(|(name, value)| quote(format!("--{name}={value}")) + " ");

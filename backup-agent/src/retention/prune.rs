@@ -73,16 +73,16 @@ pub fn plan_prune(
         let Some(age) = policy.keep_deltas else { break };
         let reference = reference_time(catalogue, timeline, age, now);
         let cutoff = reference.checked_sub(age).unwrap_or(Timestamp::MIN);
-        let mut kept = kept_ranges(catalogue, timeline, cutoff);
+        let mut delta_plan = plan_deltas(catalogue, timeline, cutoff);
         // A gap between backups stops deltas from expiring until enough backups follow it, so those have to survive.
         if reference < now && catalogue.deltas().any(|delta| now.duration_since(delta.until) > age)
         {
             let backups = catalogue.valid_backups(Some(timeline));
             let later = backups.filter(|backup| backup.started_at > reference);
-            kept.bases.extend(later.map(|backup| backup.id.to_string()));
+            delta_plan.bases.extend(later.map(|backup| backup.id.to_string()));
         }
-        needed.extend(kept.bases.into_iter().map(|id| (id, Reason::Recorded)));
-        deltas.extend(kept.expired);
+        needed.extend(delta_plan.bases.into_iter().map(|id| (id, Reason::Recorded)));
+        deltas.extend(delta_plan.expired);
     }
     for (id, reason) in needed {
         let Some(decision) = decisions.iter_mut().find(|decision| decision.id == id) else {
@@ -95,10 +95,10 @@ pub fn plan_prune(
         }
     }
     let abandoned = catalogue.abandoned(now).map(|object| object.name.clone());
-    let is_ours = |name: &String| is_selected(name.split('/').next().unwrap_or_default());
+    let is_in_scope = |name: &String| is_selected(name.split('/').next().unwrap_or_default());
     Ok(PrunePlan {
         decisions,
-        abandoned: abandoned.filter(is_ours).collect(),
+        abandoned: abandoned.filter(is_in_scope).collect(),
         deltas,
         unfinished_before: now - UNFINISHED_AGE,
     })
@@ -113,7 +113,7 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
         true => None,
         false => resolve(catalogue, Some(&selector(timeline)), &Target::Latest).ok(),
     };
-    let kept = |backup: &Manifest| RetentionCandidate {
+    let candidate = |backup: &Manifest| RetentionCandidate {
         id: backup.id.to_string(),
         cluster_id: timeline.to_owned(),
         series: series.to_owned(),
@@ -121,7 +121,7 @@ fn history(catalogue: &Catalogue, timeline: &str) -> Vec<RetentionCandidate> {
         is_valid_backup: catalogue.is_valid(backup),
         is_newest: latest.as_ref().is_some_and(|plan| plan.base.id == backup.id),
     };
-    catalogue.of_timeline(Some(timeline)).map(kept).collect()
+    catalogue.of_timeline(Some(timeline)).map(candidate).collect()
 }
 
 /// The time from which `--keep-deltas` counts back.
@@ -137,7 +137,7 @@ fn reference_time(
     retention_reference(backups.map(|backup| backup.started_at), now, age)
 }
 
-struct KeptRanges {
+struct DeltaPlan {
     /// The backups that the remaining deltas are applied to.
     bases: Vec<String>,
     /// The object names of the deltas to delete.
@@ -145,21 +145,21 @@ struct KeptRanges {
 }
 
 /// Keeps what the resolver needs for any time from `cutoff` on, for the newest state, and for the time before a key loss.
-fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> KeptRanges {
+fn plan_deltas(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> DeltaPlan {
     let scope = selector(timeline);
     let plan = |target| resolve(catalogue, Some(&scope), &target).ok();
-    let at_cutoff = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
-    // The revision ranges whose deltas stay, each from its base to its last revision.
+    let cutoff_base = plan(Target::Time(cutoff)).map(|plan| plan.base.snapshot.revision);
+    // The ranges whose deltas stay: `from` is the base's revision, and `to` the last revision. `until` is a time.
     let mut ranges = Vec::new();
     for window in windows(catalogue, timeline) {
         if window.has_deltas && window.until >= cutoff {
-            let from = at_cutoff.filter(|at| (window.from..=window.to).contains(at));
+            let from = cutoff_base.filter(|at| (window.from..=window.to).contains(at));
             ranges.push((from.unwrap_or(window.from), window.to));
         }
     }
     // Deltas expire only when a newer backup reaches the cutoff and takes over as their base.
     let next_base =
-        ranges.iter().find(|(from, _)| Some(*from) == at_cutoff).and_then(|(from, to)| {
+        ranges.iter().find(|(from, _)| Some(*from) == cutoff_base).and_then(|(from, to)| {
             let revisions =
                 catalogue.valid_backups(Some(timeline)).map(|backup| backup.snapshot.revision);
             revisions.filter(|at| at > from && at <= to).min()
@@ -180,7 +180,7 @@ fn kept_ranges(catalogue: &Catalogue, timeline: &str, cutoff: Timestamp) -> Kept
         delta.until < cutoff
             && !ranges.iter().any(|(from, to)| delta.last > *from && delta.after < *to)
     });
-    KeptRanges { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
+    DeltaPlan { bases, expired: expired.map(|delta| delta.object.clone()).collect() }
 }
 
 /// Executes a plan, and records in the store when pruning starts or stops failing, so that `check` can report it from any host.
@@ -189,15 +189,15 @@ pub async fn prune(
     catalogue: &Catalogue,
     store: &dyn SnapshotStore,
 ) -> Result<Pruned> {
-    let mut done = execute(plan, catalogue, store).await;
+    let mut result = execute(plan, catalogue, store).await;
     // A recorded failure stays until the next prune, so an outage that has just ended must not leave one.
-    if done.as_ref().is_err_and(AgentError::is_retryable) {
+    if result.as_ref().is_err_and(AgentError::is_retryable) {
         if store.list().await.is_err() {
-            return done;
+            return result;
         }
-        done = execute(plan, catalogue, store).await;
+        result = execute(plan, catalogue, store).await;
     }
-    let error = done.as_ref().err().map(AgentError::to_string);
+    let error = result.as_ref().err().map(AgentError::to_string);
     let clusters: BTreeSet<_> =
         plan.decisions.iter().map(|decision| decision.cluster_id.as_str()).collect();
     for cluster_id in clusters {
@@ -216,7 +216,7 @@ pub async fn prune(
             tracing::warn!(%error, "cannot record the pruning status in the store");
         }
     }
-    done
+    result
 }
 
 async fn is_pinned(store: &dyn SnapshotStore, backup: &Manifest) -> Result<bool> {

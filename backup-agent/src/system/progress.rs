@@ -32,12 +32,12 @@ impl Progress {
 
     /// A spinner, for work of unknown length.
     pub fn work(what: &'static str) -> Self {
-        let line = Self::begin(what, ProgressBar::new_spinner(), WORK);
+        let spinner = Self::begin(what, ProgressBar::new_spinner(), WORK);
         // A hidden bar does not need a ticker thread.
         if !BARS.is_hidden() {
-            line.0.enable_steady_tick(DRAW_EVERY);
+            spinner.0.enable_steady_tick(DRAW_EVERY);
         }
-        line
+        spinner
     }
 
     fn begin(what: &'static str, bar: ProgressBar, template: &str) -> Self {

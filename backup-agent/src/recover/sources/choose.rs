@@ -65,18 +65,19 @@ pub async fn choose(
         return Ok(Choice { source, inventory, examined, compared, warnings, objection });
     }
     identify_cluster(&mut candidates.survivors, history)?;
-    let alarms = candidates.survivors.iter().flat_map(|own| own.facts.corrupt_members.clone());
+    let alarms = candidates.survivors.iter().flat_map(|each| each.facts.corrupt_members.clone());
     let corrupt: Vec<_> = alarms.collect();
     if options.from_backup.is_none() {
         examine_best(options.tail, &mut candidates, &corrupt, history, scratch).await?;
     }
     let Candidates { mut survivors, unreadable, files } = candidates;
-    let mut sources: Vec<_> = survivors.iter().map(|own| own.source(&corrupt)).collect();
-    // Prefer the first exported survivor whose timeline is known for certain (`known.1`).
-    let examined = survivors.iter().rev().filter(|own| own.examined.is_some());
-    let stored = match (history, examined.max_by_key(|own| own.timeline().map(|known| known.1))) {
-        (Some(history), Some(best)) => of_timeline(history, best, &mut warnings)?,
-        (Some(history), None) => as_selected(options, history, &mut sources, &mut warnings)?,
+    let mut sources: Vec<_> = survivors.iter().map(|survivor| survivor.source(&corrupt)).collect();
+    // Prefer the first exported survivor whose timeline is known for certain.
+    let examined = survivors.iter().rev().filter(|survivor| survivor.examined.is_some());
+    let best = examined.max_by_key(|each| each.timeline().map(|(_, is_matched)| is_matched));
+    let stored = match (history, best) {
+        (Some(history), Some(best)) => timeline_backups(history, best, &mut warnings)?,
+        (Some(history), None) => selected_backups(options, history, &mut sources, &mut warnings)?,
         (None, _) => Vec::new(),
     };
     let is_intact = sources.iter().any(|source| source.trust == Trust::Read);
@@ -91,8 +92,8 @@ pub async fn choose(
         warnings.push(format!("the data of {source} is {}, so it may be wrong", source.trust));
     }
 
-    let chosen = survivors.extract_if(.., |own| own.source(&corrupt) == source).next();
-    for (name, other) in survivors.into_iter().filter_map(|own| Some(own.name).zip(own.examined)) {
+    let chosen = survivors.extract_if(.., |survivor| survivor.source(&corrupt) == source).next();
+    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined)) {
         warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
         let advice = format!("To use {name} anyway, add --no-store.");
         warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
@@ -103,7 +104,7 @@ pub async fn choose(
         }
     }
     let (inventory, examined) = match chosen {
-        Some(own) => (Inventory::Survivor(Box::new(own.facts)), own.examined),
+        Some(survivor) => (Inventory::Survivor(Box::new(survivor.facts)), survivor.examined),
         None => (inventory_of(&source.origin, history.map(|history| history.catalogue))?, None),
     };
     Ok(Choice { source, inventory, examined, compared: Some(compared), warnings, objection })
@@ -119,7 +120,7 @@ fn identify_cluster(survivors: &mut [Survivor], history: Option<History<'_>>) ->
             "Specify data directories of a single cluster.",
         ));
     }
-    for Survivor { facts, .. } in survivors.iter_mut().filter(|own| own.facts.cluster_id.is_empty())
+    for Survivor { facts, .. } in survivors.iter_mut().filter(|each| each.facts.cluster_id.is_empty())
     {
         let ids: Vec<_> = facts.members.iter().map(|member| &member.id).collect();
         let mut backups = history.iter().flat_map(|history| history.catalogue.of_timeline(None));
@@ -140,27 +141,26 @@ async fn examine_best(
     history: Option<History<'_>>,
     scratch: &Path,
 ) -> Result<()> {
-    survivors.sort_by_key(|own| Reverse((own.facts.log_end(), own.facts.lost.is_none())));
+    survivors.sort_by_key(|each| Reverse((each.facts.log_end(), each.facts.lost.is_none())));
     let mut is_done = false;
-    for mut own in std::mem::take(survivors) {
+    for mut survivor in std::mem::take(survivors) {
         // Logs of different timelines cannot be compared, so each survivor's must be known.
         let timelines =
-            history.map(|history| history.catalogue.timelines_of(&own.facts.cluster_id));
+            history.map(|history| history.catalogue.timelines_of(&survivor.facts.cluster_id));
         if !is_done || timelines.is_some_and(|timelines| timelines.len() > 1) {
-            own.examined = match Box::pin(own.examine(tail, history, scratch)).await {
+            survivor.examined = match Box::pin(survivor.examine(tail, history, scratch)).await {
                 Err(AgentError::Integrity { what, .. }) => {
-                    unreadable.push(Unreadable { path: own.path, reason: what });
+                    unreadable.push(Unreadable { path: survivor.path, reason: what });
                     continue;
                 }
                 examined => Some(examined?),
             };
         }
-        is_done |= matches!(own.source(corrupt).trust, Trust::Read | Trust::Cut);
-        survivors.push(own);
+        is_done |= matches!(survivor.source(corrupt).trust, Trust::Read | Trust::Cut);
+        survivors.push(survivor);
     }
-    // Each item is a timeline's name, and whether the survivor is known to belong to it.
-    let matched = survivors.iter().filter_map(Survivor::timeline).filter(|found| found.1);
-    let names = Vec::from_iter(matched.map(|found| selector(&found.0)).collect::<BTreeSet<_>>());
+    let known = survivors.iter().filter_map(Survivor::timeline).filter(|(_, is_matched)| *is_matched);
+    let names = Vec::from_iter(known.map(|(name, _)| selector(name)).collect::<BTreeSet<_>>());
     if names.len() > 1 {
         return Err(AgentError::refused(
             format!("the survivors belong to different timelines: {}", names.join(" and ")),
@@ -172,14 +172,14 @@ async fn examine_best(
 }
 
 /// The backups of a survivor's timeline. Revisions of other timelines cannot be compared with its own.
-fn of_timeline(
+fn timeline_backups(
     history: History<'_>,
-    own: &Survivor,
+    survivor: &Survivor,
     warnings: &mut Vec<String>,
 ) -> Result<Vec<Source>> {
-    let survivor = &own.source(&[]);
-    let n_timelines = history.catalogue.timelines_of(&survivor.cluster_id).len();
-    let Some((timeline, is_matched)) = own.timeline() else {
+    let source = &survivor.source(&[]);
+    let n_timelines = history.catalogue.timelines_of(&source.cluster_id).len();
+    let Some((timeline, is_matched)) = survivor.timeline() else {
         warnings.push(match n_timelines {
             0 => on_host_or_in_pod(
                 "the store has no backup of this cluster. If it should have one, check --store.",
@@ -190,10 +190,10 @@ fn of_timeline(
         });
         return Ok(Vec::new());
     };
-    history.reject_replaced(timeline, survivor)?;
+    history.reject_replaced(timeline, source)?;
     let name = selector(timeline);
     if !is_matched {
-        history.reject_unknown_timeline(stored_revision(history.catalogue, timeline), survivor)?;
+        history.reject_unknown_timeline(stored_revision(history.catalogue, timeline), source)?;
         warnings.push(format!("the survivor's timeline is not known. It is compared with {name}."));
     } else if n_timelines > 1 {
         warnings.push(format!(
@@ -205,7 +205,7 @@ fn of_timeline(
 }
 
 /// The backups of the timeline that the flags select. Survivors of other clusters are dropped.
-fn as_selected(
+fn selected_backups(
     options: &Options,
     History { catalogue, .. }: History<'_>,
     survivors: &mut Vec<Source>,

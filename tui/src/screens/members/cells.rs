@@ -104,16 +104,16 @@ pub fn quota_share(member: &MemberSnapshot) -> Option<f64> {
 
 /// The sort key of a numeric column.
 pub fn number(column: Column, member: &MemberSnapshot) -> Option<f64> {
-    let size = |value: &Value<u64>| value.last().map(|number| *number as f64);
+    let integer = |value: &Value<u64>| value.last().map(|number| *number as f64);
     let time = |value: &Value<Duration>| value.known().map(Duration::as_secs_f64);
     match column {
-        Column::Term => size(&member.term),
-        Column::Index => size(&member.applied_index).or_else(|| size(&member.commit_index)),
-        Column::Lag => size(&member.lag),
+        Column::Term => integer(&member.term),
+        Column::Index => integer(&member.applied_index).or_else(|| integer(&member.commit_index)),
+        Column::Lag => integer(&member.lag),
         Column::Database => quota_share(member),
-        Column::InUse => size(&member.db_in_use),
-        Column::Size => size(&member.db_size),
-        Column::Quota => size(&member.db_quota),
+        Column::InUse => integer(&member.db_in_use),
+        Column::Size => integer(&member.db_size),
+        Column::Quota => integer(&member.db_quota),
         Column::Fsync => time(&member.fsync_p99),
         Column::RoundTrip => time(&member.round_trip),
         Column::Read => time(&member.linearizable_read),

@@ -21,7 +21,7 @@ use super::{Histogram, HistogramWindow, MemberId, Origin, RateWindow, Scrape, Va
 const SIZE_SETTLE_TIME: Duration = Duration::from_secs(5);
 
 /// With at most this many uncompacted revisions, the size after a defragmentation counts as live data.
-const HISTORY_FEW: i64 = 1_000;
+const UNCOMPACTED_MAX: i64 = 1_000;
 
 /// The state of one probe of one endpoint.
 #[derive(Debug)]
@@ -135,7 +135,7 @@ pub(super) struct EndpointCache {
     /// The smallest file size since the last observed defragmentation, if almost no history was left at the time.
     pub live_size: Option<u64>,
     /// When that defragmentation was observed.
-    defragmented: Option<Duration>,
+    defragmented_at: Option<Duration>,
     /// The revision of the last compaction, or why the member may not have stored its hash.
     pub stored_hash_revision: Result<i64, &'static str>,
 }
@@ -163,7 +163,7 @@ impl EndpointCache {
             traffic: BTreeMap::new(),
             heartbeats: Heartbeats::default(),
             live_size: None,
-            defragmented: None,
+            defragmented_at: None,
             stored_hash_revision: Err(NO_RESPONSE_YET),
         }
     }
@@ -197,7 +197,7 @@ impl EndpointCache {
         self.progress.note_status(at, &answer);
         self.consensus.note_status(took);
         self.revisions.push(at, answer.revision as f64);
-        if self.defragmented.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
+        if self.defragmented_at.is_some_and(|since| at >= since + SIZE_SETTLE_TIME) {
             let size = self.live_size.map_or(answer.db_size, |size| size.min(answer.db_size));
             self.live_size = Some(size);
         }
@@ -235,7 +235,7 @@ impl EndpointCache {
         }
         let revision = self.last_status().map(|status| status.revision);
         let history = revision.zip(scrape.compact_revision).map(|(now, to)| now - to as i64);
-        self.defragmented = history.filter(|history| *history <= HISTORY_FEW).map(|_| at);
+        self.defragmented_at = history.filter(|history| *history <= UNCOMPACTED_MAX).map(|_| at);
         self.live_size = None;
     }
 

@@ -44,16 +44,16 @@ pub(super) struct FailureEvidence<'a> {
 }
 
 /// Classifies a member that does not respond or denies access.
-pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
-    let since = silence.since;
+pub(super) fn classify(facts: &FailureEvidence<'_>) -> MemberState {
+    let since = facts.since;
     let failures = || {
-        silence.addresses.iter().filter_map(|address| match &address.contact {
+        facts.addresses.iter().filter_map(|address| match &address.contact {
             Contact::Fails { failure, reason, .. } => Some((address, *failure, reason)),
             Contact::NotPolled | Contact::Answers => None,
         })
     };
     let any_peer = |predicate: fn(&PeerContact) -> bool| {
-        let mut peers = silence.peers.iter();
+        let mut peers = facts.peers.iter();
         peers.any(|peer| matches!(peer, PeerVerdict::Reported(contact) if predicate(contact)))
     };
     let has_peer_contact = any_peer(|contact| *contact == PeerContact::InContact);
@@ -65,24 +65,24 @@ pub(super) fn classify(silence: &FailureEvidence<'_>) -> MemberState {
     }) {
         return MemberState::AccessDenied { refusal, reason };
     }
-    let is_own = |address: &Address| {
-        address.origin != Origin::Given && (!is_loopback(&address.url) || silence.members_are_local)
+    let is_own_address = |address: &Address| {
+        address.origin != Origin::Given && (!is_loopback(&address.url) || facts.members_are_local)
     };
     let fails_at_own_address =
-        |how| failures().any(|(address, failure, _)| failure == how && is_own(address));
+        |how| failures().any(|(address, failure, _)| failure == how && is_own_address(address));
     if has_peer_contact {
-        return match silence.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
+        return match facts.has_just_reconnected || fails_at_own_address(Failure::NoAnswer) {
             true => MemberState::NotReady { since },
             false => MemberState::Unreachable { since, has_peer_contact: true },
         };
     }
     let is_lost = any_peer(|contact| matches!(contact, PeerContact::HasLost { .. }));
-    let is_waiting = silence.peers.contains(&PeerVerdict::NotYet);
+    let is_waiting = facts.peers.contains(&PeerVerdict::NotYet);
     if is_waiting && !is_lost && since < PEER_REPORT_TIMEOUT {
         return MemberState::Silent { since };
     }
     // A firewall can refuse connections, too.
-    if fails_at_own_address(Failure::ConnectionRefused) && (is_lost || !silence.is_connected) {
+    if fails_at_own_address(Failure::ConnectionRefused) && (is_lost || !facts.is_connected) {
         return MemberState::Dead { since };
     }
     if !is_lost {
@@ -175,7 +175,7 @@ mod tests {
             MemberState::Unreachable { has_peer_contact: false, .. }
         ));
         let since = Duration::from_secs(60);
-        let theirs = FailureEvidence {
+        let local = FailureEvidence {
             addresses: &here,
             peers: &cannot_tell,
             has_just_reconnected: false,
@@ -183,7 +183,7 @@ mod tests {
             since,
             members_are_local: true,
         };
-        assert_eq!(classify(&theirs), MemberState::Dead { since });
+        assert_eq!(classify(&local), MemberState::Dead { since });
     }
 
     /// A killed member stays undecided until one peer reports on it, or until the wait times out.

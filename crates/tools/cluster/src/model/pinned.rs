@@ -36,17 +36,17 @@ pub(super) fn needed(
     endpoints: &[EndpointCache],
 ) -> Vec<String> {
     let existing = endpoints.iter().filter(|endpoint| endpoint.pinned_to == Some(member.id));
-    let answers_directly = endpoints.iter().any(|endpoint| {
+    let responds_directly = endpoints.iter().any(|endpoint| {
         endpoint.pinned_to.is_none()
             && endpoint.responding_member().is_some_and(|id| id == member.id)
     });
-    if answers_directly || member.client_urls.is_empty() {
+    if responds_directly || member.client_urls.is_empty() {
         return Vec::new();
     }
     let mut names: Vec<String> = existing.map(|endpoint| endpoint.name.clone()).collect();
     let has_failed = |url: &String| {
         let mut tried = member.addresses.iter().filter(|address| is_same(&address.url, url));
-        // An address that another member answers at is not among this member's.
+        // A URL at which another member responds has failed too, but is missing from `member.addresses`.
         let is_taken = |endpoint: &EndpointCache| {
             is_same(&endpoint.endpoint, url) && endpoint.last_status().is_some()
         };

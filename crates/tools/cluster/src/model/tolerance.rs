@@ -1,4 +1,4 @@
-//! Counts how many voters can fail, given the [model of reachability](super::reachability). A voter adds to that only
+//! Counts how many voters can fail, given the [model of reachability](super::reachability). A voter counts only
 //! while it keeps up with the log, and the voters that remain after a failure must reach each other.
 
 use std::time::Duration;
@@ -100,11 +100,11 @@ pub(crate) fn has_full_mesh(
     needed: usize,
     are_connected: &impl Fn(MemberId, MemberId) -> bool,
 ) -> bool {
-    let Some(rest_count) = needed.checked_sub(1) else { return true };
-    (0..voters.len().saturating_sub(rest_count)).any(|at| {
+    let Some(peers_needed) = needed.checked_sub(1) else { return true };
+    (0..voters.len().saturating_sub(peers_needed)).any(|at| {
         let later = voters[at + 1..].iter().copied();
         let peers: Vec<_> = later.filter(|other| are_connected(voters[at], *other)).collect();
-        has_full_mesh(&peers, rest_count, are_connected)
+        has_full_mesh(&peers, peers_needed, are_connected)
     })
 }
 
@@ -121,7 +121,7 @@ fn survives(
     first: usize,
     is_quorum: &impl Fn(&[MemberId]) -> bool,
 ) -> bool {
-    let Some(rest_count) = failures.checked_sub(1) else { return is_quorum(voters) };
+    let Some(more) = failures.checked_sub(1) else { return is_quorum(voters) };
     (first..voters.len())
-        .all(|at| survives(&[&voters[..at], &voters[at + 1..]].concat(), rest_count, at, is_quorum))
+        .all(|at| survives(&[&voters[..at], &voters[at + 1..]].concat(), more, at, is_quorum))
 }

@@ -117,17 +117,17 @@ impl Service {
     }
 
     fn last(&self, host: &Host, key: &str) -> Option<String> {
-        self.values(key).last().map(|(value, _)| self.specifiers(host, value))
+        self.values(key).last().map(|(value, _)| self.substitute(host, value))
     }
 
     fn words(&self, host: &Host, value: &str) -> Vec<String> {
-        split_words(value).iter().map(|word| self.specifiers(host, word)).collect()
+        split_words(value).iter().map(|word| self.substitute(host, word)).collect()
     }
 
     /// The files of `EnvironmentFile=`, each with whether it may be missing. A wildcard without matches is returned as it is.
     pub fn environment_files(&self, host: &Host) -> Vec<(PathBuf, bool)> {
         let file = |(value, _): (&str, &Path)| {
-            let path = self.specifiers(host, value.trim_start_matches('-'));
+            let path = self.substitute(host, value.trim_start_matches('-'));
             let pattern = host.path(path);
             let mut files = host.glob(&pattern).unwrap_or_default();
             if files.is_empty() {
@@ -143,7 +143,7 @@ impl Service {
     pub fn credentials(&self, host: &Host) -> BTreeMap<String, PathBuf> {
         let values = self.values("LoadCredential").into_iter();
         let named = values.filter_map(|(value, _)| value.split_once(':'));
-        named.map(|(id, file)| (id.to_owned(), host.path(self.specifiers(host, file)))).collect()
+        named.map(|(id, file)| (id.to_owned(), host.path(self.substitute(host, file)))).collect()
     }
 
     /// The command of `ExecStart=`, including the program. Returns `None`, and reports why, if an environment file is unusable.
@@ -154,7 +154,7 @@ impl Service {
     /// Like [`Self::launch`], but adds the variables that systemd sets, and replaces an unknown
     /// variable with the marker `$(NAME)`.
     pub fn launch_server(&self, host: &Host) -> Option<Launch> {
-        let environment = self.own_variables(host);
+        let environment = self.directory_variables(host);
         self.launch_with(host, environment, |words, lookup| expand_or_mark(words, lookup))
     }
 
@@ -190,7 +190,7 @@ impl Service {
     }
 
     /// The variables in which systemd passes the service's directories.
-    fn own_variables(&self, host: &Host) -> Environment {
+    fn directory_variables(&self, host: &Host) -> Environment {
         let directories = DIRECTORIES.map(|(key, variable, parent)| {
             let words = self.values(key).into_iter().flat_map(|(value, _)| self.words(host, value));
             // A second name after a colon is a symbolic link.
@@ -198,7 +198,7 @@ impl Service {
                 words.map(|word| format!("{parent}/{}", word.split(':').next().unwrap_or(&word)));
             (variable, Vec::from_iter(paths).join(":"))
         });
-        let credentials = ("CREDENTIALS_DIRECTORY", self.specifiers(host, "%d"));
+        let credentials = ("CREDENTIALS_DIRECTORY", self.substitute(host, "%d"));
         let set =
             directories.into_iter().chain([credentials]).filter(|(_, value)| !value.is_empty());
         let source = || SettingSource::Variable { file: None };
@@ -249,7 +249,7 @@ impl Service {
     }
 
     /// Replaces the specifiers of systemd.unit(5) that have a fixed meaning for a system service.
-    fn specifiers(&self, host: &Host, text: &str) -> String {
+    fn substitute(&self, host: &Host, text: &str) -> String {
         let stem = self.name.trim_end_matches(".service");
         let (prefix, instance) = stem.split_once('@').unwrap_or((stem, ""));
         let (mut expanded, mut chars) = (String::new(), text.chars());
