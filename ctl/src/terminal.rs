@@ -66,16 +66,16 @@ pub fn read_password() -> Outcome<String> {
 fn text_of(bytes: Vec<u8>) -> Outcome<String> {
     let refused = |text: &str| Err(Failure::new(exit::INVALID_INPUT, text));
     match String::from_utf8(bytes) {
-        Ok(text) if text.contains('\0') => refused(UTF16),
+        Ok(text) if text.contains('\0') => refused(UTF16_ERROR),
         Ok(text) => Ok(text.trim_start_matches('\u{feff}').to_owned()),
-        Err(error) if error.as_bytes().contains(&0) => refused(UTF16),
+        Err(error) if error.as_bytes().contains(&0) => refused(UTF16_ERROR),
         Err(_) => refused(
             "input is not UTF-8. Save the file as UTF-8, and escape binary data as \"\\xNN\"",
         ),
     }
 }
 
-const UTF16: &str = "input is UTF-16, which some Windows tools write. Save the file as UTF-8";
+const UTF16_ERROR: &str = "input is UTF-16, which some Windows tools write. Save the file as UTF-8";
 
 fn whole_line() -> Option<Vec<u8>> {
     Some(read_line_bytes()).filter(|bytes| bytes.ends_with(b"\n"))

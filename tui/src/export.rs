@@ -11,8 +11,8 @@ use crate::widgets::{List, Listing, Row};
 /// How much of the copied text is shown in the confirmation message.
 const ECHO_WIDTH: usize = 70;
 
-/// Copies the marked rows, or else the selected one: their names, or the whole rows if `is_row`.
-pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request> {
+/// Copies the marked rows, or else the selected one: their names, or the whole rows if `whole_rows`.
+pub fn copy(listing: &Listing, list: Option<&List>, whole_rows: bool) -> Vec<Request> {
     let chosen = match list.filter(|list| list.has_marks()) {
         Some(list) => list.chosen(&listing.rows),
         None => listing.at.and_then(|at| listing.rows.get(at)).into_iter().collect(),
@@ -21,7 +21,7 @@ pub fn copy(listing: &Listing, list: Option<&List>, is_row: bool) -> Vec<Request
         return vec![Request::ShowMessage("nothing is selected".into())];
     }
     let text = |row: &&Row| match row.cells.first() {
-        Some(name) if !is_row => name.text.clone(),
+        Some(name) if !whole_rows => name.text.clone(),
         _ => row.text(),
     };
     copy_text(chosen.iter().map(text).collect::<Vec<_>>().join("\n"))
@@ -62,13 +62,13 @@ pub fn key_tree(listing: Listing, world: &World) -> Vec<Request> {
     write_csv(listing, if is_ascii { "" } else { "\u{feff}" }, world)
 }
 
-fn write_csv(listing: Listing, mark: &str, world: &World) -> Vec<Request> {
+fn write_csv(listing: Listing, bom: &str, world: &World) -> Vec<Request> {
     let listing = &listing.exported();
     if listing.rows.is_empty() {
         return vec![Request::ShowMessage("nothing to export".into())];
     }
     let path = format!("quorate-{}-{}.csv", listing.title, stamp(world.now)).into();
-    let content = (mark.to_owned() + &csv(listing)).into_bytes();
+    let content = (bom.to_owned() + &csv(listing)).into_bytes();
     vec![Request::Do(Effect::Write { path, content })]
 }
 

@@ -219,14 +219,14 @@ impl S3Flags {
         for spec in lists.iter().flat_map(|list| &list.0) {
             let options = spec.s3_options(&common)?;
             let store = open_store(&spec.location, &options).await?;
-            let identity = (&spec.location, options.endpoint);
-            if named.contains(&identity) {
+            let address = (&spec.location, options.endpoint);
+            if named.contains(&address) {
                 return Err(AgentError::configuration(
                     format!("{} is named twice", store.describe()),
                     "List each store only once.",
                 ));
             }
-            named.push(identity);
+            named.push(address);
             replicas.push(Replica::new(store, spec.keep()?));
         }
         if let [Replica { store, keep: None, .. }] = replicas.as_slice() {

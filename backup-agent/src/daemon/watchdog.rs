@@ -34,7 +34,7 @@ pub(super) async fn run(
     let mut interrupted_at: Option<Instant> = None;
     for n_checks in 0_u64.. {
         status
-            .update_if_changed(|status| time_recording(status, &mut interrupted_at, overdue_after));
+            .update_if_changed(|status| update_overdue(status, &mut interrupted_at, overdue_after));
         let missed = deadlines.borrow().clone().filter(|deadline| Timestamp::now() > deadline.by);
         let (overdue, current) = (missed.map(|missed| missed.otherwise), status.status());
         if let (Some(message), None) = (&overdue, &current.overdue) {
@@ -53,7 +53,7 @@ pub(super) async fn run(
 
 /// Sets `is_recording_overdue` once recording has been interrupted for `limit`. An interruption that a defragmentation
 /// can explain counts only from the end of that defragmentation.
-fn time_recording(status: &mut Status, interrupted_at: &mut Option<Instant>, limit: Duration) {
+fn update_overdue(status: &mut Status, interrupted_at: &mut Option<Instant>, limit: Duration) {
     let is_expected = !status.is_recording_overdue && status.report().is_defragmenting();
     let is_interrupted = status.recording_error.is_some() && !is_expected;
     *interrupted_at = is_interrupted.then(|| interrupted_at.unwrap_or_else(Instant::now));
@@ -96,7 +96,7 @@ mod tests {
         let mut interrupted_at = None;
         let is_overdue = |running| {
             status.defrag = Some(DefragStatus { running, ..DefragStatus::default() });
-            time_recording(&mut status, &mut interrupted_at, Duration::ZERO);
+            update_overdue(&mut status, &mut interrupted_at, Duration::ZERO);
             status.is_recording_overdue
         };
         assert_eq!([true, false, true].map(is_overdue), [false, true, true]);

@@ -9,7 +9,7 @@ use crate::store::SnapshotStore;
 /// Merging starts at this many small deltas.
 const SMALL_DELTAS_MIN: usize = 60;
 /// Largest merged object, in bytes.
-const JOINED_MAX: u64 = 16 << 20;
+const MERGED_MAX: u64 = 16 << 20;
 
 /// Merges deltas, then deletes the originals. An interruption leaves duplicates but never loses changes.
 pub async fn merge_deltas(
@@ -31,7 +31,7 @@ pub async fn merge_deltas(
 
 /// Runs of small deltas without a gap that fit into one object.
 fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
-    names.retain(|name| name.size < JOINED_MAX / 2);
+    names.retain(|name| name.size < MERGED_MAX / 2);
     if names.len() < SMALL_DELTAS_MIN {
         return Vec::new();
     }
@@ -42,7 +42,7 @@ fn groups(mut names: Vec<DeltaName>) -> Vec<Vec<DeltaName>> {
         let continues_group = groups.last().and_then(|group| group.first()).is_some_and(|first| {
             first.is_encrypted() == name.is_encrypted()
                 && name.after <= last
-                && size + name.size <= JOINED_MAX
+                && size + name.size <= MERGED_MAX
         });
         if !continues_group {
             groups.push(Vec::new());
@@ -93,13 +93,13 @@ mod tests {
         assert_eq!(shape(&names), [40, 59]);
         names[60].object.push_str(".age");
         assert_eq!(shape(&names), [40, 20, 38]);
-        names[60].size = JOINED_MAX;
+        names[60].size = MERGED_MAX;
         assert_eq!(shape(&names), [40, 20, 38]);
         // Another agent recorded the same revisions, with different boundaries.
         names.truncate(60);
         names.extend((0..39).map(|n| name(n * 10 + 5, n * 10 + 15, 1_000, "")));
         assert_eq!(shape(&names), [79, 20]);
-        let large: Vec<_> = (0..100).map(|n| name(n, n + 1, JOINED_MAX / 4, "")).collect();
+        let large: Vec<_> = (0..100).map(|n| name(n, n + 1, MERGED_MAX / 4, "")).collect();
         assert_eq!(shape(&large), [4; 25]);
     }
 }

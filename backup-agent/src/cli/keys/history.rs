@@ -293,24 +293,24 @@ fn event_json(event: &Event, undo: String) -> Value {
 }
 
 /// Which revisions the list does not cover, and how to see them.
-fn notes(history: &Listing, source: &Source) -> Vec<String> {
-    let mut notes = Vec::from_iter(history.namespace_note.clone());
-    if let omitted @ 1.. = history.omitted {
+fn notes(listing: &Listing, source: &Source) -> Vec<String> {
+    let mut notes = Vec::from_iter(listing.namespace_note.clone());
+    if let omitted @ 1.. = listing.omitted {
         notes.push(format!("{omitted} older events are not shown. Raise --limit to see them."));
     }
-    let (after, is_store) = (history.starts_after, source.facts.backup.is_some());
+    let (after, is_store) = (listing.starts_after, source.facts.backup.is_some());
     if after > 1 {
         notes.push(match is_store {
             true => format!("Changes up to revision {after} are not shown. If the timeline has older backups and deltas, an earlier --since reads them."),
             false => format!("Changes up to revision {after} are not shown, because they have been compacted."),
         });
     }
-    if !history.gaps.is_empty() {
-        let gaps = history.gaps.iter().rev().map(|(from, to)| format!("{from}-{to}"));
+    if !listing.gaps.is_empty() {
+        let gaps = listing.gaps.iter().rev().map(|(from, to)| format!("{from}-{to}"));
         let gaps = Vec::from_iter(gaps).join(", ");
         notes.push(format!("Revisions {gaps} are not shown, because they were not recorded."));
     }
-    if history.events.iter().any(|(event, _)| event.time_ms.is_none()) {
+    if listing.events.iter().any(|(event, _)| event.time_ms.is_none()) {
         notes.push("etcd stores no times. They are known only for changes that the agent recorded in deltas.".into());
     }
     if let Some(previous) = &source.previous_timeline {
@@ -318,7 +318,7 @@ fn notes(history: &Listing, source: &Source) -> Vec<String> {
             "Earlier changes are in another timeline: add --cluster-id {previous}. Changes between the two timelines were not recorded. `diff` with that flag shows what has been deleted since that timeline's last revision."
         ));
     }
-    if let Some(last) = history.last_misdated {
+    if let Some(last) = listing.last_misdated {
         notes.push(format!(
             "Some changes up to revision {last} happened before the agent connected, and are dated too late."
         ));

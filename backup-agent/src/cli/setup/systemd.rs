@@ -35,7 +35,7 @@ pub(super) fn is_running() -> bool {
 }
 
 /// The account's user and group IDs, if it exists.
-fn account() -> Option<(u32, u32)> {
+fn account_ids() -> Option<(u32, u32)> {
     let passwd = fs::read_to_string(on_host("/etc/passwd")).ok()?;
     let line = passwd.lines().find(|line| line.split(':').next() == Some(ACCOUNT))?;
     let mut ids = line.split(':').skip(2).map(str::parse);
@@ -44,7 +44,7 @@ fn account() -> Option<(u32, u32)> {
 
 pub(super) fn is_service_directory(directory: &Path) -> bool {
     let owner = fs::metadata(directory).ok().map(|metadata| metadata.uid());
-    owner.is_some() && owner == account().map(|(uid, _)| uid)
+    owner.is_some() && owner == account_ids().map(|(uid, _)| uid)
 }
 
 /// Creates the account and the directory as needed.
@@ -54,7 +54,7 @@ pub(super) fn give_to_service(directory: &Path) -> Result<()> {
     }
     let root = format!("--root={}", host_root().display());
     run("systemd-sysusers", &[&root, &on_host(ACCOUNT_FILE).to_string_lossy()])?;
-    let (uid, gid) = account().ok_or_else(|| {
+    let (uid, gid) = account_ids().ok_or_else(|| {
         let hint = format!("Create it with `useradd --system {ACCOUNT}`, then run setup again.");
         AgentError::refused(format!("the account {ACCOUNT} is not in /etc/passwd"), hint)
     })?;

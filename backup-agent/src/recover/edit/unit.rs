@@ -33,6 +33,7 @@ pub fn edit_unit(
                     Ok(set_environment_variable(text, &change.variable(), change.value.as_deref()))
                 })?;
             }
+            // The setting already has the wanted value.
             _ if change.value.is_some()
                 && member.setting(&change.name) == change.value.as_deref() => {}
             _ => {
@@ -73,6 +74,7 @@ fn edit_flag(
     }
     let lines = logical_lines(&edited);
     let command = lines.iter().rfind(|line| line.trim_start().starts_with("ExecStart="));
+    // If the command is unchanged, the edit was on another line.
     let command = command.filter(|command| !texts[path].contains(command.as_str()));
     let command = command.ok_or_else(|| format!("--{} is not in ExecStart=", change.name))?;
     let text = drop_in_text(texts, drop_in);
@@ -86,9 +88,9 @@ fn logical_lines(text: &str) -> Vec<String> {
     let mut lines: Vec<String> = Vec::new();
     for line in text.split_inclusive('\n') {
         let is_continued = |last: &&mut String| {
-            let is_quoted = last.matches('"').count() % 2 == 1 && last.contains("=\"");
+            let in_quotes = last.matches('"').count() % 2 == 1 && last.contains("=\"");
             !last.trim_start().starts_with(['#', ';'])
-                && (last.trim_end().ends_with('\\') || is_quoted)
+                && (last.trim_end().ends_with('\\') || in_quotes)
         };
         match lines.last_mut().filter(is_continued) {
             Some(last) => last.push_str(line),

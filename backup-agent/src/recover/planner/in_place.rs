@@ -89,14 +89,14 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     };
     check_lost(&planner.operator.access_to(local)?, &in_place, options.others_are_off).await?;
     let source_name = in_place.source_member.as_deref();
-    let source = survivors.iter().find(|own| Some(own.member.setup.name()) == source_name);
-    let access = check_credentials(planner, local, source.map(|own| &own.member.data))?;
+    let source = survivors.iter().find(|data| Some(data.member.setup.name()) == source_name);
+    let access = check_credentials(planner, local, source.map(|data| &data.member.data))?;
     check_hosts(planner, &access, &surveyed, &in_place)?;
 
     let members = in_place.members().map(|(_, member)| MemberTarget::of(member)).collect();
-    let on_hosts = with_data(&surveyed).map(|own| own.facts.revision_max()).max().unwrap_or(0);
+    let host_max = with_data(&surveyed).map(|data| data.facts.revision_max()).max().unwrap_or(0);
     let target = (members, local.real_data_dir.clone());
-    let mut request = new_request(options, &choice, target, (catalogue.as_ref(), on_hosts))?;
+    let mut request = new_request(options, &choice, target, (catalogue.as_ref(), host_max))?;
     request.warnings.extend(host_warnings(&surveyed, &survivors, &choice));
     request.warnings.extend(earlier.as_ref().and_then(undone_writes));
     request.quota_bytes = options.quota_bytes.or(quota(&in_place));
@@ -106,15 +106,14 @@ pub async fn plan(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Rec
     Recovery::new(options, workspace, choice, earlier)
 }
 
-/// Opens and reads the store. `need` is `Some` if the store is the only possible source, and
-/// describes any damaged data for the error message. The operator is then prompted until a store
-/// works.
-async fn usable_store(planner: &Planner<'_>, need: Option<String>) -> Result<OpenStore> {
+/// Opens and reads the store. If it is the only possible source, the operator is prompted until a
+/// store works. Only then is `damage` set: it describes any unreadable data, for the error message.
+async fn usable_store(planner: &Planner<'_>, damage: Option<String>) -> Result<OpenStore> {
     let (options, operator) = (planner.options, planner.operator);
     let place = on_host_or_in_pod("host", "volume");
     let mut typed = None;
     loop {
-        let error = match (read_store(planner, typed, need.is_some()).await, &need) {
+        let error = match (read_store(planner, typed, damage.is_some()).await, &damage) {
             (Ok(OpenStore { store: None, .. }), Some(_)) if options.from_backup.is_some() => {
                 AgentError::no_store()
             }
@@ -169,8 +168,8 @@ async fn read_store(
 
 fn host_plan(host: &SurveyedHost, survivors: &[WithData<'_>], source: &Inventory) -> HostPlan {
     let (survey, member) = (&host.survey, host.survey.member.as_ref());
-    // A single-member cluster that has more data than the source may be the original, or the result
-    // of an earlier recovery. Revision 1 is an empty store.
+    // A single-member cluster counts as standalone only if it is empty (revision 1) or behind the
+    // source. Otherwise it may be the original, or the result of an earlier recovery.
     let is_standalone = member.and_then(|member| member.facts()).is_some_and(|facts| {
         facts.members.len() == 1 && facts.revision_max() < source.revision_max().max(2)
     });
@@ -179,12 +178,12 @@ fn host_plan(host: &SurveyedHost, survivors: &[WithData<'_>], source: &Inventory
         own.chain(source.members().iter().flat_map(|old| &old.client_urls)).collect();
     let mut clients = survey.clients.clone();
     clients.retain(|client| client.endpoints.iter().any(|url| urls.contains(&url)));
-    let survivor = survivors.iter().find(|own| own.host.ssh == host.ssh);
+    let survivor = survivors.iter().find(|data| data.host.ssh == host.ssh);
     HostPlan {
         ssh: host.ssh.clone(),
         member: member.map(|member| member.setup.clone()),
         control_plane: control_plane_of(survey, source.members()),
-        log_end: survivor.map(|own| own.facts.log_end()),
+        log_end: survivor.map(|data| data.facts.log_end()),
         is_standalone,
         clients,
         has_backup_service: survey.has_backup_service,
@@ -204,8 +203,8 @@ fn old_members(
     let before = catalogue.filter(|_| is_recovered).and_then(|catalogue| {
         catalogue.newest_of(catalogue.origin(source.cluster_id())?.parent.as_deref()?)
     });
-    let on_hosts = with_data(surveyed).map(|own| &own.facts.members).filter(|list| list.len() > 1);
-    for member in on_hosts.chain(before.map(|backup| &backup.members)).flatten() {
+    let lists = with_data(surveyed).map(|data| &data.facts.members).filter(|list| list.len() > 1);
+    for member in lists.chain(before.map(|backup| &backup.members)).flatten() {
         if !all.iter().flat_map(|known| &known.peer_urls).any(|url| member.peer_urls.contains(url))
         {
             all.push(member.clone());
@@ -222,7 +221,7 @@ fn host_warnings(
     let mut lines: Vec<_> =
         surveyed.iter().flat_map(|host| warnings(host.ssh.as_ref(), &host.survey)).collect();
     let is_survivor =
-        |data: &WithData<'_>| survivors.iter().any(|own| own.host.ssh == data.host.ssh);
+        |data: &WithData<'_>| survivors.iter().any(|kept| kept.host.ssh == data.host.ssh);
     for other in
         with_data(surveyed).filter(|data| !is_survivor(data) && data.facts.revision_max() > 1)
     {
@@ -231,13 +230,13 @@ fn host_warnings(
             "{name} has the data of a separate one-member cluster, which is only moved aside"
         ));
     }
-    let n_voters = count_voters(survivors.iter().take(1).flat_map(|own| &own.facts.members));
+    let n_voters = count_voters(survivors.iter().take(1).flat_map(|data| &data.facts.members));
     let is_intact = choice.examined.iter().all(|examined| examined.exported.damage.is_empty());
     if is_intact && n_voters > 1 && is_majority(survivors.len(), n_voters) {
         lines.push("a majority still has its data. If you can start and connect it, no recovery is needed.".into());
     }
     let is_recent = |source: &Source| {
-        survivors.iter().all(|own| own.facts.revision_max() < source.revision)
+        survivors.iter().all(|data| data.facts.revision_max() < source.revision)
             && source.as_of.is_some_and(|at| Timestamp::now().duration_since(at).as_secs() < 60)
     };
     if choice.compared.iter().flat_map(|compared| &compared.sources).any(is_recent) {

@@ -35,10 +35,10 @@ pub struct Examined {
     spool: Spool,
     pub exported: Exported,
     pub inspected: Inspected,
-    /// The store's timeline that the data does not contradict. The flag is true if the data is
-    /// known to belong to that timeline.
+    /// The store's timeline that the data may belong to. The flag is true if it is known to belong
+    /// there. Only then is undamaged data compared with the store.
     pub timeline: Option<(String, bool)>,
-    /// How the data contradicts that timeline.
+    /// Why the comparison with the store failed.
     pub objection: Option<AgentError>,
 }
 

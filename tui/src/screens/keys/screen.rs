@@ -228,14 +228,14 @@ impl Keys {
 fn row(line: &tree::Line<'_>, world: &World) -> Row {
     let (symbols, theme) = (&world.look.symbols, &world.look.theme);
     let indent = "  ".repeat(line.depth);
-    let below = |key: &[u8]| printable(key.get(line.parent.len()..).unwrap_or(key));
+    let relative = |key: &[u8]| printable(key.get(line.parent.len()..).unwrap_or(key));
     let empty = || Cell::text("", theme.quiet);
     let cells = match line.node {
         Node::Folder(folder) => {
             let sign = if folder.is_open { symbols.open } else { symbols.closed };
             let hidden =
                 if world.settings.is_hidden(&folder.prefix) { "   values hidden" } else { "" };
-            let name = format!("{indent}{sign} {}{hidden}", below(&folder.prefix));
+            let name = format!("{indent}{sign} {}{hidden}", relative(&folder.prefix));
             vec![
                 Cell::text(name, theme.text),
                 Cell::count(folder.n_keys, theme.text),
@@ -244,7 +244,7 @@ fn row(line: &tree::Line<'_>, world: &World) -> Row {
             ]
         }
         Node::Key(row) => {
-            let name = below(&row.key);
+            let name = relative(&row.key);
             let name = if name.is_empty() { "(the prefix itself)".to_owned() } else { name };
             let count_cell = |number: i64| Cell::count(number.unsigned_abs(), theme.quiet);
             vec![

@@ -70,7 +70,7 @@ impl Collector {
     /// Waits until the snapshot holds the data that every finding rule needs, as far as the cluster provides it.
     pub async fn examine(&self) -> Arc<ClusterSnapshot> {
         let options = self.options();
-        let is_ready = |cluster: &ClusterSnapshot| match cluster.members.is_empty() {
+        let has_data = |cluster: &ClusterSnapshot| match cluster.members.is_empty() {
             true => cluster.unmatched_endpoints.len() >= options.config.endpoints.len(),
             false => {
                 cluster.members.iter().all(|m| is_classified(m) && !is_unclear(m) && is_measured(m))
@@ -80,7 +80,7 @@ impl Collector {
             }
         };
         let is_ready = |cluster: &ClusterSnapshot| {
-            is_ready(cluster)
+            has_data(cluster)
                 && !cluster.has_unconfirmed_links()
                 && (options.audit.is_none() || cluster.audit.ports.is_current(cluster))
         };
@@ -88,7 +88,7 @@ impl Collector {
     }
 
     /// Like [`Collector::examine`], but takes up to twice as long if the links are still being
-    /// observed. That starts late behind a balancer, or if the metrics are slow.
+    /// observed. Observation starts late behind a load balancer, or if the metrics are slow.
     pub async fn examine_with_links(&self) -> Arc<ClusterSnapshot> {
         let cluster = self.examine().await;
         match cluster.members.iter().any(|member| awaits_proof(&cluster, member)) {

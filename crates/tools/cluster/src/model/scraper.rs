@@ -100,8 +100,8 @@ impl Scraper {
             }
             listed_error = Some("none of the --metrics-urls serves this member's metrics");
         }
-        let own = self.search(&self.endpoint, member, RECONNECTS_MAX).await;
-        own.map_err(|error| listed_error.map_or(error, |text| RequestError::Page(text.into())))
+        let direct = self.search(&self.endpoint, member, RECONNECTS_MAX).await;
+        direct.map_err(|error| listed_error.map_or(error, |text| RequestError::Page(text.into())))
     }
 
     /// Opens connections to `url` until one leads to `member`, and keeps that one.
@@ -127,14 +127,14 @@ impl Scraper {
     }
 
     async fn fetch(&self, source: &Source) -> Result<Scrape, RequestError> {
-        let (start, own) = (Instant::now(), CountsBefore::now());
+        let (start, own_counts) = (Instant::now(), CountsBefore::now());
         let page = source.http.get("/metrics", self.timeout).await?;
         if page.status != 200 {
             return Err(RequestError::Page(format!("GET /metrics returned HTTP {}", page.status)));
         }
         let text = page.text();
         let (mut scrape, mut load) = (Scrape::parse(&text), LoadCounters::parse(&text));
-        load.own = own.bounds(scrape.member_id);
+        load.own = own_counts.bounds(scrape.member_id);
         if source.url == self.endpoint {
             scrape.certificate_ends = page.certificate_ends;
         } else {

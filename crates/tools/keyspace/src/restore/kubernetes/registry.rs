@@ -62,7 +62,7 @@ impl Writes<'_> {
             ..Item::default()
         };
         Ok(match decode(key, &value, encryption) {
-            Some(object) => Some(item.with(&object)),
+            Some(object) => Some(item.with_object(&object)),
             None => item.encrypted.is_some().then_some(item),
         })
     }
@@ -95,7 +95,7 @@ pub struct Owner {
 }
 
 impl Item {
-    fn with(self, object: &Object) -> Self {
+    fn with_object(self, object: &Object) -> Self {
         let references = object.json()["metadata"]["ownerReferences"].as_array();
         let owners = references.into_iter().flatten().map(|owner| {
             let [api_version, kind, name, uid] = ["apiVersion", "kind", "name", "uid"]
@@ -178,7 +178,7 @@ impl Registry {
     }
 }
 
-/// The API servers' prefixes among `keys`, and whether each is in use. Only three values of each top-level directory
+/// The roots (`--etcd-prefix` values) among `keys`, and whether each is in use. Only three values of each top-level directory
 /// are sampled, so that a restore of other data does not read every value twice.
 async fn roots(
     writes: Writes<'_>,
