@@ -92,7 +92,7 @@ pub fn check(world: &World) -> (String, u8) {
 /// bytes.
 fn not_checked(report: &Report, room: usize) -> String {
     let mut causes: Vec<String> = Vec::new();
-    // An open gap is a group of unchecked rules that could change the verdict and that no warning explains.
+    // An unexplained gap is a group of unchecked rules that could change the verdict and that no warning explains.
     for (rules, cause) in report.unexplained_gaps() {
         let text =
             if rules.len() > RULE_NAMES_MAX { cause.reason.clone() } else { rules.join(", ") };

@@ -32,7 +32,7 @@ pub async fn quarantine_delta(store: &dyn SnapshotStore, delta: &DeltaName) {
     }
 }
 
-/// Reads a timeline's quarantine list.
+/// Empty if the list is missing or unreadable.
 pub async fn read_quarantine(store: &dyn SnapshotStore, timeline: &str) -> Quarantine {
     let read = store.get_bytes(&quarantine_object(timeline), SIZE_MAX).await;
     read.ok().and_then(|bytes| serde_json::from_slice(&bytes).ok()).unwrap_or_default()
@@ -46,16 +46,16 @@ pub async fn quarantine_if_damaged<T>(
     backup: &Manifest,
     outcome: Result<T>,
 ) -> Result<T> {
-    let found = match &outcome {
+    let damage = match &outcome {
         Ok(_) => None,
         Err(error @ AgentError::Integrity { .. }) => Some(error.to_string()),
         Err(_) => return outcome,
     };
-    if catalogue.quarantine_reason(&backup.id) == found.as_deref() {
+    if catalogue.quarantine_reason(&backup.id) == damage.as_deref() {
         return outcome;
     }
     let mut quarantine = read_quarantine(store, &backup.cluster_id).await;
-    match found {
+    match damage {
         Some(what) => quarantine.insert(backup.id.clone(), what),
         None => quarantine.remove(&backup.id),
     };

@@ -270,12 +270,12 @@ pub fn read_command_line() -> Result<CommandLine> {
     let arguments: Vec<_> = std::env::args_os().collect();
     adopt_settings(&CommandLine::command(), &arguments)?;
     let mut command = CommandLine::command();
-    let shown = with_layout(command.clone(), &arguments);
+    let laid_out = with_layout(command.clone(), &arguments);
     let Some(settings) = Settings::resolve(&command, &arguments)? else {
-        // The help lists the variables, so it needs the command that still has them.
-        shown.try_get_matches().expect_err("the arguments ask for help").exit()
+        // Bypasses `Settings::parse`, which strips the environment variables that the help must list.
+        laid_out.try_get_matches().expect_err("the arguments ask for help").exit()
     };
-    let matches = settings.parse(shown).unwrap_or_else(|error| error.exit());
+    let matches = settings.parse(laid_out).unwrap_or_else(|error| error.exit());
     if let Some(given) = matches.subcommand_matches("run")
         && settings.is_given("print-config")
     {

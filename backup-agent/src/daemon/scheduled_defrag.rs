@@ -39,20 +39,20 @@ impl Daemon {
         self.status.status().defrag?.next_run_at
     }
 
-    /// `term` is cancelled when this agent shuts down or stops being the active one.
-    pub(super) async fn defragment_if_due(&self, term: &CancellationToken) {
+    /// `tenure` is cancelled when this agent shuts down or stops being the active one.
+    pub(super) async fn defragment_if_due(&self, tenure: &CancellationToken) {
         let (now, deadline) = (Timestamp::now(), self.options.deadline);
-        let is_due = !term.is_cancelled() && self.next_defrag_at().is_some_and(|at| at <= now);
+        let is_due = !tenure.is_cancelled() && self.next_defrag_at().is_some_and(|at| at <= now);
         let Some(options) = self.options.defrag.as_ref().filter(|_| is_due) else { return };
         self.set_watchdog_deadline(
             now.checked_add(deadline).unwrap_or(Timestamp::MAX),
             format!("backups are waiting for the defragmentation that began at {now:.0}"),
         );
-        // Dropping the plan is safe at any point: a member needs no client to conclude the request that it has.
+        // Dropping the plan is safe at any point: a member finishes its defragmentation even if the client is gone.
         let run = tokio::select! {
             biased;
             () = self.lease_lost() => skipped("this agent does not hold the lease"),
-            () = term.cancelled() => skipped("the agent was stopped"),
+            () = tenure.cancelled() => skipped("the agent was stopped"),
             () = tokio::time::sleep(deadline) => {
                 failed(format!("not finished within {deadline:?}"), CHECK_MEMBER)
             }

@@ -32,7 +32,7 @@ struct Preparation<'a> {
     events: Events<'a>,
 }
 
-/// `initial_data` is called only to found the cluster, so no later start depends on a store.
+/// `initial_data` is called only to found (bootstrap) the cluster, so no later start depends on a store.
 pub async fn prepare(pod: &Pod, initial_data: impl AsyncFn() -> Result<InitialData>) -> Result<()> {
     let api = &Kubernetes::in_cluster(&pod.release)?;
     let (observer, events) = (Observer::new(pod, api), Events::new(pod, api));
@@ -51,7 +51,7 @@ impl Preparation<'_> {
     ) -> Result<(), Delay> {
         let mut situation = self.observer.observe().await?;
         if situation.record.pending_bootstrap().is_some() {
-            situation.record = self.report_volume().await?;
+            situation.record = self.record_volume().await?;
         }
         match (decide(&situation), &situation.quorum) {
             (Decision::Start, quorum) => {
@@ -67,14 +67,14 @@ impl Preparation<'_> {
                     tokio::time::sleep(FOUNDING_RETRY_DELAY).await;
                 }
                 self.events.done("Founded", &founded?).await;
-                self.report_volume().await?;
+                self.record_volume().await?;
                 Ok(self.pod.allow_start()?)
             }
             (Decision::Wait(reason), _) => Err(Delay::explain(&reason, &situation, self.pod)),
         }
     }
 
-    async fn report_volume(&self) -> Result<Record> {
+    async fn record_volume(&self) -> Result<Record> {
         let volume = self.pod.volume();
         let report = |record: &mut Record| match volume {
             Volume::Empty => _ = record.empty_volumes.insert(self.pod.ordinal),
@@ -114,7 +114,7 @@ impl Preparation<'_> {
 }
 
 /// Writes the server's config file, which lists the other members only until the server has joined.
-/// With that list, a server that later lost its data could resume its old identity.
+/// If the list stayed, a server that later lost its data could resume its old identity.
 pub fn configure(pod: &Pod, quorum: Option<&Quorum>) -> Result<()> {
     match quorum.filter(|quorum| quorum.awaits(pod)) {
         Some(quorum) => pod.allow_join(&quorum.members),

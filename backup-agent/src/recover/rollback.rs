@@ -70,6 +70,7 @@ pub fn undone_writes(journal: &Journal) -> Option<String> {
     })
 }
 
+/// Checks that each member's old data, which the recovery set aside, is still there.
 async fn check_kept(workspace: &Workspace, in_place: &InPlace, journal: &Journal) -> Result<()> {
     for (index, (host, member)) in in_place.members().enumerate() {
         let step = if index == 0 { StepId::SetAside } else { StepId::join(member.name()) };
@@ -88,17 +89,17 @@ async fn reject_later_members(
     in_place: &InPlace,
     journal: &Journal,
 ) -> Result<()> {
-    // No member can have joined before the start, and a rollback that has stopped the first member
-    // has passed this check.
+    // No member can have joined before the first member started. A rollback that has stopped the
+    // first member has already passed this check.
     if journal.progress(&StepId::StartFirst).is_none_or(|progress| progress == Progress::Undone) {
         return Ok(());
     }
-    let (request, new) = (&workspace.request, workspace.request.cluster_id()?.to_string());
+    let (request, new_id) = (&workspace.request, workspace.request.cluster_id()?.to_string());
     let reason = match read_live(&in_place.first().data_dir()) {
         Ok((facts, _)) if facts.cluster_id.is_empty() || facts.lost.is_some() => {
             "its log is damaged".into()
         }
-        Ok((facts, _)) if facts.cluster_id != new => {
+        Ok((facts, _)) if facts.cluster_id != new_id => {
             format!("it belongs to another cluster, {}", facts.cluster_id)
         }
         Ok((facts, _)) => {

@@ -14,8 +14,7 @@ use crate::system::durable::{create_private_file, seal_file, sync_parent};
 
 const SELINUX_LABEL: &str = "security.selinux";
 const LABEL_BYTES_MAX: usize = 4096;
-/// The mode of a new config file.
-const PUBLIC: u32 = 0o644;
+const NEW_FILE_MODE: u32 = 0o644;
 
 #[derive(Clone, Debug)]
 pub struct Attributes {
@@ -93,7 +92,7 @@ fn write_with(path: &Path, text: &str, attributes: Option<Attributes>) -> Result
     written.map_err(AgentError::io("write", &part))?;
     match attributes {
         Some(attributes) => attributes.apply(&part)?,
-        None => set_mode(&part, PUBLIC)?,
+        None => set_mode(&part, NEW_FILE_MODE)?,
     }
     seal_file(&part, path)
 }
@@ -131,7 +130,7 @@ pub fn create_parent(path: &Path) -> Result<()> {
     fs::create_dir_all(parent).map_err(AgentError::io("create", parent))
 }
 
-/// `path` with more text in its last component.
+/// Appends `suffix` to the last component of `path`.
 pub fn with_suffix(path: &Path, suffix: &str) -> PathBuf {
     let mut name = path.components().collect::<PathBuf>().into_os_string();
     name.push(suffix);

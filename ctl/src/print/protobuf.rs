@@ -42,7 +42,7 @@ pub(super) fn print(output: &Output) -> Outcome {
         Output::MoveLeader { response, .. } => response.encode_to_vec(),
         Output::Downgrade { response, .. } => response.encode_to_vec(),
         Output::AuthStatus(response) => response.encode_to_vec(),
-        Output::Done { header, .. } => Headed { header: *header }.encode_to_vec(),
+        Output::Done { header, .. } => HeaderOnly { header: *header }.encode_to_vec(),
         Output::UserGet { response, .. } => response.encode_to_vec(),
         Output::UserList(response) => response.encode_to_vec(),
         Output::RoleGet { response, .. } => response.encode_to_vec(),
@@ -54,7 +54,7 @@ pub(super) fn print(output: &Output) -> Outcome {
 
 /// Any message with only a header in field 1, like the responses in [`Output::Done`].
 #[derive(Clone, PartialEq, Message)]
-struct Headed {
+struct HeaderOnly {
     #[prost(message, optional, tag = "1")]
     header: Option<ResponseHeader>,
 }

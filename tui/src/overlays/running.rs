@@ -1,4 +1,4 @@
-//! The progress dialog of a running action, and the confirmation for quitting while it runs. Esc leaves it running.
+//! The progress dialog of a running action, and the confirmation for quitting while it runs. Esc does not stop it.
 
 use crossterm::event::{KeyCode, KeyEvent};
 use quorate_cluster::plan::Operation;
@@ -20,28 +20,28 @@ const WIDTH: u16 = 100;
 
 #[derive(Debug)]
 pub struct Running {
-    id: u64,
+    job_id: u64,
     scroll: Scroll,
 }
 
 impl Running {
-    pub fn new(id: u64) -> Self {
-        Self { id, scroll: Scroll::default() }
+    pub fn new(job_id: u64) -> Self {
+        Self { job_id, scroll: Scroll::default() }
     }
 
     fn lines(&self, job: &Job, world: &World, width: usize) -> Vec<Line<'static>> {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let mut lines = Vec::new();
         for JobStep { what, command, state } in &job.steps {
-            let (sign, style, more) = match state {
+            let (sign, style, detail) = match state {
                 StepState::Waiting => (" ", theme.quiet, String::new()),
                 StepState::Running(since, text) => {
                     let age = world.short_age(*since);
-                    let more = match &**text {
+                    let detail = match &**text {
                         "" => age,
                         text => format!("{text} {} {age}", symbols.cut),
                     };
-                    (symbols.selected, theme.title, more)
+                    (symbols.selected, theme.title, detail)
                 }
                 // Show the command for as long as the operator needs to run it.
                 StepState::NeedsOperator(_) => (symbols.selected, theme.warning, command.clone()),
@@ -54,8 +54,8 @@ impl Running {
             let text = if matches!(state, StepState::Waiting) { theme.quiet } else { theme.text };
             let sign = Span::styled(format!("{sign} "), style);
             lines.push(Line::from(vec![sign, Span::styled(what.clone(), text)]));
-            if !more.trim().is_empty() {
-                let parts = wrap(more.trim(), width.saturating_sub(4), symbols).into_iter();
+            if !detail.trim().is_empty() {
+                let parts = wrap(detail.trim(), width.saturating_sub(4), symbols).into_iter();
                 lines.extend(parts.map(|part| Line::styled(format!("    {part}"), theme.quiet)));
             }
         }
@@ -68,8 +68,8 @@ pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
     if let Some(file) = world.jobs.get(id)?.undo_file.clone() {
         return Some(ProgressDialog::plan(Restore::Undo(file), None, Safeguards::default(), world));
     }
-    let (act, replaced) = world.jobs.get(id)?.undo_operation()?;
-    if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &act
+    let (operation, replaced) = world.jobs.get(id)?.undo_operation()?;
+    if let Operation::Put { key, read_at: 0, lease: 1.., .. } = &operation
         && let Some(revision) = world.jobs.get(id)?.replaced_revision()
     {
         // This recreates a deleted key that had a lease. The lease may have expired since, so the dialog checks it
@@ -79,7 +79,7 @@ pub fn open_undo(id: u64, world: &mut World) -> Option<Vec<Request>> {
         return Some(KeyChangeDialog::ask(change, world));
     }
     world.replaced = Some(replaced);
-    Some(vec![PlanDialog::open(act, world)])
+    Some(vec![PlanDialog::open(operation, world)])
 }
 
 fn result_line(result: Span<'static>, job: &Job, world: &World) -> Line<'static> {
@@ -98,7 +98,7 @@ fn pending_manual_step(job: &Job) -> Option<&JobStep> {
 
 impl Overlay for Running {
     fn press(&mut self, key: KeyEvent, world: &mut World) -> Option<Vec<Request>> {
-        let job = world.jobs.get(self.id)?;
+        let job = world.jobs.get(self.job_id)?;
         let n_lines = self.lines(job, world, usize::from(WIDTH) - 4).len();
         match world.keymap.action(key)? {
             Action::Open => Some(vec![Request::Close]),
@@ -108,10 +108,10 @@ impl Overlay for Running {
             Action::Copy | Action::CopyRow => {
                 Some(crate::export::copy_text(pending_manual_step(job)?.command.clone()))
             }
-            Action::Menu if job.ended.is_some() => open_undo(self.id, world)
+            Action::Menu if job.ended.is_some() => open_undo(self.job_id, world)
                 .map(|plan| std::iter::once(Request::Close).chain(plan).collect()),
             Action::Menu => {
-                world.jobs.get_mut(self.id)?.is_stopping = true;
+                world.jobs.get_mut(self.job_id)?.is_stopping = true;
                 Some(vec![Request::Do(Effect::Stop)])
             }
             action => self.scroll.scroll_text(action, n_lines).then(Vec::new),
@@ -119,7 +119,7 @@ impl Overlay for Running {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let (job, key) = (world.jobs.get(self.id), |action| world.keymap.label(action, false));
+        let (job, key) = (world.jobs.get(self.job_id), |action| world.keymap.label(action, false));
         let Some(job) = job.filter(|job| job.ended.is_none()) else {
             let undo = job.filter(|job| job.can_undo()).map(|_| (key(Action::Menu), "undo"));
             return undo.into_iter().chain([("Esc".into(), "close")]).collect();
@@ -131,11 +131,11 @@ impl Overlay for Running {
     }
 
     fn draw(&self, world: &World, buffer: &mut Buffer) {
-        let Some(job) = world.jobs.get(self.id) else { return };
+        let Some(job) = world.jobs.get(self.job_id) else { return };
         let theme = &world.look.theme;
         let (n_done, n_steps) = job.count();
-        let last = job.ended.as_ref().map_or(world.now, |(at, _)| *at);
-        let took = short_age(last.duration_since(job.begun).unsigned_abs());
+        let end = job.ended.as_ref().map_or(world.now, |(at, _)| *at);
+        let took = short_age(end.duration_since(job.begun).unsigned_abs());
         let width = text_width(buffer.area, WIDTH);
         let steps = format!(": {n_done} of {n_steps} steps, {took}");
         let room = width.saturating_sub(steps.width());
@@ -148,9 +148,9 @@ impl Overlay for Running {
                 result_line(Span::styled("not every key was written", theme.critical), job, world)
             }
             Some(_) => {
-                let is_left = job.steps.iter().any(|step| step.state == StepState::Waiting);
+                let is_early = job.steps.iter().any(|step| step.state == StepState::Waiting);
                 let text =
-                    if is_left { "stopped: the remaining steps were not run" } else { "stopped" };
+                    if is_early { "stopped: the remaining steps were not run" } else { "stopped" };
                 Line::styled(text, theme.critical)
             }
             None if job.is_stopping => Line::styled("stopping after this step", theme.warning),

@@ -35,7 +35,7 @@ pub struct LeaseScreen {
     error: Option<String>,
     list: List,
     /// The ID of the lease whose keys are shown.
-    open: Option<i64>,
+    open_id: Option<i64>,
     keys: List,
 }
 
@@ -78,7 +78,7 @@ impl LeaseScreen {
     }
 
     fn opened(&self) -> Option<&Lease> {
-        self.leases.iter().flat_map(|all| &all.rows).find(|lease| Some(lease.id) == self.open)
+        self.leases.iter().flat_map(|all| &all.rows).find(|lease| Some(lease.id) == self.open_id)
     }
 
     fn key_rows(&self, world: &World) -> Vec<Row> {
@@ -101,14 +101,14 @@ impl Screen for LeaseScreen {
     }
 
     fn breadcrumb(&self, _world: &World) -> String {
-        match self.open {
+        match self.open_id {
             Some(id) => format!("lease {id:x}"),
             None => "leases".into(),
         }
     }
 
     fn hints(&self, _world: &World) -> Vec<Hint> {
-        let open = if self.open.is_some() { "value" } else { "keys" };
+        let open = if self.open_id.is_some() { "value" } else { "keys" };
         let hints = vec![
             (Action::Open, open),
             (Action::Filter, "filter"),
@@ -125,12 +125,12 @@ impl Screen for LeaseScreen {
     }
 
     fn handle_action(&mut self, action: Action, world: &mut World) -> Vec<Request> {
-        match (action, self.open) {
+        match (action, self.open_id) {
             (Action::Refresh, _) => return self.reload(world),
             (Action::Open, None) => {
                 let rows = self.rows(world);
                 let id = self.list.row(&rows).and_then(|row| i64::from_str_radix(&row.id, 16).ok());
-                (self.open, self.keys) = (id, List::default());
+                (self.open_id, self.keys) = (id, List::default());
             }
             (Action::Open, Some(_)) => {
                 let key = self.selected_key(world);
@@ -166,15 +166,15 @@ impl Screen for LeaseScreen {
     }
 
     fn go_back(&mut self, _world: &mut World) -> bool {
-        self.open.take().is_some()
+        self.open_id.take().is_some()
     }
 
     fn list(&mut self) -> Option<&mut List> {
-        Some(if self.open.is_some() { &mut self.keys } else { &mut self.list })
+        Some(if self.open_id.is_some() { &mut self.keys } else { &mut self.list })
     }
 
     fn menu(&self, world: &World) -> Option<Menu> {
-        let id = match self.open {
+        let id = match self.open_id {
             Some(id) => format!("{id:x}"),
             None => self.list.row(&self.rows(world))?.id.clone(),
         };
@@ -183,7 +183,7 @@ impl Screen for LeaseScreen {
     }
 
     fn listing(&self, world: &World) -> Listing {
-        match self.open {
+        match self.open_id {
             Some(_) => Listing::of("leases", &KEY_COLUMNS, &self.key_rows(world), &self.keys),
             None => Listing::of("leases", &COLUMNS, &self.rows(world), &self.list),
         }
@@ -191,7 +191,7 @@ impl Screen for LeaseScreen {
 
     fn draw(&self, world: &World, buffer: &mut Buffer, rect: Rect) {
         let (look, theme) = (&world.look, &world.look.theme);
-        let title = if self.open.is_some() { "ATTACHED KEYS" } else { "LEASES" };
+        let title = if self.open_id.is_some() { "ATTACHED KEYS" } else { "LEASES" };
         let mut area = Panel::new(title, look).around(look, buffer, rect);
         let state = match (&self.leases, &self.error) {
             (_, Some(error)) => world.not_read(error, self.read_at),
@@ -202,7 +202,7 @@ impl Screen for LeaseScreen {
             }
             (Some(leases), None) => several(leases.n_total, "lease"),
         };
-        if self.open.is_some() {
+        if self.open_id.is_some() {
             let rows = self.key_rows(world);
             if rows.is_empty() {
                 let why = match self.opened() {

@@ -55,11 +55,11 @@ impl MemberScreen {
             lines
         };
         let details = Details { world, member, is_exported: false };
-        let (first, second) = (details.identity(), details.metrics());
+        let (identity, metrics) = (details.identity(), details.metrics());
         let mut lines = Vec::new();
         if width >= usize::from(TWO_COLUMNS_WIDTH) {
             let half = width / 2;
-            let (left, right) = (column(&first, half - 4), column(&second, half));
+            let (left, right) = (column(&identity, half - 4), column(&metrics, half));
             for at in 0..left.len().max(right.len()) {
                 let mut line = left.get(at).cloned().unwrap_or_default();
                 line.push_span(" ".repeat(half.saturating_sub(line.width())));
@@ -67,7 +67,7 @@ impl MemberScreen {
                 lines.push(line);
             }
         } else {
-            lines = column(&[first, second].concat(), width);
+            lines = column(&[identity, metrics].concat(), width);
         }
         for finding in world.report.findings.iter().filter(|f| f.members.contains(&self.id)) {
             let (sign, style) = look.severity_sign(finding.severity);

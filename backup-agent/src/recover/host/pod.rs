@@ -1,8 +1,7 @@
-//! Stops and starts the member of a pod of the Helm chart, from its sidecar. While the release's
-//! record names this pod, the other pods stop their own members.
+//! Stops and starts the member of a pod of the Helm chart, from its sidecar.
 //!
-//! The record is the state that the pods of a Helm release share, in the ConfigMap
-//! `RELEASE-cluster`.
+//! The pods of a Helm release share a record, in the ConfigMap `RELEASE-cluster`. While it names
+//! this pod as `recovering`, the other pods stop their own members.
 
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
@@ -54,8 +53,8 @@ impl Supervisor for ChartPod<'_> {
         })
     }
 
-    /// Takes the recovery over from any other pod, whose volume may be lost. `release` then fails
-    /// in that pod.
+    /// Takes the recovery over from any other pod, whose volume may be lost. That pod's call to
+    /// `release` then fails.
     fn stop(&self, _id: &str) -> Result<()> {
         with_api(async |pod, api| {
             api.update_record(|record| record.recovering = Some(pod.name())).await?;
@@ -73,12 +72,12 @@ impl Supervisor for ChartPod<'_> {
     fn release(&self, should_start: bool) -> Result<()> {
         with_api(async |pod, api| {
             let started = cluster_on_volume(pod).filter(|_| should_start);
-            let release = |record: &mut Record| {
+            let unlock = |record: &mut Record| {
                 if record.recovering.take_if(|holder| *holder == pod.name()).is_some() {
                     record.cluster_id = started.or(record.cluster_id);
                 }
             };
-            let record = api.update_record(release).await?;
+            let record = api.update_record(unlock).await?;
             if record.recovering.is_some() || (should_start && record.cluster_id != started) {
                 return Err(AgentError::refused(
                     format!("cannot start {}: another recovery has taken over", pod.name()),
@@ -89,7 +88,7 @@ impl Supervisor for ChartPod<'_> {
         })
     }
 
-    /// The chart never lets a server found a cluster, and only Helm can change the quota.
+    /// The chart never lets a server bootstrap a cluster, and only Helm can change the quota.
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {
         Ok(())
     }

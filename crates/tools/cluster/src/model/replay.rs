@@ -50,14 +50,14 @@ pub enum Played {
 #[derive(Debug)]
 pub struct Replay {
     header: RecordHeader,
-    /// The file offset and start time of each minute.
+    /// The file offset and start time of each minute of the recording. Each is a separate gzip member.
     minutes: Vec<(usize, Timestamp)>,
     file: Vec<u8>,
     next_minute: usize,
     lines: VecDeque<Json>,
     endpoints: Vec<EndpointCache>,
     /// The last response to each probe of each endpoint, which the next patch applies to.
-    written: BTreeMap<(String, ProbeKind), Json>,
+    responses: BTreeMap<(String, ProbeKind), Json>,
     /// The time of the newest response played, for each probe of each endpoint.
     newest: BTreeMap<(String, ProbeKind), Duration>,
     history: LeaderHistory,
@@ -75,19 +75,19 @@ impl Replay {
         let first = read_gzip_member(&mut rest)?;
         let line = first.lines().next().unwrap_or_default();
         let no_record = |why: String| ReplayError::NotARecord(why);
-        let version: Json =
+        let json: Json =
             serde_json::from_str(line).map_err(|error| no_record(error.to_string()))?;
-        if version["format"] != FORMAT {
+        if json["format"] != FORMAT {
             return Err(no_record("the header has no valid format field".into()));
         }
-        let found = version["version"].as_u64().and_then(|found| u32::try_from(found).ok());
+        let found = json["version"].as_u64().and_then(|found| u32::try_from(found).ok());
         match found {
             Some(found) if found > RECORD_VERSION => return Err(ReplayError::TooNew { found }),
             Some(_) => {}
             None => return Err(no_record("the header has no version field".into())),
         }
         let header: RecordHeader =
-            serde_json::from_value(version).map_err(|error| no_record(error.to_string()))?;
+            serde_json::from_value(json).map_err(|error| no_record(error.to_string()))?;
         let mut minutes = Vec::new();
         while !rest.is_empty() {
             let offset = file.len() - rest.len();
@@ -103,7 +103,7 @@ impl Replay {
             next_minute: 0,
             lines: VecDeque::new(),
             endpoints: Vec::new(),
-            written: BTreeMap::new(),
+            responses: BTreeMap::new(),
             newest: BTreeMap::new(),
             history: LeaderHistory::default(),
             audit: Audit::default(),
@@ -127,7 +127,7 @@ impl Replay {
         self.lines.clear();
         self.audit = Audit::default();
         self.endpoints.clear();
-        self.written.clear();
+        self.responses.clear();
         self.newest.clear();
     }
 
@@ -140,12 +140,12 @@ impl Replay {
                 }
             }
             Line::EndpointGone { url } => self.endpoints.retain(|known| known.name != url),
-            Line::Answer { answer } => self.answer(answer),
+            Line::Answer { answer } => self.apply_response(answer),
             Line::Change { endpoint, question, patch } => {
-                match self.written.get(&(endpoint, question)).cloned() {
+                match self.responses.get(&(endpoint, question)).cloned() {
                     Some(mut answer) => {
                         merge(&mut answer, patch);
-                        self.answer(answer);
+                        self.apply_response(answer);
                     }
                     None => self.n_skipped += 1,
                 }
@@ -164,13 +164,13 @@ impl Replay {
         None
     }
 
-    fn answer(&mut self, answer: Json) {
+    fn apply_response(&mut self, answer: Json) {
         let Ok(observation) = serde_json::from_value::<Observation>(answer.clone()) else {
             self.n_skipped += 1;
             return;
         };
         let key = (observation.endpoint.clone(), observation.question);
-        self.written.insert(key.clone(), answer);
+        self.responses.insert(key.clone(), answer);
         // Each minute of a recording starts by repeating the latest responses, which may have been played already.
         if self.newest.get(&key).is_some_and(|newest| observation.at <= *newest) {
             return;

@@ -138,23 +138,24 @@ fn candidate(host: &Host, runtime: &str, container: &Value) -> Option<Candidate>
     let restart = text(&container["HostConfig"]["RestartPolicy"]["Name"]);
     let is_enabled = restart.is_some_and(|policy| policy != "no");
     let is_named = is_named_for_server(name) || is_named_for_server(image);
-    // Only a stopped container can hide the server. In a running one, its process would be found.
-    let may_hide_server = pid.is_none()
+    // A stopped container may be a member although its command does not show the server. In a
+    // running one, the server's process would be found.
+    let may_be_member = pid.is_none()
         && (program == Program::Hidden || (is_enabled && is_named && launch.script.is_none()))
         && !TOOLS.iter().any(|tool| command.contains(tool));
     let binary = if let Program::Server(binary) = &program { Some(binary) } else { None };
-    let named = binary.and_then(server_named).filter(|server| *server == Server::Quorate);
+    let quorate = binary.and_then(server_named).filter(|server| *server == Server::Quorate);
     let id = text(&container["Id"]).unwrap_or_default();
     let writable = items(&container["Mounts"]).filter(|mount| mount["RW"] != false);
     let roots = writable.filter_map(|mount| text(&mount["Destination"]).map(PathBuf::from));
     Some(Candidate {
-        server: named.or(server_in_image(image)).unwrap_or(Server::Unknown),
+        server: quorate.or(server_in_image(image)).unwrap_or(Server::Unknown),
         network: network(container),
         is_enabled,
         is_tentative: binary.is_none(),
-        data_roots: roots.filter(|_| binary.is_some() || may_hide_server).collect(),
+        data_roots: roots.filter(|_| binary.is_some() || may_be_member).collect(),
         container: pid.map(|pid| (id.to_owned(), pid)),
-        // This stands in for the server's process if that is hidden. A script can outlive the server.
+        // The fallback if the server's process is not visible. Not for a script, which can outlive the server.
         pid: pid.filter(|_| binary.is_some() && launch.script.is_none()),
         ..Candidate::new(host, Kind::Container, control, origin, launch)?
     })

@@ -19,17 +19,17 @@ use crate::{Error, Progress, Result};
 
 /// How long to wait before checking restored Kubernetes objects. The garbage collector reacts
 /// within a second or two, and the namespace controller after five.
-const KUBERNETES_WATCH: Duration = Duration::from_secs(15);
+const KUBERNETES_WAIT: Duration = Duration::from_secs(15);
 
 /// Executes the steps that are not done yet. After an error, calling this again resumes.
 ///
-/// `on_watch` is called when the keys are written and the wait begins.
+/// `on_wait` is called when the keys are written and the wait begins.
 pub async fn execute(
     journal: &mut Journal,
     client: &Client,
     safeguards: &Safeguards,
     progress: Progress,
-    on_watch: impl FnOnce(Duration) + Send,
+    on_wait: impl FnOnce(Duration) + Send,
 ) -> Result<Outcome> {
     journal.check_not_undone()?;
     let live = journal.pin(client).await?;
@@ -49,13 +49,14 @@ pub async fn execute(
     for registry in &mut registries {
         registry.items.retain(|item| journal.written_at(item.step).is_some());
     }
-    // Other applications delete keys in normal operation, for example from a queue.
+    // By default, only Kubernetes objects are checked: other applications delete keys in normal
+    // operation, for example from a queue.
     let has_controllers =
         registries.iter().any(|registry| registry.has_control_plane && !registry.items.is_empty());
     outcome.watched =
-        safeguards.watch.or(has_controllers.then_some(KUBERNETES_WATCH)).unwrap_or_default();
+        safeguards.watch.or(has_controllers.then_some(KUBERNETES_WAIT)).unwrap_or_default();
     if !outcome.watched.is_zero() {
-        on_watch(outcome.watched);
+        on_wait(outcome.watched);
         tokio::time::sleep(outcome.watched).await;
         outcome.vanished = vanished(journal, &registries, client, safeguards).await?;
         outcome.address_conflict =
@@ -120,7 +121,7 @@ async fn vanished(
     Ok(keys)
 }
 
-/// Whether Kubernetes removes or replaces this object in normal operation. A restored owner is watched in its place.
+/// Whether Kubernetes removes or replaces this object in normal operation. A restored owner is checked in its place.
 fn is_short_lived(item: &Item, restored: &HashSet<&str>) -> bool {
     let is_replaceable = matches!(&*item.kind, "Pod" | "Job" | "EndpointSlice")
         && item.owners.iter().any(|owner| restored.contains(&*owner.uid));
