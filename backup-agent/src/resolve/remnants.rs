@@ -20,17 +20,17 @@ pub(super) struct Remnants {
     /// The base's last revisions that are compacted, ending at the compact revision. Empty unless the compaction was
     /// recent.
     revisions: RangeInclusive<i64>,
-    found: BTreeMap<i64, Fingerprint>,
+    by_revision: BTreeMap<i64, Fingerprint>,
 }
 
 impl Remnants {
     pub(super) fn of(base: &dyn History) -> Result<Self> {
         let revisions = (base.revision() - TAIL_LENGTH as i64).max(1) + 1..=base.compact_revision();
-        let mut found = BTreeMap::new();
+        let mut by_revision = BTreeMap::new();
         for at in revisions.clone() {
-            found.extend(base.fingerprint(at)?.map(|fingerprint| (at, fingerprint)));
+            by_revision.extend(base.fingerprint(at)?.map(|fingerprint| (at, fingerprint)));
         }
-        Ok(Self { revisions, found })
+        Ok(Self { revisions, by_revision })
     }
 
     /// Returns a revision at which the delta contradicts the base backup, if there is one.
@@ -39,13 +39,14 @@ impl Remnants {
             return None;
         }
         // The base must have no event that the delta lacks, and must have every event that survives a compaction.
-        let base_has_extra = |whole: &Fingerprint| {
-            let found = self.found.get(&whole.revision);
-            found.is_some_and(|found| found.n_events >= whole.n_events && found != whole)
+        // So its fingerprint may differ only by having fewer events than the full revision, or more than the survivors.
+        let base_has_extra = |full: &Fingerprint| {
+            let base = self.by_revision.get(&full.revision);
+            base.is_some_and(|base| base.n_events >= full.n_events && base != full)
         };
         let base_lacks = |kept: &Fingerprint| {
-            let found = self.found.get(&kept.revision);
-            found.is_none_or(|found| found.n_events <= kept.n_events && found != kept)
+            let base = self.by_revision.get(&kept.revision);
+            base.is_none_or(|base| base.n_events <= kept.n_events && base != kept)
         };
         let differing = delta.fingerprints().find(base_has_extra);
         differing

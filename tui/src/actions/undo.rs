@@ -91,7 +91,7 @@ mod tests {
             read_at,
             lease,
         };
-        let back = |act: &Operation, was| {
+        let undo_of = |act: &Operation, was| {
             let mut rollback = Undo::of(act, replaced(was)).unwrap();
             assert_eq!(rollback.act(), None, "it is not done yet");
             rollback.revision = Some(12);
@@ -99,9 +99,9 @@ mod tests {
         };
         let delete =
             |reach, read_at| Operation::Delete { key: b"k".to_vec(), reach, read_at, n_keys: 1 };
-        assert_eq!(back(&put("new", 5, 0), Some("old")), put("old", 12, 7));
-        assert_eq!(back(&put("new", 0, 0), None), delete(KeyScope::One, 12));
-        assert_eq!(back(&delete(KeyScope::One, 5), Some("old")), put("old", 0, 7));
+        assert_eq!(undo_of(&put("new", 5, 0), Some("old")), put("old", 12, 7));
+        assert_eq!(undo_of(&put("new", 0, 0), None), delete(KeyScope::One, 12));
+        assert_eq!(undo_of(&delete(KeyScope::One, 5), Some("old")), put("old", 0, 7));
         assert!(Undo::of(&put("new", 5, 0), None).is_none());
         let prefix = delete(KeyScope::Prefix, 5);
         assert!(Undo::of(&prefix, replaced(Some("old"))).is_none(), "they are in a file");

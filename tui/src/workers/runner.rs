@@ -1,4 +1,6 @@
 //! Runs confirmed plans with the cluster crate's runner, and writes an audit line before and after each step.
+//!
+//! The audit log is permanent. An action's journal stays on disk only if the action is left unfinished.
 
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -20,7 +22,7 @@ const PROGRESS_MAX: usize = 64;
 pub struct Runner {
     client: Client,
     metrics_urls: Vec<String>,
-    answers: mpsc::Sender<Message>,
+    to_app: mpsc::Sender<Message>,
     recorder: Recorder,
     audit: Audit,
     stop: watch::Sender<bool>,
@@ -44,16 +46,16 @@ impl Drop for Runner {
 }
 
 impl Runner {
-    /// Progress goes to `answers`, and finished actions are recorded.
+    /// Progress goes to `to_app`, and finished actions are recorded.
     pub fn new(
         client: Client,
         metrics_urls: Vec<String>,
-        answers: mpsc::Sender<Message>,
+        to_app: mpsc::Sender<Message>,
         recorder: Recorder,
     ) -> Self {
         let stop = watch::channel(false).0;
         let (audit, in_flight) = (Audit::of_environment(), InFlight::default());
-        Self { client, metrics_urls, answers, recorder, audit, stop, in_flight }
+        Self { client, metrics_urls, to_app, recorder, audit, stop, in_flight }
     }
 
     /// Starts an action. In read-only mode, plans that change the cluster are rejected here too.
@@ -63,11 +65,11 @@ impl Runner {
         let metrics_urls = self.metrics_urls.clone();
         tokio::spawn(async move {
             let last = plan.steps.len().saturating_sub(1);
-            let stop = |reason: String| Progress::Stopped { step: last, reason };
+            let failed = |reason: String| Progress::Stopped { step: last, reason };
             let client = match Client::connect(config).await {
                 Ok(client) => client,
                 Err(error) => {
-                    let _ = progress.send(stop(error.message())).await;
+                    let _ = progress.send(failed(error.message())).await;
                     return;
                 }
             };
@@ -78,7 +80,7 @@ impl Runner {
                     sink.record(runner.run(confirmed, progress, stopped).await.0).await
                 }
                 Err(error) => {
-                    let _ = progress.send(stop(error.to_string())).await;
+                    let _ = progress.send(failed(error.to_string())).await;
                 }
             }
         });
@@ -90,9 +92,9 @@ impl Runner {
             self.prepare(id, &plan, world);
         tokio::spawn(async move {
             let began = Timestamp::now();
-            let reports = progress.clone();
+            let sender = progress.clone();
             // If the queue is full, this report is dropped. The next one supersedes it anyway.
-            let report = move |text| drop(reports.try_send(Progress::Doing { step: 0, text }));
+            let report = move |text| drop(sender.try_send(Progress::Doing { step: 0, text }));
             let result = async {
                 let writes = writes.filter(|_| !is_read_only && !plan.is_blocked());
                 let writes = writes.ok_or("not started: read-only mode, or the plan is blocked")?;
@@ -101,11 +103,11 @@ impl Runner {
                 past::execute(writes, &client, report, stopped).await
             };
             let result = Box::pin(result).await;
-            let reports = match result.clone() {
+            let final_reports = match result.clone() {
                 Ok(text) => vec![Progress::Done { step: 0, text, revision: None }, Progress::Ended],
                 Err(reason) => vec![Progress::Stopped { step: 0, reason }],
             };
-            for report in reports {
+            for report in final_reports {
                 let _ = progress.send(report).await;
             }
             sink.record(restore_record(plan, began, result)).await;
@@ -142,11 +144,11 @@ impl Runner {
             in_flight: Arc::clone(&self.in_flight),
         };
         let (progress, mut reports) = mpsc::channel(PROGRESS_MAX);
-        let answers = self.answers.clone();
+        let to_app = self.to_app.clone();
         tokio::spawn(async move {
             while let Some(progress) = reports.recv().await {
                 audit_writer.note(&progress);
-                let _ = answers.send(Message::Operation { id, progress }).await;
+                let _ = to_app.send(Message::Operation { id, progress }).await;
             }
         });
         RunContext {
@@ -155,7 +157,7 @@ impl Runner {
             is_read_only: world.mode == Mode::ReadOnly,
             progress,
             stopped,
-            sink: RecordSink { answers: self.answers.clone(), recorder: self.recorder.clone() },
+            sink: RecordSink { to_app: self.to_app.clone(), recorder: self.recorder.clone() },
         }
     }
 
@@ -200,14 +202,14 @@ struct RunContext {
 
 /// Where the record of a finished action goes.
 struct RecordSink {
-    answers: mpsc::Sender<Message>,
+    to_app: mpsc::Sender<Message>,
     recorder: Recorder,
 }
 
 impl RecordSink {
     async fn record(self, record: AuditRecord) {
         self.recorder.act(&record);
-        let _ = self.answers.send(Message::ActionEnded(Box::new(record))).await;
+        let _ = self.to_app.send(Message::ActionEnded(Box::new(record))).await;
     }
 }
 

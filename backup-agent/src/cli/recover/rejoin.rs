@@ -54,7 +54,7 @@ struct Printed {
     lost: Vec<String>,
     edits: Vec<String>,
     steps: Vec<String>,
-    /// Absent for a dry run.
+    /// `None` after a dry run or an undo.
     n_voters: Option<usize>,
     afterwards: Vec<String>,
 }

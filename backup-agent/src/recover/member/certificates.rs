@@ -13,6 +13,7 @@ use crate::advice::on_host_or_in_pod;
 use crate::error::{AgentError, Result};
 use crate::recover::access::Access;
 
+// The names of etcd's TLS settings.
 pub const SERVER: &str = "cert-file";
 pub const CLIENT_CA: &str = "trusted-ca-file";
 pub const PEER: &str = "peer-cert-file";

@@ -79,7 +79,7 @@ fn source_request(options: &Options, choice: &Choice) -> Result<SourceRequest> {
     })
 }
 
-/// Whether the flags name no source, or that of an earlier run.
+/// Whether the flags name either no source or the one that an earlier run used.
 pub fn is_same_source(options: &Options, earlier: &SourceRequest) -> Result<bool> {
     let paths = options.from_data_dir.iter().chain(&options.from_file);
     let paths = paths.map(|path| absolute(path)).collect::<Result<Vec<_>>>()?;
@@ -93,7 +93,7 @@ pub fn is_same_source(options: &Options, earlier: &SourceRequest) -> Result<bool
         (SourceRequest::Backup { cluster_id, .. }, Some(Latest)) => {
             options.cluster_id.as_deref().is_none_or(|scope| is_of(cluster_id, scope))
         }
-        // The store had more data than the directories that the flags name.
+        // The earlier run chose a backup because it had more data than the directories that the flags name.
         (SourceRequest::Backup { .. }, None) => options.from_file.is_none() && !options.no_store,
         _ => false,
     })

@@ -1,9 +1,12 @@
 //! The steps that use the backup store: they compare and keep the survivor's export, take a first
 //! backup, and record which cluster is current.
 //!
-//! A survivor is a member whose data outlived the loss of quorum. A timeline is one history of a
-//! cluster in the backup store. A cluster that was restored or recreated under the same ID has
-//! several, and their revisions cannot be compared.
+//! A survivor is a member whose data outlived the loss of quorum. Its export, or rescued snapshot,
+//! is built from its data directory, and may include the tail: the WAL entries that are not known
+//! to be committed.
+//!
+//! A timeline is one history of a cluster in the backup store. A cluster that was restored or
+//! recreated under the same ID has several, and their revisions cannot be compared.
 
 use super::{Step, StepId};
 use crate::backup::{BackupOptions, Provenance, ReadBack, disputed, store_snapshot, take};
@@ -111,7 +114,7 @@ impl<'a> Rescued<'a> {
         history.compare(&timeline, &workspace.snapshot(), content, has_tail).await
     }
 
-    /// Whether the export lacks nothing because of a damaged database.
+    /// False if the export lacks data because the database is damaged.
     fn is_complete(self) -> bool {
         self.workspace.request.exported.iter().all(|exported| exported.missing.is_empty())
     }
@@ -163,7 +166,7 @@ fn options(workspace: &Workspace, read_back: ReadBack) -> BackupOptions {
 }
 
 /// Records the new cluster as the old one's successor, so that its agent also prunes the old backups.
-pub async fn record_successor(workspace: &Workspace, new: &str) {
+pub async fn record_successor(workspace: &Workspace, new_id: &str) {
     let cluster_id = workspace.inventory.cluster_id();
     let Some(store) = workspace.store.as_deref().filter(|_| !is_imported(cluster_id)) else {
         return;
@@ -174,7 +177,7 @@ pub async fn record_successor(workspace: &Workspace, new: &str) {
         let old = matched.as_deref().or(catalogue.current_timeline(cluster_id));
         let old = old.unwrap_or(cluster_id);
         let mut notes = catalogue.fresh_notes(store, old).await;
-        notes.add_successor(new.to_owned());
+        notes.add_successor(new_id.to_owned());
         notes.write(store, old).await
     };
     if let Err(error) = noted.await {
@@ -185,18 +188,18 @@ pub async fn record_successor(workspace: &Workspace, new: &str) {
 /// Records a rollback: the old cluster is current again, although the new one has newer backups.
 pub async fn record_rollback(workspace: &Workspace, store: &dyn SnapshotStore) {
     let noted = async {
-        let new = workspace.request.cluster_id()?.to_string();
+        let new_id = workspace.request.cluster_id()?.to_string();
         let catalogue = Catalogue::read(store).await?;
         for timeline in catalogue.timelines_of(cluster_of(workspace.inventory.cluster_id())) {
             let mut notes = catalogue.notes(timeline).clone();
-            if notes.successors.extract_if(.., |successor| *successor == new).count() > 0 {
+            if notes.successors.extract_if(.., |successor| *successor == new_id).count() > 0 {
                 notes.write(store, timeline).await?;
             }
         }
-        let new = catalogue.current_timeline(&new).unwrap_or(&new);
-        let mut notes = catalogue.fresh_notes(store, new).await;
+        let new_timeline = catalogue.current_timeline(&new_id).unwrap_or(&new_id);
+        let mut notes = catalogue.fresh_notes(store, new_timeline).await;
         notes.undone = Some(jiff::Timestamp::now());
-        notes.write(store, new).await
+        notes.write(store, new_timeline).await
     };
     if let Err(error) = noted.await {
         tracing::warn!(%error, "cannot record the rollback in the store");

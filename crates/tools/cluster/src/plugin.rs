@@ -95,12 +95,12 @@ impl Plugin {
             return;
         };
         let is_down = member.state.is_removable() || member.state == MemberState::NeverStarted;
-        let is_about_it = matches!(finding.rule, "member-up" | "member-started");
-        // A member has no name until it has started, but its peer URL begins with the pod's.
+        let is_down_rule = matches!(finding.rule, "member-up" | "member-started");
+        // A member has no name until it has started, but its peer URL begins with the pod's name.
         let host = member.peer_urls.first().map(|url| quorate_host::host_of(url));
         let pod = host.as_ref().and_then(|host| host.split('.').next());
         if let Some(pod) = pod
-            && (is_down && is_about_it && finding.severity < Severity::Info)
+            && (is_down && is_down_rule && finding.severity < Severity::Info)
         {
             let (kubectl, pod) = (self.kubectl(), shell_word(pod.as_bytes()));
             // A blocked plan has no commands, and without quorum there is no plan.

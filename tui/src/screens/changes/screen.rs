@@ -223,8 +223,8 @@ impl Screen for Changes {
     }
 
     fn on_reply(&mut self, query_id: u64, reply: &Response, world: &mut World) -> Vec<Request> {
-        if let State::Comparing { query_id: own, activity, .. } = &mut self.state
-            && *own == query_id
+        if let State::Comparing { query_id: awaited, activity, .. } = &mut self.state
+            && *awaited == query_id
         {
             match reply {
                 Ok(Reply::Past(PastReply::Busy(latest))) => *activity = latest.clone(),

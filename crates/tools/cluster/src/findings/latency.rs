@@ -13,7 +13,7 @@ const WARNING_WINDOW_MIN: Duration = Duration::from_secs(5);
 
 /// A latency must be observed for this long before it causes an info finding. Until then, the p99 since the member
 /// started is used.
-const NOTE_WINDOW_MIN: Duration = Duration::from_secs(30);
+const INFO_WINDOW_MIN: Duration = Duration::from_secs(30);
 
 /// Whether a member looks slow, but has not been watched for long enough to warn.
 pub(super) fn is_latency_undecided(cluster: &ClusterSnapshot, thresholds: &Thresholds) -> bool {
@@ -30,7 +30,8 @@ fn is_session_new(cluster: &ClusterSnapshot) -> bool {
     cluster.leader_changes.window < WARNING_WINDOW_MIN
 }
 
-/// Picks one latency of a member: its recent p99, and the highest value that several recent samples have reached.
+/// Picks one latency of a member: its recent p99, and its recurring latency, which is the highest value that several
+/// recent samples have reached.
 type Recent = fn(&MemberSnapshot) -> (&Value<Duration>, Duration);
 
 struct Limits {
@@ -106,17 +107,17 @@ fn check_p99(
         let (p99, recurring) = recent(member);
         // A p99 counts only up to the latency that has recurred. A single outlier is at most an info finding.
         let severity_of = |p99: Duration| {
-            let hint = (p99 > limits.warning).then_some(Severity::Info);
-            limits.severity(p99.min(recurring)).or(hint)
+            let info = (p99 > limits.warning).then_some(Severity::Info);
+            limits.severity(p99.min(recurring)).or(info)
         };
         let is_sampled_enough = |p99: &&Duration| match severity_of(**p99) {
             None => true,
-            Some(Severity::Info) => member.latency_window >= NOTE_WINDOW_MIN,
+            Some(Severity::Info) => member.latency_window >= INFO_WINDOW_MIN,
             Some(Severity::Warning | Severity::Critical) => {
                 member.latency_window >= WARNING_WINDOW_MIN
             }
         };
-        let (took, severity, measure) =
+        let (took, severity, caption) =
             match (p99.known().filter(is_sampled_enough), total(totals).known()) {
                 // A disk that stalls now and then looks fast in most short windows.
                 (Some(&now), Some(&p99)) if severity_of(now).is_none() && p99 > limits.warning => {
@@ -126,7 +127,7 @@ fn check_p99(
                     let seconds = member.latency_window.as_secs_f64().max(1.0);
                     (p99, severity_of(p99), format!("p99 over the last {seconds:.0} s"))
                 }
-                // The cause may be long gone, so this is only a hint.
+                // The cause may be long gone, so this is only an info finding.
                 (None, Some(&p99)) => (
                     p99,
                     limits.severity(p99).map(|_| Severity::Info),
@@ -137,7 +138,7 @@ fn check_p99(
                     continue;
                 }
             };
-        slow.extend(severity.map(|severity| Slow { severity, member, took, measure }));
+        slow.extend(severity.map(|severity| Slow { severity, member, took, caption }));
     }
     let gap = (!idle.is_empty()).then(|| {
         let reason = format!("too few writes to measure the disk of {}", names(idle));
@@ -151,7 +152,7 @@ struct Slow<'a> {
     member: &'a MemberSnapshot,
     took: Duration,
     /// What `took` is, including the time that it covers.
-    measure: String,
+    caption: String,
 }
 
 struct LatencyRule<'a> {
@@ -171,10 +172,10 @@ fn group_by_severity(slow: &[Slow<'_>], latency_rule: &LatencyRule<'_>) -> Vec<F
             continue;
         }
         let names: Vec<_> = alike.iter().map(|slow| slow.member.label()).collect();
-        let measures = alike.chunk_by(|a, b| a.measure == b.measure).map(|same| {
+        let measures = alike.chunk_by(|a, b| a.caption == b.caption).map(|same| {
             let times =
                 same.iter().map(|slow| format!("{} {}", slow.member.label(), ms(slow.took)));
-            format!("{}: {}", same[0].measure, times.collect::<Vec<_>>().join(", "))
+            format!("{}: {}", same[0].caption, times.collect::<Vec<_>>().join(", "))
         });
         let measures = measures.collect::<Vec<_>>().join("; ");
         let title = format!("{} on {}", latency_rule.title, names.join(", "));
@@ -206,8 +207,8 @@ pub(super) fn linearizable_read(snapshot: &ClusterSnapshot, thresholds: &Thresho
         let tunnel = Plugin::current().and(member.round_trip.known());
         let limit = limit + tunnel.copied().unwrap_or_default();
         let is_slow = took.min(member.recurring.read) > limit && !is_session_new(snapshot);
-        let measure = "latest read".to_owned();
-        is_slow.then_some(Slow { severity: Severity::Warning, member, took, measure })
+        let caption = "latest read".to_owned();
+        is_slow.then_some(Slow { severity: Severity::Warning, member, took, caption })
     });
     let latency_rule = LatencyRule {
         rule: "read-latency",

@@ -18,6 +18,7 @@ impl FileView {
         }
         let mut entries = BTreeMap::new();
         self.scan_selected(selection, progress, |at, kv| {
+            // Version 0 marks a deletion.
             if kv.version == 0 {
                 entries.remove(&kv.key);
             } else {

@@ -63,10 +63,10 @@ fn obstacle(local: &Local<'_>) -> Option<(String, &'static str)> {
 /// counted.
 fn space_needed(local: &Local<'_>) -> u64 {
     let length = |path: &Path| path.metadata().map_or(0, |metadata| metadata.len());
-    let rows = local.member.db_in_use.last().copied();
+    let in_use = local.member.db_in_use.last().copied();
     let wal = local.data_dir.wal_in_member().map(|_| local.data_dir.wal());
     let segments = wal.and_then(|wal| list_segments(&OsDisk, &wal).ok()).unwrap_or_default();
-    rows.unwrap_or_else(|| length(&local.data_dir.database()))
+    in_use.unwrap_or_else(|| length(&local.data_dir.database()))
         + segments.iter().map(|segment| length(&segment.path)).sum::<u64>()
 }
 

@@ -205,7 +205,7 @@ impl Interval<'_> {
         let before = self.first.counters.methods.get(name).unwrap_or(&never_called);
         let own = |sample: &Sample| sample.counters.own.get(name).copied().unwrap_or_default();
         let (first, last) = (own(self.first), own(self.last));
-        // These are upper bounds, so that an own request never remains.
+        // Subtract upper bounds, so that no own request is attributed to another client.
         let own_sent = last.max.saturating_sub(first.min) as f64;
         let own_failed = last.failed_max.saturating_sub(first.failed_min) as f64;
         let requests = without_own(now.requests - before.requests, own_sent)?;
