@@ -82,7 +82,7 @@ impl StatusCommand {
         report.recorded_at = health.recorded.map(|recorded| recorded.at);
         (report.last_drill, report.stores) = (health.notes.proved.clone(), health.stores.clone());
         if let Some(recorded) = health.recorded.filter(|_| health.problems.is_empty())
-            && let Some(window) = catching_up(&windows(&catalogue, timeline), recorded.revision)
+            && let Some(window) = newest_window(&windows(&catalogue, timeline), recorded.revision)
         {
             report.restorable = Some(window);
         }
@@ -99,7 +99,7 @@ impl StatusCommand {
 
 /// The newest restore window (a backup and the deltas after it), ignoring backups that are ahead of the `recorded`
 /// revision and have no deltas yet. The next delta will join those backups to this window.
-fn catching_up(all: &[Window], recorded: i64) -> Option<Window> {
+fn newest_window(all: &[Window], recorded: i64) -> Option<Window> {
     all.iter().rfind(|window| window.has_deltas || window.from <= recorded).cloned()
 }
 
@@ -210,7 +210,7 @@ mod tests {
             until,
             has_deltas: from < to,
         });
-        let start = |recorded| catching_up(&all, recorded).map(|window| window.from);
+        let start = |recorded| newest_window(&all, recorded).map(|window| window.from);
         assert_eq!([10, 15].map(start), [Some(1), Some(15)]);
     }
 }

@@ -41,7 +41,7 @@ pub struct RecoverRequest {
     pub source: SourceRequest,
     /// The first member is restored, and the others join it.
     pub members: Vec<MemberTarget>,
-    /// Members that an earlier run planned and may have added as learners.
+    /// Members that are no longer in the plan, but that an earlier run may have added as learners.
     #[serde(default)]
     pub dropped: Vec<MemberTarget>,
     /// The first member's new data directory. Must not exist, or be empty.
@@ -65,7 +65,7 @@ pub struct RecoverRequest {
     pub is_fenced: bool,
     /// Term and index of the survivor's last log entry when the log was first read.
     pub log_end: Option<(u64, u64)>,
-    /// Discard what the survivor has written since then.
+    /// Discard what the survivor has written after `log_end`.
     #[serde(default)]
     pub is_later_lost: bool,
     /// What the survivor's export held when the plan was made.
@@ -114,7 +114,7 @@ impl RecoverRequest {
         self.in_place.as_ref().is_some_and(|in_place| in_place.first().is_pod())
     }
 
-    /// The members at the end, including those that join by themselves.
+    /// The members of the recovered cluster, including those that join by themselves.
     pub fn final_members(&self) -> impl Iterator<Item = &MemberTarget> {
         self.members.iter().chain(self.in_place.iter().flat_map(|in_place| &in_place.pods))
     }

@@ -87,16 +87,16 @@ pub fn compare(content: &SnapshotContent, expected: &SnapshotFacts) -> Result<()
 pub fn hash_after_compaction(path: &Path, revision: i64, compact_revision: i64) -> FileResult<u32> {
     let database = SnapshotFile::open(path)?.database()?;
     let Some(keys) = database.bucket(bucket::KEY)? else { return Ok(0) };
-    let not_a_row = || FileError::unsupported(path, "invalid revision in bucket key");
+    let invalid_row = || FileError::unsupported(path, "invalid revision in bucket key");
     let mut newest = NewestRevisions::new(revision);
     for row in keys.rows()? {
         let (key, value) = row?;
-        newest.push(&key, &value).then_some(()).ok_or_else(not_a_row)?;
+        newest.push(&key, &value).then_some(()).ok_or_else(invalid_row)?;
     }
     let mut hasher = KvHasher::new(revision, compact_revision, newest.keep_set(compact_revision));
     for row in keys.rows()? {
         let (key, value) = row?;
-        hasher.push(&key, &value).then_some(()).ok_or_else(not_a_row)?;
+        hasher.push(&key, &value).then_some(()).ok_or_else(invalid_row)?;
     }
     Ok(hasher.finish().hash)
 }

@@ -66,18 +66,18 @@ fn find(program: &'static str, words: &[OsString]) -> Outcome<Option<(Session, &
             Action::Group(_) => (Order::First, "Incorrect Usage."),
             _ => (Order::Anywhere, "Incorrect Usage:"),
         };
-        let text = || help::command_help(&path, command);
+        let help_text = || help::command_help(&path, command);
         let given = read(command.flags, rest, order);
-        let given = given.map_err(|reason| usage_error(mark, &reason, &text()))?;
+        let given = given.map_err(|reason| usage_error(mark, &reason, &help_text()))?;
         let is_bare_group = order == Order::First && given.words.is_empty();
         if given.is_on("help") || is_bare_group {
-            print_text(text());
+            print_text(help_text());
             return Ok(None);
         }
-        let Action::Group(below) = command.action else {
+        let Action::Group(subcommands) = command.action else {
             return Ok(Some((Session { program, global, given }, command)));
         };
-        (commands, words) = (below, &rest[rest.len() - given.words.len()..]);
+        (commands, words) = (subcommands, &rest[rest.len() - given.words.len()..]);
     }
 }
 
@@ -111,8 +111,8 @@ fn unknown(program: &'static str, name: &str) -> Failure {
     failure
 }
 
-/// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. `mark` is
-/// the prefix on stdout, whose punctuation differs between groups and commands.
+/// Like etcdctl, reports a usage error twice: above the help on stdout, and on stderr. The punctuation
+/// of `mark`, the prefix on stdout, differs between groups and commands.
 fn usage_error(mark: &str, reason: &str, help: &str) -> Failure {
     print_text(format!("{mark} {reason}\n\n{help}"));
     Failure::general(reason)

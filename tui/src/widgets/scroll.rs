@@ -12,8 +12,8 @@ pub struct Scroll {
     pub at: usize,
     /// The first visible line, updated during drawing.
     top: Cell<usize>,
-    /// The viewport height. A page is one line less.
-    room: Cell<usize>,
+    /// In lines. A page is one line less.
+    height: Cell<usize>,
     /// The length of the text as it was last drawn, after wrapping.
     n_drawn: Cell<usize>,
 }
@@ -25,9 +25,9 @@ impl Scroll {
     /// Handles a movement key. Returns `false` for any other key.
     pub fn handle_action(&mut self, action: Action, n_lines: usize) -> bool {
         let last = n_lines.saturating_sub(1);
-        let page = match self.room.get() {
+        let page = match self.height.get() {
             0 => PAGE_LINES,
-            room => room.saturating_sub(1).max(1),
+            height => height.saturating_sub(1).max(1),
         };
         self.at = match action {
             Action::Up => self.at.saturating_sub(1),
@@ -41,15 +41,15 @@ impl Scroll {
         true
     }
 
-    /// The visible range of `n_lines` in a viewport of height `room`. It includes line `at`.
-    pub fn window_at(&self, at: usize, n_lines: usize, room: usize) -> Range<usize> {
+    /// The visible range of `n_lines` in a viewport of `height` lines. It includes line `at`.
+    pub fn window_at(&self, at: usize, n_lines: usize, height: usize) -> Range<usize> {
         let at = at.min(n_lines.saturating_sub(1));
-        let room = room.max(1);
-        let highest = n_lines.saturating_sub(room);
-        let top = self.top.get().clamp((at + 1).saturating_sub(room), at).min(highest);
+        let height = height.max(1);
+        let top_max = n_lines.saturating_sub(height);
+        let top = self.top.get().clamp((at + 1).saturating_sub(height), at).min(top_max);
         self.top.set(top);
-        self.room.set(room);
-        top..(top + room).min(n_lines)
+        self.height.set(height);
+        top..(top + height).min(n_lines)
     }
 
     /// Keeps the selected line in place on screen when its index changes from `before` to `now`, because lines were
@@ -60,11 +60,11 @@ impl Scroll {
     }
 
     /// The visible range for text without a selection, where the position is the first visible line.
-    pub fn text_window(&self, n_lines: usize, room: usize) -> Range<usize> {
-        self.room.set(room);
+    pub fn text_window(&self, n_lines: usize, height: usize) -> Range<usize> {
+        self.height.set(height);
         self.n_drawn.set(n_lines);
-        let top = self.at.min(n_lines.saturating_sub(room));
-        top..(top + room).min(n_lines)
+        let top = self.at.min(n_lines.saturating_sub(height));
+        top..(top + height).min(n_lines)
     }
 
     /// Scrolls the text that was last drawn.
@@ -72,10 +72,11 @@ impl Scroll {
         self.scroll_text(action, 0)
     }
 
-    /// Scrolls text. Unlike a list, text stops scrolling once its last line is visible.
+    /// Scrolls text. Unlike a list, text stops scrolling once its last line is visible. If the text was drawn with
+    /// more than `n_lines` lines, that length is used.
     pub fn scroll_text(&mut self, action: Action, n_lines: usize) -> bool {
         let n_lines = n_lines.max(self.n_drawn.get());
-        let n_positions = (n_lines + 1).saturating_sub(self.room.get()).max(1);
+        let n_positions = (n_lines + 1).saturating_sub(self.height.get()).max(1);
         // The viewport may have grown since the position was set.
         self.at = self.at.min(n_positions - 1);
         self.handle_action(action, n_positions)

@@ -29,7 +29,8 @@ pub struct WithData<'a> {
     pub facts: &'a SurvivorFacts,
 }
 
-/// This host comes first. `abandoned` is the ID of an earlier recovery that may still keep members stopped.
+/// Surveys this host and the `--ssh` hosts, and returns them in that order.
+/// `abandoned` is the ID of an earlier recovery that may still keep members stopped.
 pub async fn survey_hosts(
     connections: &Hosts,
     options: &Options,
@@ -59,6 +60,7 @@ fn with_leave_out_hint(error: AgentError) -> AgentError {
     AgentError::refused(what, format!("{hint} If a host is lost, leave it out of --ssh."))
 }
 
+/// Rejects a host that another recovery holds, or whose member is unusable or conflicts with an `earlier` one.
 fn check_host(
     host: &SurveyedHost,
     earlier: &[SurveyedHost],
@@ -74,6 +76,7 @@ fn check_host(
             ),
         ));
     }
+    // A remote host may run only a control plane, without a member.
     if survey.member.is_none() && host.ssh.is_some() && survey.control_plane.is_some() {
         return Ok(());
     }
@@ -176,24 +179,24 @@ pub fn with_data(hosts: &[SurveyedHost]) -> impl Iterator<Item = WithData<'_>> {
 /// compared with that of a survivor. So a single-member cluster counts only if there is nothing else, and if the
 /// operator has not named a backup.
 pub fn survivors(hosts: &[SurveyedHost], has_named_source: bool) -> Result<Vec<WithData<'_>>> {
-    let (mut found, mut alone): (Vec<_>, Vec<_>) =
+    let (mut usable, mut single_member): (Vec<_>, Vec<_>) =
         with_data(hosts).partition(|member| member.facts.members.len() > 1);
     // Revision 1 is an empty store.
-    alone.retain(|member| !has_named_source && member.facts.revision_max() > 1);
-    let highest = found.iter().map(|member| member.facts.revision_max()).max().unwrap_or_default();
+    single_member.retain(|member| !has_named_source && member.facts.revision_max() > 1);
+    let highest = usable.iter().map(|member| member.facts.revision_max()).max().unwrap_or_default();
     // Keep a single-member cluster with a higher revision, because it may be the result of an earlier recovery.
-    alone.retain(|member| member.facts.revision_max() > highest);
-    found.append(&mut alone);
+    single_member.retain(|member| member.facts.revision_max() > highest);
+    usable.append(&mut single_member);
     let is_unrelated = |member: &&WithData<'_>| {
-        let ids = [&member.facts.cluster_id, &found[0].facts.cluster_id];
+        let ids = [&member.facts.cluster_id, &usable[0].facts.cluster_id];
         (ids[0] != ids[1] && ids.iter().all(|id| !id.is_empty())) || member.facts.members.len() == 1
     };
-    match found.iter().skip(1).find(is_unrelated) {
-        None => Ok(found),
+    match usable.iter().skip(1).find(is_unrelated) {
+        None => Ok(usable),
         Some(other) => Err(AgentError::refused(
             format!(
                 "the hosts hold data of different clusters: {}; {}",
-                describe_member(found[0].host.ssh.as_ref(), found[0].member),
+                describe_member(usable[0].host.ssh.as_ref(), usable[0].member),
                 describe_member(other.host.ssh.as_ref(), other.member)
             ),
             "Stop the member whose data is obsolete, and move that data away. To restore a backup instead, pass --from-backup latest.",

@@ -85,7 +85,7 @@ struct PreviousState {
     leaderless_since: Option<Timestamp>,
     alarms: Vec<Alarm>,
     members: BTreeMap<MemberId, Known>,
-    compacted: Option<Timestamp>,
+    compacted_at: Option<Timestamp>,
 }
 
 /// What the timeline remembers about one member.
@@ -159,8 +159,8 @@ impl Timeline {
 
     fn push(&mut self, event: Event) {
         // Usually appends. Only events derived from metrics belong earlier.
-        let place = self.events.iter().rposition(|known| known.at <= event.at);
-        self.events.insert(place.map_or(0, |at| at + 1), event);
+        let previous = self.events.iter().rposition(|other| other.at <= event.at);
+        self.events.insert(previous.map_or(0, |index| index + 1), event);
         if self.events.len() > EVENTS_MAX {
             self.events.pop_front();
         }
@@ -182,14 +182,14 @@ impl Timeline {
         let before = std::mem::replace(&mut self.report, evaluate(cluster, &self.thresholds));
         let mut begun = Vec::new();
         for finding in &mut self.report.findings {
-            let known = before.findings.iter().find(|known| known.is_same(finding));
-            let since = known.and_then(|known| known.since);
+            let previous = before.findings.iter().find(|old| old.is_same(finding));
+            let since = previous.and_then(|old| old.since);
             finding.since = since.or_else(|| Some(start_time(cluster, finding)));
-            if known.is_none() {
+            if previous.is_none() {
                 begun.push(finding.clone());
             }
         }
-        let is_over = |known: &Finding| !self.report.findings.iter().any(|now| now.is_same(known));
+        let is_over = |old: &Finding| !self.report.findings.iter().any(|now| now.is_same(old));
         let ended: Vec<Finding> = before.findings.into_iter().filter(is_over).collect();
         // The findings of the first successful snapshot are not changes, so they create no events.
         let is_first = self.last.is_none();
@@ -230,7 +230,7 @@ impl Timeline {
                 self.push(Event { at, source, weight, text, places });
             }
         }
-        if let Some(at) = compacted(cluster) {
+        if let Some(at) = last_compaction(cluster) {
             let text = "last compaction before this session".into();
             self.push(Event { at, source, weight, text, places: Vec::new() });
         }
@@ -247,16 +247,16 @@ impl Timeline {
             }
             return;
         };
-        let present = (leader, cluster.term.known().copied().unwrap_or_default());
+        let current = (leader, cluster.term.known().copied().unwrap_or_default());
         let gap = last.leaderless_since.take().map_or_else(String::new, |since| {
             let span = cluster.at.duration_since(since).unsigned_abs();
             format!("; no leader for {}", short_duration(span))
         });
-        if let Some((before, term)) = last.leader.filter(|before| *before != present) {
+        if let Some((before, term)) = last.leader.filter(|before| *before != current) {
             let (old, new) = (cluster.label_of(before), cluster.label_of(leader));
             let text = match before == leader {
-                true => format!("{new} re-elected, term {term} → {}{gap}", present.1),
-                false => format!("leader {old} → {new}, term {term} → {}{gap}", present.1),
+                true => format!("{new} re-elected, term {term} → {}{gap}", current.1),
+                false => format!("leader {old} → {new}, term {term} → {}{gap}", current.1),
             };
             let places = vec![
                 Location::Member { id: leader },
@@ -267,7 +267,7 @@ impl Timeline {
             let text = format!("leader available again{gap}");
             self.observe(cluster.at, EventSeverity::Good, text, Vec::new());
         }
-        last.leader = Some(present);
+        last.leader = Some(current);
     }
 
     fn record_alarms(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
@@ -330,15 +330,15 @@ impl Timeline {
     }
 
     fn record_compaction(&mut self, cluster: &ClusterSnapshot, last: &mut PreviousState) {
-        let now = compacted(cluster);
+        let now = last_compaction(cluster);
         if let Some(now) = now
-            && last.compacted.is_none_or(|before| now > before)
+            && last.compacted_at.is_none_or(|before| now > before)
         {
-            if last.compacted.is_some() {
+            if last.compacted_at.is_some() {
                 let text = "history was compacted".into();
                 self.observe(cluster.at, EventSeverity::Info, text, Vec::new());
             }
-            last.compacted = Some(now);
+            last.compacted_at = Some(now);
         }
     }
 }
@@ -352,7 +352,7 @@ impl PreviousState {
             leaderless_since: None,
             alarms: Vec::new(),
             members: members.collect(),
-            compacted: compacted(cluster),
+            compacted_at: last_compaction(cluster),
         }
     }
 }
@@ -375,19 +375,19 @@ impl Known {
 }
 
 fn is_reportable(finding: &Finding) -> bool {
-    let is_standing_advice =
+    let is_late_info =
         finding.severity == Severity::Info && LATE_INPUT_RULES.contains(&finding.rule);
-    !RULES_WITH_OWN_EVENT.contains(&finding.rule) && !is_standing_advice
+    !RULES_WITH_OWN_EVENT.contains(&finding.rule) && !is_late_info
 }
 
 /// Whether a member that the finding is about responds or has been removed.
 fn is_observable(cluster: &ClusterSnapshot, finding: &Finding) -> bool {
-    let answers = |member: &MemberSnapshot| {
+    let responds = |member: &MemberSnapshot| {
         matches!(member.state, MemberState::Healthy | MemberState::Impaired { .. })
     };
     match finding.members.as_slice() {
-        [] => cluster.members.iter().any(answers),
-        members => members.iter().any(|id| cluster.member(*id).is_none_or(answers)),
+        [] => cluster.members.iter().any(responds),
+        members => members.iter().any(|id| cluster.member(*id).is_none_or(responds)),
     }
 }
 
@@ -402,7 +402,7 @@ fn start_time(cluster: &ClusterSnapshot, finding: &Finding) -> Timestamp {
 }
 
 /// The time of the latest compaction on any member.
-fn compacted(cluster: &ClusterSnapshot) -> Option<Timestamp> {
+fn last_compaction(cluster: &ClusterSnapshot) -> Option<Timestamp> {
     cluster.members.iter().filter_map(|member| member.last_compaction.known().copied()).max()
 }
 

@@ -47,13 +47,13 @@ fn draw_row(world: &World, area: &mut Area<'_>) {
     tiles.sort_by_key(|tile| tile.rank);
     let mut x = 1;
     for tile in tiles {
-        let label = tile.label.len() + 1;
-        if x + label + tile.width > area.width() + 1 {
+        let label_width = tile.label.len() + 1;
+        if x + label_width + tile.width > area.width() + 1 {
             break;
         }
-        area.cell(x, label, Align::Left, tile.label, world.look.theme.quiet);
-        tile.draw_value(x + label, tile.width - 1, area);
-        x += label + tile.width;
+        area.cell(x, label_width, Align::Left, tile.label, world.look.theme.quiet);
+        tile.draw_value(x + label_width, tile.width - 1, area);
+        x += label_width + tile.width;
     }
 }
 
@@ -67,8 +67,8 @@ pub fn draw_tiles(world: &World, has_status: bool, buffer: &mut Buffer, rect: Re
     }
     let width_of = |tiles: &[Tile]| tiles.iter().map(|tile| tile.width).sum::<usize>();
     while width_of(&tiles) > area.width() {
-        let highest = tiles.iter().map(|tile| tile.rank).max();
-        tiles.retain(|tile| Some(tile.rank) != highest);
+        let rank_max = tiles.iter().map(|tile| tile.rank).max();
+        tiles.retain(|tile| Some(tile.rank) != rank_max);
     }
     // Spare width goes into the gaps. It depends only on the terminal, so nothing moves when values change.
     let gap = (area.width() - width_of(&tiles)) / tiles.len().max(1);

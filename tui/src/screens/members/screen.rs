@@ -58,7 +58,7 @@ impl Members {
     }
 
     /// Selects the member that was last selected on any screen.
-    fn follow(&mut self, world: &World) {
+    fn sync_selection(&mut self, world: &World) {
         self.list.selected = world.member.map(|id| id.to_string());
     }
 }
@@ -73,13 +73,13 @@ impl Screen for Members {
     }
 
     fn hints(&self, world: &World) -> Vec<Hint> {
-        let part = if self.is_in_findings { "members" } else { "findings" };
+        let other_panel = if self.is_in_findings { "members" } else { "findings" };
         let mut hints = vec![(Action::Open, "open")];
         if !self.is_in_findings {
             hints.push((Action::Menu, "actions"));
         }
         if !world.report.findings.is_empty() {
-            hints.push((Action::NextPart, part));
+            hints.push((Action::NextPart, other_panel));
         }
         if !self.is_in_findings {
             hints.push((Action::Filter, "filter"));
@@ -96,7 +96,7 @@ impl Screen for Members {
     }
 
     fn open(&mut self, _location: &Location, world: &mut World) -> Vec<Request> {
-        self.follow(world);
+        self.sync_selection(world);
         Vec::new()
     }
 
@@ -176,6 +176,7 @@ impl Screen for Members {
 }
 
 /// The action menu for a member. Entries that a plan would block are disabled, with the reason.
+/// "y" and "typed" say how an entry is confirmed.
 pub fn member_menu(member: &MemberSnapshot, world: &World) -> Menu {
     let name = quoted(&member.label());
     let id = member.id;

@@ -38,7 +38,7 @@ pub(super) struct Handshake {
 pub(super) async fn handshake(
     url: &str,
     tls: Option<&Tls>,
-    limit: Duration,
+    timeout: Duration,
 ) -> io::Result<Handshake> {
     let (_, host, port) =
         MemberUrl::new(url).http_parts().ok_or_else(|| io::Error::other("the URL has no port"))?;
@@ -61,7 +61,7 @@ pub(super) async fn handshake(
         let stream = relay::connect(&host, port).await?;
         TlsConnector::from(Arc::new(config)).connect(name, stream).await
     };
-    let failure = match tokio::time::timeout(limit, connect).await {
+    let failure = match tokio::time::timeout(timeout, connect).await {
         Ok(Ok(mut stream)) => {
             // Closing with unread data resets the connection, which can fail the server's side of the handshake.
             let close = async {
