@@ -87,20 +87,20 @@ impl DirectoryStore {
 
 /// Copies all of `input`, and counts the bytes in `moved`. Each side comes with its path, for error messages.
 fn copy(
-    input: (&mut File, &Path),
-    output: (&mut impl Write, &Path),
+    (input, input_path): (&mut File, &Path),
+    (output, output_path): (&mut impl Write, &Path),
     moved: &AtomicU64,
 ) -> Result<u64> {
-    let total = input.0.metadata().map_err(AgentError::io("stat", input.1))?.len();
+    let total = input.metadata().map_err(AgentError::io("stat", input_path))?.len();
     let progress = Progress::bytes("copying", total);
     let mut chunk = vec![0; CHUNK_BYTES];
     let mut n_copied = 0;
     loop {
-        let n_read = input.0.read(&mut chunk).map_err(AgentError::io("read", input.1))?;
+        let n_read = input.read(&mut chunk).map_err(AgentError::io("read", input_path))?;
         if n_read == 0 {
             return Ok(n_copied);
         }
-        output.0.write_all(&chunk[..n_read]).map_err(AgentError::io("write", output.1))?;
+        output.write_all(&chunk[..n_read]).map_err(AgentError::io("write", output_path))?;
         n_copied += n_read as u64;
         moved.store(n_copied, Ordering::Relaxed);
         progress.add(n_read as u64);

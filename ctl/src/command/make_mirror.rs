@@ -149,13 +149,13 @@ impl Mirror {
         let options =
             WatchOptions { key, range_end, start_revision: revision + 1, ..Default::default() };
         let mut watcher = self.source.watch().start(options);
-        let mut report = Instant::now() + REPORT_INTERVAL;
+        let mut next_report = Instant::now() + REPORT_INTERVAL;
         loop {
             let message = tokio::select! {
                 message = watcher.next() => message,
-                () = tokio::time::sleep_until(report) => {
+                () = tokio::time::sleep_until(next_report) => {
                     print_line(copied.to_string());
-                    report += REPORT_INTERVAL;
+                    next_report += REPORT_INTERVAL;
                     continue;
                 }
             };
@@ -209,8 +209,8 @@ impl Mirror {
         let mut batch_revision = 0;
         for event in events {
             let Some(kv) = event.kv else { continue };
-            let is_new = kv.mod_revision != batch_revision || batch.len() >= max_txn_ops.max(1);
-            if is_new && !batch.is_empty() {
+            let ends_batch = kv.mod_revision != batch_revision || batch.len() >= max_txn_ops.max(1);
+            if ends_batch && !batch.is_empty() {
                 self.commit(&mut batch, copied).await?;
             }
             batch_revision = kv.mod_revision;

@@ -12,10 +12,10 @@ const SECRETS: [&str; 3] = ["--user", "--password", "--auth-jwt-token"];
 pub fn suggest_v3_command(program: &str, words: &[OsString], at: usize) -> Option<String> {
     let name = words.get(at)?.to_string_lossy();
     let command = COMMANDS.iter().find(|command| command.name == name)?;
-    let mut line = vec![program.to_owned()];
-    line.extend(safe_to_echo(words.get(1..at).unwrap_or_default()));
+    let mut invocation = vec![program.to_owned()];
+    invocation.extend(safe_to_echo(words.get(1..at).unwrap_or_default()));
     let given = read(command.flags, &words[at + 1..], Order::Anywhere).unwrap_or_default();
-    let advice = Advice { line, given }.on(&name);
+    let advice = Advice { invocation, given }.for_command(&name);
     Some(format!(
         "`{name}` is a v2 command. {advice}\nTo use the v2 API, if the server supports it, set ETCDCTL_API=2."
     ))
@@ -30,7 +30,7 @@ fn safe_to_echo(words: &[OsString]) -> Vec<String> {
 
 struct Advice {
     /// The program and its global flags.
-    line: Vec<String>,
+    invocation: Vec<String>,
     /// The v2 command's flags and arguments.
     given: ParsedArgs,
 }
@@ -38,7 +38,7 @@ struct Advice {
 impl Advice {
     /// The advice for the v2 command `name`: its v3 equivalent, or a note that v3 has no
     /// directories.
-    fn on(&self, name: &str) -> String {
+    fn for_command(&self, name: &str) -> String {
         let (key, given) = (self.word(0, "KEY"), &self.given);
         let dir_prefix = format!("{}/", key.trim_end_matches('/'));
         let value = self.word(1, "VALUE");
@@ -53,8 +53,8 @@ impl Advice {
             "update" => self.transaction(&format!("create({quoted}) > \"0\""), &put),
             "set" if given.number("ttl") > 0 => {
                 let ttl = given.number("ttl").to_string();
-                let lease = self.show(&["lease", "grant", &ttl]);
-                let put = self.show(&["put", &key, &value, "--lease=ID"]);
+                let lease = self.render(&["lease", "grant", &ttl]);
+                let put = self.render(&["put", &key, &value, "--lease=ID"]);
                 format!("In v3, grant a lease and pass its ID to put:\n\t{lease}\n\t{put}")
             }
             "set" => self.suggest("put", &[&key, &value], &[]),
@@ -71,9 +71,9 @@ impl Advice {
             "cluster-health" => self.suggest("endpoint", &["health"], &["--cluster"]),
             "backup" => {
                 let directory = Some(given.text("data-dir")).filter(|text| !text.is_empty());
-                let running = self.show(&["snapshot", "save", "FILE"]);
+                let running = self.render(&["snapshot", "save", "FILE"]);
                 let stopped =
-                    self.show(&["snapshot", "export", directory.unwrap_or("DATA_DIR"), "FILE"]);
+                    self.render(&["snapshot", "export", directory.unwrap_or("DATA_DIR"), "FILE"]);
                 format!("In v3, use save for a running member or export for a stopped one:\n\t{running}\n\t{stopped}")
             }
             _ => "v3 has no directories. Write a key such as a/b directly, and list keys with `get a/ --prefix`."
@@ -105,26 +105,26 @@ impl Advice {
             true => [&[command], flags, &["--"], words].concat(),
             false => [&[command], words, flags, &more].concat(),
         };
-        format!("The v3 equivalent is:\n\t{}", self.show(&line))
+        format!("The v3 equivalent is:\n\t{}", self.render(&line))
     }
 
     fn transaction(&self, condition: &str, request: &str) -> String {
-        let lines = [condition, "", request, "", ""].map(shell).join(" ");
+        let lines = [condition, "", request, "", ""].map(shell_quote).join(" ");
         format!(
             "The v3 equivalent is a transaction:\n\tprintf '%s\\n' {lines} | {}",
-            self.show(&["txn"])
+            self.render(&["txn"])
         )
     }
 
     /// A shell-quoted command line: the program, its global flags and `words`.
-    fn show(&self, words: &[&str]) -> String {
-        let words = self.line.iter().map(String::as_str).chain(words.iter().copied());
-        words.map(shell).collect::<Vec<_>>().join(" ")
+    fn render(&self, words: &[&str]) -> String {
+        let words = self.invocation.iter().map(String::as_str).chain(words.iter().copied());
+        words.map(shell_quote).collect::<Vec<_>>().join(" ")
     }
 }
 
-/// Shell-quotes a word. Quoting fails only on a NUL byte, which arguments cannot contain.
-fn shell(word: &str) -> String {
+/// Quoting fails only on a NUL byte, which arguments cannot contain.
+fn shell_quote(word: &str) -> String {
     shlex::try_quote(word).unwrap_or_default().into_owned()
 }
 

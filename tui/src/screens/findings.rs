@@ -248,7 +248,7 @@ impl Item<'_> {
         let (text, how) = match self {
             Item::Remedy(remedy) if remedy.act.is_some() => (remedy.title.clone(), "plan"),
             Item::Remedy(remedy) => (remedy.title.clone(), "manual"),
-            Item::Location(location) => (name(location, world), ""),
+            Item::Location(location) => (link_text(location, world), ""),
         };
         let room = width.saturating_sub(how.len() + 4);
         let mut lines = Vec::new();
@@ -301,7 +301,7 @@ fn detail_lines(finding: &Finding, world: &World, width: usize) -> Vec<Line<'sta
     lines
 }
 
-fn name(location: &Location, world: &World) -> String {
+fn link_text(location: &Location, world: &World) -> String {
     match location {
         Location::Member(id) => world.cluster.label_of(*id),
         Location::Charts(Some(measure)) => {

@@ -19,11 +19,11 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(2);
 /// Switch members after this long without a message.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Sends changes until the task is cancelled. A slow screen applies backpressure instead of growing
-/// a queue.
-pub(super) async fn watch(client: &Client, prefix: Vec<u8>, from: i64, replier: &Replier) {
+/// Sends the changes from `revision` on (0 means now) until the task is cancelled. A slow screen applies backpressure
+/// instead of growing a queue.
+pub(super) async fn watch(client: &Client, prefix: Vec<u8>, revision: i64, replier: &Replier) {
     // `is_silent` is true until the first message, and again while the member does not respond.
-    let (mut start_at, mut is_silent) = (from, true);
+    let (mut start_at, mut is_silent) = (revision, true);
     loop {
         let options = WatchOptions {
             key: if prefix.is_empty() { vec![0] } else { prefix.clone() }.into(),

@@ -13,7 +13,7 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step<
     let check = "the API servers, controller managers and schedulers have exited";
     let step = Step::new(StepId::StopKubernetes, title, check, stop_all(workspace, in_place));
     let step = step.equivalent(commands(in_place, |commands| commands.stop));
-    let undo = on_all(in_place, async |host, own| own.start(&workspace.host(host), None).await);
+    let undo = on_all(in_place, async |host, plane| plane.start(&workspace.host(host), None).await);
     Some(step.brief("stopped the control plane").undo("the manifests are moved back", undo))
 }
 
@@ -23,9 +23,9 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
         StepId::StartKubernetes,
         format!("start the API server, then the controllers, and restart the kubelet on {hosts}"),
         "every API server passes /readyz",
-        on_all(in_place, async |host, own| {
+        on_all(in_place, async |host, plane| {
             let waiting = workspace.waiting(format!("the API server on {}", host.label()));
-            own.start(&workspace.host(host), Some(waiting)).await
+            plane.start(&workspace.host(host), Some(waiting)).await
         }),
     );
     let kubelets = in_place.control_planes();
@@ -36,15 +36,16 @@ pub fn start<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Option<Step
 }
 
 async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
-    on_all(in_place, async |host, own| own.stop(&workspace.host(host)).await).await
+    on_all(in_place, async |host, plane| plane.stop(&workspace.host(host)).await).await
 }
 
+/// Runs `action` on all control planes concurrently. Returns the first error, or else the last host's message.
 async fn on_all(
     in_place: &InPlace,
     action: impl AsyncFn(&HostPlan, &ControlPlane) -> Result<String>,
 ) -> Result<String> {
-    let done = join_all(in_place.control_planes().map(|(host, own)| action(host, own))).await;
-    done.into_iter().try_fold(String::new(), |_, done| done)
+    let results = join_all(in_place.control_planes().map(|(host, plane)| action(host, plane))).await;
+    results.into_iter().try_fold(String::new(), |_, result| result)
 }
 
 /// `None` if no host has a control plane.

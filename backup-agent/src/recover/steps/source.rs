@@ -69,7 +69,7 @@ async fn fetch(workspace: &Workspace, backup: &BackupFacts) -> Result<String> {
         return Err(AgentError::damaged(what));
     }
     state.warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
-    adopt(workspace, &state.file, state.content)
+    keep_snapshot(workspace, &state.file, state.content)
 }
 
 /// An older backup is never substituted, because the operator confirmed the data loss for this one.
@@ -89,10 +89,10 @@ async fn read_file(workspace: &Workspace, path: &Path, planned: &BackupFacts) ->
             "Run this command again with --from-file to plan with the new content.",
         ));
     }
-    adopt(workspace, &snapshot.file, snapshot.content)
+    keep_snapshot(workspace, &snapshot.file, snapshot.content)
 }
 
-fn adopt(workspace: &Workspace, file: &Path, content: SnapshotContent) -> Result<String> {
+fn keep_snapshot(workspace: &Workspace, file: &Path, content: SnapshotContent) -> Result<String> {
     seal_file(file, &workspace.snapshot())?;
     Ok(summary(workspace.content.get_or_init(|| content)))
 }
@@ -130,11 +130,12 @@ pub fn rescue<'a>(
     Some(step.undo("the snapshot is deleted", discard(workspace)))
 }
 
-/// The planner's export is used if the survivor's log has not changed since.
+/// Reuses the planner's earlier export if the survivor's log has not changed since. Otherwise exports again, and fails
+/// if that loses more data than the plan states.
 async fn export(workspace: &Workspace, host: Host, operation: Operation) -> Result<String> {
-    let (request, planned) = (&workspace.request, workspace.request.exported.as_ref());
+    let (request, earlier) = (&workspace.request, workspace.request.exported.as_ref());
     let is_unchanged = request.log_end == workspace.inventory.log_end();
-    if planned.is_some() && is_unchanged && workspace.snapshot().exists() {
+    if earlier.is_some() && is_unchanged && workspace.snapshot().exists() {
         if let Some(inspected) = &workspace.planned {
             workspace.content.get_or_init(|| inspected.content.clone());
         }
@@ -143,9 +144,9 @@ async fn export(workspace: &Workspace, host: Host, operation: Operation) -> Resu
     let spool = Spool::open(&workspace.directory)?;
     let file = spool.path().join("snapshot.db");
     let exported: Exported = host.run_with_output(operation, Some(&file)).await?;
-    let is_worse = |planned: &Exported| exported.revision < planned.revision;
-    let is_stated = |line| planned.is_some_and(|planned| planned.missing.contains(line));
-    if planned.is_some_and(is_worse) || !exported.missing.iter().all(is_stated) {
+    let is_worse = |earlier: &Exported| exported.revision < earlier.revision;
+    let is_known_loss = |line| earlier.is_some_and(|earlier| earlier.missing.contains(line));
+    if earlier.is_some_and(is_worse) || !exported.missing.iter().all(is_known_loss) {
         let damage = exported.damage.join("; ");
         return Err(AgentError::Integrity {
             what: format!("the survivor lacks data that the plan has: {damage}"),

@@ -76,6 +76,7 @@ impl PastWorker {
             self.resources.lock().insert(query_id, None);
         }
         let task = Task {
+            query_id,
             config: self.config.clone().map(|config| Config { endpoints, ..config }),
             resources: self.resources.clone(),
             reporter: Reporter(Replier { query_id, answers: self.answers.clone() }),
@@ -128,6 +129,7 @@ impl Reporter {
 }
 
 struct Task {
+    query_id: u64,
     config: Option<Config>,
     resources: Resources,
     reporter: Reporter,
@@ -150,18 +152,18 @@ impl Task {
                 };
                 self.opened(index, source, &[])
             }
-            PastQuery::Read { state, query } => {
-                return self.resources.index(state)?.answer(query, &self.reporter).await;
+            PastQuery::Read { state: opened_by, query } => {
+                return self.resources.index(opened_by)?.answer(query, &self.reporter).await;
             }
-            PastQuery::Compare { state, prefix } => {
-                let (index, client) = (self.resources.index(state)?, self.connect().await?);
+            PastQuery::Compare { state: opened_by, prefix } => {
+                let (index, client) = (self.resources.index(opened_by)?, self.connect().await?);
                 let progress = self.reporter.scan("reading the live cluster");
                 PastReply::Compared(Arc::new(index.compare(prefix, &client, &progress).await?))
             }
             PastQuery::Plan { restore, undo_file, safeguards } => {
                 let (writes, impact) =
                     self.plan(&restore, absolute(&undo_file)?, safeguards).await?;
-                self.resources.keep(self.reporter.0.query_id, Resource::Writes(writes));
+                self.resources.keep(self.query_id, Resource::Writes(writes));
                 PastReply::Planned(Box::new(impact))
             }
         };
@@ -200,7 +202,7 @@ impl Task {
     }
 
     fn opened(&self, index: Index, source: Source, warnings: &[String]) -> PastReply {
-        let (query_id, revision) = (self.reporter.0.query_id, index.file.revision());
+        let (query_id, revision) = (self.query_id, index.file.revision());
         let warnings = warnings.iter().chain(index.file.warnings());
         let warnings = warnings.map(|warning| printable(warning.as_bytes())).collect();
         self.resources.keep(query_id, Resource::Index(Arc::new(index)));

@@ -49,11 +49,13 @@ impl MountTable {
         let mount = |entry: &Entry| {
             let target = self.locate(&entry.mount_point)?;
             let leads_there = |path: &PathBuf| host_table.locate(path).as_ref() == Some(&target);
-            let routes =
-                host_table.0.iter().filter(|other| other.device == target.0).filter_map(|other| {
-                    Some(other.mount_point.join(target.1.strip_prefix(&other.root).ok()?))
-                });
-            let path = [entry.mount_point.clone()].into_iter().chain(routes).find(leads_there)?;
+            let (device, directory) = &target;
+            let on_device = host_table.0.iter().filter(|on_host| on_host.device == *device);
+            let host_paths = on_device.filter_map(|on_host| {
+                Some(on_host.mount_point.join(directory.strip_prefix(&on_host.root).ok()?))
+            });
+            let mut candidates = [entry.mount_point.clone()].into_iter().chain(host_paths);
+            let path = candidates.find(leads_there)?;
             (is_container || path != entry.mount_point)
                 .then(|| Mount { host: host.path(path), container: entry.mount_point.clone() })
         };

@@ -13,9 +13,9 @@ const LATENCY_RULES: [&str; 4] = ["fsync", "commit", "read-latency", "peer-laten
 /// Moves each latency finding that a load finding explains into that finding's evidence.
 pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot, thresholds: &Thresholds) {
     let is_latency = |finding: &Finding| LATENCY_RULES.contains(&finding.rule);
-    let (slow, mut kept): (Vec<_>, Vec<_>) =
+    let (latency_findings, mut kept): (Vec<_>, Vec<_>) =
         std::mem::take(&mut report.findings).into_iter().partition(is_latency);
-    for mut slow in slow {
+    for mut slow in latency_findings {
         match kept.iter_mut().find(|load| explains(load, &slow, cluster)) {
             Some(load) => {
                 let Finding { title, evidence, .. } = &slow;
@@ -39,7 +39,8 @@ pub fn attribute_slowness(report: &mut Report, cluster: &ClusterSnapshot, thresh
 /// Whether the `load` finding accounts for the latency finding `slow`.
 fn explains(load: &Finding, slow: &Finding, cluster: &ClusterSnapshot) -> bool {
     let is_affected = match load.rule {
-        // Reads compete for CPU time and memory, but cannot hold up an fsync for half a second.
+        // Reads compete for CPU time and memory, but cannot hold up an fsync for half a second, which is what a
+        // warning means. Worse severities sort first.
         LARGE_READS if slow.rule == "fsync" && slow.severity < Severity::Info => false,
         LARGE_READS => slow.members.iter().all(|member| load.members.contains(member)),
         // Every member writes the same data. If only a minority is slow, their disks differ.

@@ -68,10 +68,10 @@ pub fn needs_longer_observation(cluster: &ClusterSnapshot, thresholds: &Threshol
     let limits = &thresholds.load;
     let is_warming_up = |m: &MemberSnapshot| m.state.is_reached() && m.load.is_warming_up();
     let is_undecided = |load: &MemberLoad| {
-        let is_new =
+        let is_newly_slow =
             load.slow_watchers > Some(0) && load.slow_watchers_for < limits.slow_watcher_time;
         let is_one_off = LargeReads::of(load, limits).is_some_and(|reads| !reads.is_repeated());
-        load.window < OBSERVATION_MAX && (is_new || is_one_off)
+        load.window < OBSERVATION_MAX && (is_newly_slow || is_one_off)
     };
     let has_new_errors = |finding: &Finding| !is_observed_for(cluster, finding, ERROR_WINDOW_MIN);
     cluster.members.iter().any(is_warming_up)

@@ -142,7 +142,8 @@ pub async fn reserve(registry: &Registry) -> Result<()> {
         return Ok(());
     }
     for key in BITMAPS.map(|path| registry.key(path)) {
-        // A bitmap that is itself being restored has the bits, and a write would break its guard.
+        // A bitmap that is itself being restored already has these bits, and a write here would fail the restore's
+        // compare-and-swap on it.
         if !registry.keys.contains(&key) {
             reserve_in(registry, key, &addresses).await?;
         }
