@@ -25,7 +25,7 @@ use crate::volumes::Objects;
 
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for the other tunnels once the first is open. A tunnel to a dead node hangs.
-const START_SPREAD: Duration = Duration::from_secs(5);
+const START_GRACE: Duration = Duration::from_secs(5);
 /// The minimum time between two listings of the pods.
 const LIST_PAUSE: Duration = Duration::from_secs(5);
 /// How long to keep reading from a pod after the tool's side of a connection has closed.
@@ -35,10 +35,10 @@ pub struct Relay {
     kubectl: Kubectl,
     /// The tunnels' process group.
     group: i32,
-    /// The tool's command-line arguments, if they may name addresses outside the cluster. Only
-    /// those addresses are dialled directly, because a pod's address means something else on the
-    /// user's network.
-    outside: Vec<String>,
+    /// The tool's command-line arguments, if they may name addresses outside the cluster. An
+    /// address is dialled directly only if it appears here, because a pod's address means something
+    /// else on the user's network.
+    tool_args: Vec<String>,
     cluster: watch::Sender<Cluster>,
     members: watch::Sender<Vec<Member>>,
     /// By pod and port.
@@ -53,13 +53,13 @@ impl Relay {
         cluster: &Cluster,
         members: &[Member],
         group: &Group,
-        outside: Vec<String>,
+        tool_args: Vec<String>,
     ) -> Self {
         let (kubectl, group) = (kubectl.clone(), group.id());
         let cluster = watch::Sender::new(cluster.clone());
         let members = watch::Sender::new(members.to_vec());
         let (tunnels, unknown_address) = Default::default();
-        Self { kubectl, group, outside, cluster, members, tunnels, unknown_address }
+        Self { kubectl, group, tool_args, cluster, members, tunnels, unknown_address }
     }
 
     /// Starts the tunnels in advance, so that the tools' timeouts do not include kubectl's start.
@@ -83,14 +83,14 @@ impl Relay {
         while let Ok(Some(started)) = timeout_at(deadline, starting.next()).await {
             match started {
                 (true, Ok(_)) if !is_open => {
-                    (deadline, is_open) = (Instant::now() + START_SPREAD, true)
+                    (deadline, is_open) = (Instant::now() + START_GRACE, true)
                 }
                 (true, Err(Failure::Broken(error))) => broken = Some(error),
                 _ => {}
             }
         }
-        let late = (!starting.is_empty()).then(|| Error::new("kubectl port-forward timed out"));
-        let failure = broken.or(late).filter(|_| !is_open);
+        let expired = (!starting.is_empty()).then(|| Error::new("kubectl port-forward timed out"));
+        let failure = broken.or(expired).filter(|_| !is_open);
         failure.map_or(Ok(()), |error| Err(error.context("cannot open a tunnel to any member")))
     }
 
@@ -164,7 +164,7 @@ impl Relay {
             // A replaced backup agent pod has a new name, so list the pods again after a failure.
             return tunnel.connect().await.inspect_err(|_| self.unknown_address.notify_one());
         }
-        if self.outside.iter().any(|word| word.contains(&format!("{host}:{port}"))) {
+        if self.tool_args.iter().any(|word| word.contains(&format!("{host}:{port}"))) {
             let stream = TcpStream::connect((host, port)).await;
             return stream.map_err(|error| Failure::Absent(error.to_string()));
         }

@@ -20,15 +20,15 @@ pub(super) fn retry_pause(n_failures: u32) -> SignedDuration {
 /// should not outlast it. A flapping cluster still gets the initial pause.
 pub(super) async fn outage_ends(mut decisions: watch::Receiver<Decision>) {
     let pause = tokio::time::sleep(RETRY_PAUSE.unsigned_abs());
-    let mut until = async |has_quorum: bool| {
+    let mut wait_for_quorum = async |has_quorum: bool| {
         let is_wanted = |now: &Decision| (now.reach == Reachability::Quorum) == has_quorum;
         if decisions.wait_for(is_wanted).await.is_err() {
             std::future::pending::<()>().await;
         }
     };
-    until(false).await;
+    wait_for_quorum(false).await;
     pause.await;
-    until(true).await;
+    wait_for_quorum(true).await;
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::system::waiting::Waiting;
 
 /// How long each step waits for the cluster to allow it.
 const STEP_TIMEOUT: Duration = Duration::from_secs(60);
-/// After this, removed members join again if their pods still exist.
+/// How long Helm has to delete the surplus pods. After that, removed members whose pods still exist join again.
 const HELM_TIMEOUT: Duration = Duration::from_secs(600);
 
 pub async fn shrink(release: &Release, replicas: u32) -> Result<()> {
@@ -41,8 +41,8 @@ async fn remove_surplus(release: &Release, replicas: u32) -> Result<()> {
     let is_surplus = |member: &MemberSnapshot| {
         release.ordinal_of(&member.peer_urls).is_some_and(|ordinal| ordinal >= replicas)
     };
-    let next_step = || Waiting::new("a safe removal", STEP_TIMEOUT, print_line);
-    let mut waiting = next_step();
+    let new_wait = || Waiting::new("a safe removal", STEP_TIMEOUT, print_line);
+    let mut waiting = new_wait();
     loop {
         let outcome = match next_plan(&Box::pin(membership.compare()).await, is_surplus) {
             Ok(None) => return Ok(()),
@@ -54,7 +54,7 @@ async fn remove_surplus(release: &Release, replicas: u32) -> Result<()> {
             Err(obstacle) => Err(obstacle),
         };
         match outcome {
-            Ok(()) => waiting = next_step(),
+            Ok(()) => waiting = new_wait(),
             Err(obstacle) => waiting.pause(&obstacle).await?,
         }
     }

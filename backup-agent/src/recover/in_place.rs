@@ -39,10 +39,10 @@ pub struct InPlace {
 pub struct HostPlan {
     /// `None` for this host.
     pub ssh: Option<Destination>,
-    /// `None` if it only runs a control plane.
+    /// `None` if the host only runs a control plane.
     pub member: Option<MemberSetup>,
     pub control_plane: Option<ControlPlane>,
-    /// Where a survivor's log ended when the plan was made.
+    /// The term and index at which a survivor's log ended when the plan was made.
     pub log_end: Option<(u64, u64)>,
     /// The member was started without data and has formed a new cluster. That cluster's quorum does not block the recovery.
     pub is_standalone: bool,

@@ -17,6 +17,7 @@ pub struct Recovery {
     pub(super) workspace: Workspace,
     /// `None` if an earlier run has chosen the source, or if it is a file.
     pub sources: Option<Comparison>,
+    /// The survivor's export that the planner made, which `run` reuses as the snapshot.
     examined: Option<Examined>,
     /// An earlier recovery, whose work directory is archived before this recovery runs.
     earlier: Option<Journal>,
@@ -40,7 +41,7 @@ impl Recovery {
         Choice { compared, examined, objection, .. }: Choice,
         earlier: Option<Journal>,
     ) -> Result<Self> {
-        // The survivor may be right and the store stale, so a script must not choose.
+        // The store was chosen over a survivor that contradicts it. The store may be stale, so `--yes` is not enough.
         if let Some(objection) = objection.filter(|_| options.yes && !options.dry_run) {
             return Err(objection);
         }
@@ -68,13 +69,13 @@ impl Recovery {
             workspace.planned = Some(examined.inspected);
         }
         let mut journal = Journal::open(&workspace.directory.join(JOURNAL), &workspace.request)?;
-        let done = execute(steps_of(workspace), Some(&mut journal), is_verbose).await;
+        let result = execute(steps_of(workspace), Some(&mut journal), is_verbose).await;
         let is_in_place = !matches!(workspace.request.mode(), Mode::Manual);
         let resume =
             "The recovery is not finished. Run `quorate-backup-agent recover` to resume it";
         match journal.phase() {
             _ if !is_in_place => {}
-            _ if done.is_ok() => journal.note(&StepId::Finish, Progress::Checked, "")?,
+            _ if result.is_ok() => journal.note(&StepId::Finish, Progress::Checked, "")?,
             Phase::Restoring | Phase::Serving if workspace.request.is_in_pod() => {
                 print_line("The recovery is not finished. Run this command again to resume it.");
             }
@@ -82,7 +83,7 @@ impl Recovery {
             Phase::Serving => print_line(&format!("{resume}.")),
             _ => {}
         }
-        let (done, report) = (done?, RecoveryReport::make(workspace, &journal, plan)?);
+        let (done, report) = (result?, RecoveryReport::make(workspace, &journal, plan)?);
         free_volume(workspace)?;
         Ok(Outcome { done, report_file: report.write(workspace, plan)?, report })
     }

@@ -49,9 +49,9 @@ pub fn request(args: Args) -> Outcome<pb::DeleteRangeRequest> {
     };
     let kind = RangeKind::from_flags(args.prefix, args.from_key)?;
     let (key, range_end) = (bytes(key), range_end.map(bytes));
-    let warned = range_end.as_ref().filter(|_| !args.range).map(|end| (quote(&key), quote(end)));
+    let to_warn = range_end.as_ref().filter(|_| !args.range).map(|end| (quote(&key), quote(end)));
     let (key, range_end) = kind.interval(key, range_end)?;
-    if let Some((first, end)) = warned {
+    if let Some((first, end)) = to_warn {
         print_error(format!(
             "Warning: Keys between {first} and {end} will be deleted. Please interrupt the command within next 2 seconds to \
              cancel. You can provide `--range` flag to avoid the delay."

@@ -45,15 +45,15 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
         return outcome.and(released);
     };
     let (outcome, is_lost) = {
-        let executed = execute(&program, words.collect(), &candidate);
-        tokio::pin!(executed);
+        let running = execute(&program, words.collect(), &candidate);
+        tokio::pin!(running);
         tokio::select! {
-            outcome = &mut executed => (outcome, false),
+            outcome = &mut running => (outcome, false),
             () = candidate.lost() => {
                 // Another client may now acquire the lock without the command noticing.
                 let text = "lost the lock while the command is still running";
                 log("warn", text, &[("lock", &String::from_utf8_lossy(&name))]);
-                (executed.await, true)
+                (running.await, true)
             }
         }
     };

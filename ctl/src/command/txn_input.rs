@@ -15,7 +15,7 @@ struct Pieces {
     key: Vec<u8>,
     operator: String,
     value: Vec<u8>,
-    is_whole: bool,
+    is_complete: bool,
 }
 
 /// Parses a comparison such as `mod("key") > "0"`.
@@ -27,7 +27,7 @@ pub fn parse_compare(line: &str) -> Outcome<pb::Compare> {
         return Err(malformed(line.to_owned()));
     };
     let pieces = scan(rest);
-    if !pieces.is_whole {
+    if !pieces.is_complete {
         let (key, value) = (quote(&pieces.key), quote(&pieces.value));
         let got = format!("{target}({key}) {} {value}", pieces.operator);
         return Err(malformed(format!("{line}; got {got}")));
@@ -81,7 +81,7 @@ fn scan(text: &str) -> Pieces {
     let Some(rest) = after_spaces(&rest[end..]) else { return pieces };
     let Some((value, _)) = unquote_prefix(rest) else { return pieces };
     pieces.value = value;
-    pieces.is_whole = true;
+    pieces.is_complete = true;
     pieces
 }
 

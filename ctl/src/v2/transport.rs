@@ -115,17 +115,17 @@ async fn connect(host: &str, port: u16) -> Result<TcpStream, RequestError> {
     let no_such_host =
         || RequestError::Unreachable(format!("dial tcp: lookup {host}: no such host"));
     let addresses = tokio::net::lookup_host((host, port)).await.map_err(|_| no_such_host())?;
-    let mut first = None;
+    let mut first_error = None;
     for address in addresses {
         match TcpStream::connect(address).await {
             Ok(stream) => return Ok(stream),
             Err(error) => {
                 let text = format!("dial tcp {address}: connect: {}", io_text(&error));
-                first.get_or_insert(RequestError::Unreachable(text));
+                first_error.get_or_insert(RequestError::Unreachable(text));
             }
         }
     }
-    Err(first.unwrap_or_else(no_such_host))
+    Err(first_error.unwrap_or_else(no_such_host))
 }
 
 #[cfg(unix)]

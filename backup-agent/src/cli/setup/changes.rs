@@ -35,7 +35,7 @@ struct Change {
 }
 
 impl Changes {
-    /// Creates or replaces a file. `None` removes it.
+    /// Plans to create or replace a file, or to remove it if `new` is `None`.
     pub fn write(&mut self, path: PathBuf, new: Option<String>) -> Result<()> {
         self.add(path, new, None, |old, new| diff(old.unwrap_or_default(), new))
     }

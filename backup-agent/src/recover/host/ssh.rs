@@ -118,6 +118,7 @@ impl Ssh {
             Reply::Failed { what, hint, exit_code } => {
                 let what = format!("{}: {what}", self.destination);
                 let hint = hint.unwrap_or_else(|| "Fix this, then run the command again.".into());
+                // The codes are those of `AgentError::exit_code`.
                 Err(match exit_code {
                     3 => AgentError::Integrity { what, hint },
                     7 => AgentError::Refused { what, hint },
@@ -137,12 +138,12 @@ impl Ssh {
         let send = async {
             let reply = request(&mut child, operation, file).await;
             if reply.is_err() {
-                // It has usually exited already.
+                // `ssh` has usually exited already.
                 let _ = child.start_kill();
             }
             (reply, child.wait().await)
         };
-        // Other processes may inherit the pipe and keep it open, so wait only briefly for EOF.
+        // Other processes may inherit the pipe and keep it open, so read it only until `send` finishes.
         let drain = async {
             let _ = stderr.read_to_end(&mut errors).await;
             std::future::pending().await

@@ -1,4 +1,4 @@
-//! Reads from `inspect` what is needed to create a Docker or Podman container again.
+//! Reads the settings needed to recreate a Docker or Podman container from `inspect`.
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -74,8 +74,8 @@ impl ContainerSpec {
     fn parse(found: &Value) -> Self {
         let strings = |value| items(value).map(|item| text(item).to_owned()).collect::<Vec<_>>();
         let (environment, network) = (strings(&found["Config"]["Env"]), network(found));
-        let has_lines = environment.iter().any(|variable| variable.contains('\n'));
-        let obstacle = has_lines.then_some("one of its variables has several lines");
+        let is_multiline = environment.iter().any(|variable| variable.contains('\n'));
+        let obstacle = is_multiline.then_some("one of its variables has several lines");
         let obstacle = obstacle.or(network.as_ref().err().copied()).map(str::to_owned);
         let mut options =
             [copied_options(found), mounts(found), network.unwrap_or_default()].concat();

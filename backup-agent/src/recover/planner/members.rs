@@ -51,16 +51,16 @@ fn first_name(
     earlier: &[MemberTarget],
     peer_urls: &InitialUrls,
 ) -> Result<String> {
-    let Some(any) = peer_urls.keys().next() else {
+    let Some(fallback) = peer_urls.keys().next() else {
         return Err(AgentError::configuration(
             "the source does not record the member names",
             "Add --initial-cluster NAME=PEER-URL with the member's original values.",
         ));
     };
-    let usual =
+    let default =
         [earlier.first().map(|old| &old.name), inventory.source_member().map(|old| &old.name)];
-    let usual = usual.into_iter().flatten().find(|name| peer_urls.contains_key(*name));
-    let first = options.name.as_ref().or(usual).unwrap_or(any);
+    let default = default.into_iter().flatten().find(|name| peer_urls.contains_key(*name));
+    let first = options.name.as_ref().or(default).unwrap_or(fallback);
     if !peer_urls.contains_key(first) {
         return Err(AgentError::configuration(
             format!("member \"{first}\" is not in the new cluster"),
@@ -76,8 +76,8 @@ fn voters(inventory: &Inventory) -> InitialUrls {
     let is_selected = |member: &&MemberFacts| {
         !member.name.is_empty() && (!member.is_learner || source_id == Some(&*member.id))
     };
-    let requested = inventory.members().iter().filter(is_selected);
-    requested.map(|member| (member.name.clone(), member.peer_urls.clone())).collect()
+    let selected = inventory.members().iter().filter(is_selected);
+    selected.map(|member| (member.name.clone(), member.peer_urls.clone())).collect()
 }
 
 /// The position of the member at the same address, else of the one with the same name.

@@ -44,7 +44,7 @@ pub fn short_age(age: Duration) -> String {
     in_largest_unit(age.as_secs(), 1)
 }
 
-/// Uses the largest unit of which there are `at_least` so many.
+/// Uses the largest unit that gives a number of `at_least` or more.
 fn in_largest_unit(seconds: u64, at_least: u64) -> String {
     let mut units = [(86_400, 'd'), (3_600, 'h'), (60, 'm')].into_iter();
     let (length, unit) = units.find(|(length, _)| seconds / length >= at_least).unwrap_or((1, 's'));

@@ -26,7 +26,7 @@ pub(crate) struct Candidate {
     pub has_unknown_settings: bool,
     /// Where its data may be if the settings do not name it, as the server sees these directories.
     pub data_roots: Vec<PathBuf>,
-    /// A running container's ID and first process.
+    /// A running container's ID, and the PID of its first process.
     pub container: Option<(String, u32)>,
     /// The server process.
     pub pid: Option<u32>,

@@ -100,13 +100,14 @@ impl PanelGrid {
                 }
             }
             panel.draw(look, buffer, rect);
-            self.body(member, world, &mut Area::new(buffer, Panel::inner(rect), &look.symbols));
+            self.fill(member, world, &mut Area::new(buffer, Panel::inner(rect), &look.symbols));
             drawn.panels.push((rect, row.id.clone()));
         }
         screen.list.drawn.replace(drawn);
     }
 
-    fn body(self, member: &MemberSnapshot, world: &World, area: &mut Area<'_>) {
+    /// Draws the panel's content: the identity or problem, the database gauge and sizes, and `VALUES`.
+    fn fill(self, member: &MemberSnapshot, world: &World, area: &mut Area<'_>) {
         let (look, theme) = (&world.look, &world.look.theme);
         let width = area.width();
         match problem(member) {
@@ -125,11 +126,11 @@ impl PanelGrid {
         for values in VALUES.chunks(per_row) {
             for (at, (measure, long, short)) in values.iter().enumerate() {
                 let x = at * (width + gap) / per_row;
-                let column = ((at + 1) * (width + gap) / per_row).saturating_sub(x + gap);
+                let room = ((at + 1) * (width + gap) / per_row).saturating_sub(x + gap);
                 let value = rated(*measure, member, world);
                 let label = if is_narrow { short } else { long };
-                area.cell(x, column, Align::Left, label, theme.quiet);
-                area.cell(x, column, Align::Right, &value.content, value.style);
+                area.cell(x, room, Align::Left, label, theme.quiet);
+                area.cell(x, room, Align::Right, &value.content, value.style);
             }
             area.skip();
         }

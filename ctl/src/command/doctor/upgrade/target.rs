@@ -1,4 +1,4 @@
-//! The releases that a cluster can be checked for.
+//! The releases that an upgrade check can target.
 
 use quorate_cluster::findings::minor_and_patch;
 use quorate_cluster::model::MemberSnapshot;
