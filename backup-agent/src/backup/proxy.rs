@@ -23,6 +23,7 @@ pub(super) async fn proxy_state(client: &Client, endpoint: &str) -> Option<Membe
     let newest = statuses.iter().max_by_key(|status| status.raft_applied_index)?;
     let header = newest.header?;
     let mut headers = statuses.iter().filter_map(|status| status.header);
+    // Responses from several members prove a proxy. Otherwise, check the member list.
     if headers.all(|other| other.member_id == header.member_id) {
         // A proxy with an advertised URL lists itself, without an ID, in place of the members.
         let members = proxy.cluster().member_list_local().await.ok()?.members;

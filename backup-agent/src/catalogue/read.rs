@@ -97,7 +97,7 @@ impl Catalogue {
         newest.filter(|name| !self.timelines.contains_key(*name)).map(str::to_owned).collect()
     }
 
-    /// Returns the ids of all backups that have a manifest, readable or not.
+    /// Returns the IDs of all backups that have a manifest, readable or not.
     async fn read_manifests(
         &mut self,
         store: &dyn SnapshotStore,
@@ -150,6 +150,7 @@ impl Catalogue {
         Ok(finished)
     }
 
+    /// Files a manifest under `backups`, or under `incomplete` if its snapshot is missing or truncated.
     fn add(
         &mut self,
         manifest: Manifest,
@@ -201,7 +202,7 @@ impl Catalogue {
 }
 
 impl Timeline {
-    /// Call after the listing, so that the checkpoint is at least as new as the listed deltas.
+    /// Reads the notes and the checkpoint. Call after the listing, so that the checkpoint is at least as new as the listed deltas.
     async fn read_state(&mut self, store: &dyn SnapshotStore, name: &str, sizes: &Sizes<'_>) {
         if sizes.contains_key(notes_object(name).as_str()) {
             self.notes = Notes::read(store, name).await;

@@ -35,7 +35,8 @@ pub enum Link {
 }
 
 impl World {
-    /// One round of the recorder, with the backup that it may ask for. Every confirmation is reported to the oracle.
+    /// One round of the recorder: tries up to four times to confirm the cluster's current revision, with a full backup
+    /// whenever it needs one. Every confirmation is reported to the oracle. A store failure just ends the round.
     pub async fn record(&mut self, agent: usize) -> Verdict {
         self.wake(agent).await?;
         let is_healthy = self.is_healthy();
@@ -50,11 +51,11 @@ impl World {
                     Err(_) => return Ok(()),
                 }
             }
-            let read = Confirmed { revision: self.data.revision(), at: self.clock(agent) };
+            let head = Confirmed { revision: self.data.revision(), at: self.clock(agent) };
             let is_accepted = self.deliver(agent);
             let session = self.agents[agent].session.as_mut().expect("connected");
             if session.link != Link::Broken {
-                session.recording.confirm(read);
+                session.recording.confirm(head);
             }
             if self.flush(agent).await.is_err() {
                 return Ok(());
@@ -63,7 +64,7 @@ impl World {
             let Ok(is_outdated) = is_superseded(&self.store, recording.timeline()).await else {
                 return Ok(());
             };
-            if recording.confirmed() == Some(read) && !is_outdated {
+            if recording.confirmed() == Some(head) && !is_outdated {
                 let timeline = recording.timeline().to_owned();
                 if self.write_checkpoint(agent).await.is_err() {
                     return Ok(());

@@ -10,7 +10,7 @@ use super::situation::{Situation, Unconfirmed};
 use super::{Kubernetes, Pod};
 use crate::error::AgentError;
 
-/// Installations and restarts cause shorter waits, which are only logged.
+/// A delay becomes an event only after this long, because installations and restarts cause short ones.
 const QUIET_PERIOD: Duration = Duration::from_secs(15);
 /// Kubernetes forgets an event after an hour.
 const REPEAT_EVERY: Duration = Duration::from_secs(600);
@@ -27,7 +27,7 @@ pub struct Delay {
 impl From<AgentError> for Delay {
     fn from(error: AgentError) -> Self {
         use AgentError::{Cluster, Denied, Io};
-        // These hints are about the flags and services of a host.
+        // These errors' hints are about a host's flags and services, which do not apply in a pod.
         let is_for_hosts = matches!(error, Cluster { .. } | Denied { .. } | Io { .. });
         let advice = error.hint().filter(|_| !is_for_hosts).map(str::to_owned);
         Self { advice, ..Self::problem(error.to_string()) }

@@ -32,7 +32,7 @@ fn tail(text: &str, width: usize) -> &str {
     if rest.width() <= width { rest } else { &text[fitting_len(text, excess + 1)..] }
 }
 
-/// Truncates text to `width` columns, ending it with `cut`.
+/// Truncates text to `width` columns, ending it with `cut`, the marker for omitted text.
 pub fn clip(text: &str, width: usize, cut: &str) -> String {
     if fitting_len(text, width) == text.len() {
         return text.to_owned();

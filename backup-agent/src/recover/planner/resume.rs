@@ -16,6 +16,7 @@ use crate::system::progress::print_line;
 
 pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<Task> {
     let options = planner.options;
+    // Plans a new recovery, which replaces the `earlier` one.
     let new = async |earlier| Ok(Task::Recovery(Box::new(Box::pin(plan(planner, earlier)).await?)));
     let Some(journal) = earlier else { return new(None).await };
     journal.lock()?;
@@ -34,7 +35,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
         }
         Phase::Preparing | Phase::Finished | Phase::RolledBack => return new(Some(journal)).await,
         Phase::Serving if options.abandon => return new(Some(journal)).await,
-        // Until its cluster has started, only its journal knows where the survivor's data is.
+        // Until the new cluster has started, only the earlier journal knows where the survivor's data is.
         Phase::Restoring if options.abandon => {
             return Err(AgentError::refused(
                 "cannot abandon the unfinished recovery: its cluster has not started",
@@ -86,7 +87,7 @@ fn workspace(planner: &Planner<'_>, request: RecoverRequest, store: Store) -> Re
     planner.workspace(request, inventory, (store, access, hosts))
 }
 
-/// `None` if the recovered cluster has no quorum, so that it needs a new recovery.
+/// Describes the recovered cluster. `None` if it has no quorum, so that it needs a new recovery.
 async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     let request = &workspace.request;
     let found = probe(&workspace.access, request.first().endpoint()).await;
@@ -99,7 +100,8 @@ async fn report_finished(workspace: &Workspace) -> Result<Option<String>> {
     )))
 }
 
-/// Removes the hosts that `--leave-out` names from a resumed request.
+/// Removes the hosts that `--leave-out` names from a resumed request. Unless `has_source`, the source has yet to
+/// be copied, so its host must stay.
 fn leave_out(options: &Options, request: &mut RecoverRequest, has_source: bool) -> Result<()> {
     let Some(in_place) = &mut request.in_place else { return Ok(()) };
     for left in &options.leave_out {

@@ -36,6 +36,7 @@ pub fn in_place<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a>
     step.leaves("undoing the previous step renames the new data")
 }
 
+/// The restore step of both modes. Skips `create` if an earlier run has already created `data_dir`.
 fn step<'a>(
     workspace: &'a Workspace,
     data_dir: DataDir,

@@ -24,7 +24,7 @@ const SLOWEST_RATE: u64 = 64 << 10;
 const ATTEMPTS_MAX: u32 = 6;
 const MOVED_PERMANENTLY: u16 = 301;
 pub(super) const FORBIDDEN: u16 = 403;
-/// The error for a request that the store does not support.
+/// The status for a request that the store does not support.
 const NOT_IMPLEMENTED: u16 = 501;
 /// The error code for an object in an archive storage class. It is never retried, regardless of the HTTP status.
 const ARCHIVED: &str = "InvalidObjectState";

@@ -65,8 +65,8 @@ fn attach(host: &Host, candidates: &mut [Candidate], process: Process) -> Option
     };
     // Match by container, then by unit, then by a static pod's arguments. If none of these matches,
     // fall back to a candidate with the same data directory.
-    let known = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
-    let started_by = known.into_iter().find_map(|test| candidates.iter().position(test));
+    let tests = [&in_container as &dyn Fn(&Candidate) -> bool, &in_unit, &in_pod];
+    let started_by = tests.into_iter().find_map(|test| candidates.iter().position(test));
     let may_be_ours = started_by.is_some()
         || candidates.iter().any(|candidate| !candidate.is_tentative && is_local(candidate));
     let running = may_be_ours.then(|| process.candidate(host)).flatten();
@@ -161,22 +161,24 @@ fn report_differences(host: &Host, candidate: &mut Candidate, running: &Candidat
 }
 
 /// Whether a candidate without a server process describes a member well enough. A default must not
-/// replace an unknown value, so at least the data directory has to be certain.
+/// replace an unknown value, so at least the data directory has to be certain. If other settings are
+/// uncertain, the candidate keeps only the known ones.
 fn is_stopped_member(host: &Host, candidate: &mut Candidate) -> bool {
     let Some(reason) = candidate.launch.uncertainty(&candidate.settings) else {
-        return is_on_a_volume(host, candidate);
+        return keeps_its_data(host, candidate);
     };
-    let is_found = candidate.active_manifest().is_none()
+    let is_usable = candidate.active_manifest().is_none()
         && candidate.parked_manifest.is_none()
         && keep_known_settings(host, candidate);
     if !candidate.is_tentative {
-        let kind = if is_found { ProblemKind::Ignored } else { ProblemKind::Unreadable };
+        let kind = if is_usable { ProblemKind::Ignored } else { ProblemKind::Unreadable };
         host.report(kind, format!("the settings in {}", candidate.origin()), reason);
     }
-    is_found && is_on_a_volume(host, candidate)
+    is_usable && keeps_its_data(host, candidate)
 }
 
-fn is_on_a_volume(host: &Host, candidate: &Candidate) -> bool {
+/// False, with a report, for a container whose data directory is not on a volume. True for all other candidates.
+fn keeps_its_data(host: &Host, candidate: &Candidate) -> bool {
     let is_lost = candidate.kind == Kind::Container
         && candidate.launch.mount_of(&candidate.data_dir_setting()).is_none();
     if is_lost {

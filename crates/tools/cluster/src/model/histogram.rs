@@ -23,8 +23,8 @@ pub struct Histogram {
 // JSON has no infinity, so the last bound is serialised as null.
 impl From<Vec<(Option<f64>, f64)>> for Histogram {
     fn from(buckets: Vec<(Option<f64>, f64)>) -> Self {
-        let whole = |(bound, count): (Option<f64>, f64)| (bound.unwrap_or(f64::INFINITY), count);
-        Self { buckets: buckets.into_iter().map(whole).collect() }
+        let bucket = |(bound, count): (Option<f64>, f64)| (bound.unwrap_or(f64::INFINITY), count);
+        Self { buckets: buckets.into_iter().map(bucket).collect() }
     }
 }
 
@@ -87,7 +87,7 @@ pub struct HistogramWindow {
 }
 
 impl HistogramWindow {
-    /// Adds a sample and drops those older than [`WINDOW`], except the newest of them, so that it is spanned in full. A
+    /// Adds a sample and drops those older than [`WINDOW`], except the newest of them, so that the window stays full. A
     /// counter reset (a restart) clears the window.
     pub fn push(&mut self, at: Duration, reading: Histogram) {
         if let Some((_, last)) = self.readings.back()

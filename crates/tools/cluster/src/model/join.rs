@@ -9,7 +9,7 @@ use super::observation::{ListedMember, StatusReply};
 use super::peer_report::inactive_peers;
 use super::{Alarm, AlarmKind, MemberId, MemberSnapshot, Origin, Role, Scrape, Totals, Value};
 
-/// `endpoint` is the endpoint that represents the member, if there is one.
+/// `endpoint` has the responses of the member's endpoint, if it has one. `frame` has the cluster-wide inputs.
 pub(super) fn member_snapshot(
     entry: &ListedMember,
     endpoint: Option<&EndpointCache>,
@@ -42,14 +42,14 @@ pub(super) fn member_snapshot(
         leader: status.clone().map(|status| status.leader),
         version: status.clone().map(|status| status.version.clone()),
         program: metrics.clone().map(program),
-        storage_version: newer(&status, "storage version", "3.6", |s| s.storage_version.clone()),
+        storage_version: gated(&status, "storage version", "3.6", |s| s.storage_version.clone()),
         term: status.clone().map(|status| status.term),
         commit_index: status.clone().map(|status| status.commit_index),
-        applied_index: newer(&status, "applied index", "3.4", |status| status.applied_index),
+        applied_index: gated(&status, "applied index", "3.4", |status| status.applied_index),
         lag: lag(&status, frame),
         revision: status.clone().map(|status| status.revision),
         db_size: status.clone().map(|status| status.db_size),
-        db_in_use: newer(&status, "size in use", "3.4", |status| status.db_in_use),
+        db_in_use: gated(&status, "size in use", "3.4", |status| status.db_in_use),
         db_quota: quota(polled, &status, frame),
         live_size: live_size(polled),
         alarms: frame.alarms.as_ref().map(|alarms| alarms_of(entry.id, alarms)),
@@ -149,7 +149,7 @@ impl MemberSnapshot {
 
 /// The quota from Status (etcd 3.6 and newer), otherwise from the metrics.
 fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'_>) -> Value<u64> {
-    let by_status = newer(status, "quota", "3.6", |status| status.db_quota);
+    let by_status = gated(status, "quota", "3.6", |status| status.db_quota);
     by_status.or(|| {
         let by_metrics =
             endpoint.metrics.value(frame.moment).try_map(|scrape| match scrape.quota {
@@ -166,8 +166,8 @@ fn quota(endpoint: &EndpointCache, status: &Value<&StatusReply>, frame: &Frame<'
     })
 }
 
-/// Reads a Status field that was added in etcd release `since`.
-fn newer<T>(
+/// Reads a version-gated Status field, which was added in etcd release `since`.
+fn gated<T>(
     status: &Value<&StatusReply>,
     what: &str,
     since: &str,

@@ -2,6 +2,9 @@
 //!
 //! Only the leader exchanges messages with followers, so two followers see only the state of their connection. That
 //! is weaker evidence: etcd can report a connection as active for minutes after the peer stops.
+//!
+//! `subject` is the member in question, and `peer` the member that reports on it. Points in time, such as `grew_at`
+//! and `began`, are `Duration`s on the clock of `PollTime::now`.
 
 use std::time::Duration;
 
@@ -109,7 +112,7 @@ pub(super) fn is_connected(peer: &EndpointCache, subject: MemberId, moment: Poll
         && peer.traffic.get(&subject).is_some_and(|traffic| traffic.is_active == Some(true))
 }
 
-/// What `peer` reports about `subject`, which has not responded to us for `silence`.
+/// What `peer`'s cached responses show about `subject`, which has not responded to us for `silence`.
 pub(super) fn ask(
     peer: &EndpointCache,
     subject: MemberId,
@@ -148,6 +151,7 @@ pub(super) fn ask(
     if quiet_for.is_zero() && traffic.inactive_since.is_some_and(|since| since < traffic.grew_at) {
         return PeerVerdict::Reported(PeerContact::InContact);
     }
+    // The last scrape is from before `subject` stopped responding.
     if traffic.read_at < began {
         return undecided;
     }
