@@ -151,8 +151,8 @@ impl Delta {
             true => keys.decrypt(part, &name.object)?,
             false => Box::new(part),
         };
-        let text = zstd::decode_all(input).map_err(|_| damaged())?;
-        Message::decode(&text[..]).map_err(|_| damaged())
+        let encoded = zstd::decode_all(input).map_err(|_| damaged())?;
+        Message::decode(&encoded[..]).map_err(|_| damaged())
     }
 }
 
@@ -205,12 +205,12 @@ impl DeltaName {
 
     /// Parses an object name. `None` if it is not a delta.
     pub fn parse(object: &str, size: u64) -> Option<Self> {
-        let (cluster, file) = object.split_once("/deltas/")?;
+        let (timeline, file) = object.split_once("/deltas/")?;
         let file = file.strip_suffix(JOINED_SUFFIX).unwrap_or(file);
         let file = file.strip_suffix(ENCRYPTED_SUFFIX).unwrap_or(file);
         let parts: Vec<_> = file.strip_suffix(SUFFIX)?.split('-').collect();
         let [after, last, until, hash] = parts.as_slice() else { return None };
-        if cluster.contains('/') || hash.len() != HASH_DIGITS {
+        if timeline.contains('/') || hash.len() != HASH_DIGITS {
             return None;
         }
         Some(Self {

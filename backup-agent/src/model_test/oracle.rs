@@ -142,7 +142,7 @@ impl Oracle {
     }
 
     pub fn restored(&mut self, state: &State, now: Timestamp) -> Verdict {
-        let (era, revision) = self.find(state, Timestamp::MAX)?;
+        let (era, revision) = self.locate(state, Timestamp::MAX)?;
         let era = self.source_era.take().unwrap_or(era);
         let Era { states, compact_revision, .. } = &self.eras[era];
         let states = states[..revision as usize].iter().map(|(state, _)| (state.clone(), now));
@@ -227,8 +227,9 @@ impl Oracle {
 
 /// What the agent promises.
 impl Oracle {
+    /// Also records a key loss, if a wipe has cost the cluster most of the keys of its previous backup.
     pub fn backed_up(&mut self, id: &str, timeline: &str, state: &State, at: Timestamp) -> Verdict {
-        let position = self.find(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
+        let position = self.locate(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
         let timeline = full_name(timeline);
         let backups = self.promises.iter().filter(|promise| promise.backup.is_some());
         let last = backups.filter(|promise| cluster(&promise.timeline) == cluster(&timeline));
@@ -252,6 +253,7 @@ impl Oracle {
         self.promise(Promise { position, timeline, backup: None, at: now, has_lapsed: false })
     }
 
+    /// Records a promise. Fails if its history does not continue the timeline's last promise.
     fn promise(&mut self, new: Promise) -> Verdict {
         let own = self
             .promises
@@ -307,7 +309,7 @@ impl Oracle {
     }
 
     /// The latest position at which the cluster had this state by a given time.
-    fn find(&self, state: &State, by: Timestamp) -> Result<Position, String> {
+    fn locate(&self, state: &State, by: Timestamp) -> Result<Position, String> {
         let has_it = |era: &Era| {
             let found = era.states.get(state.revision as usize - 1);
             found.is_some_and(|(own, since)| own == state && *since <= by)
@@ -345,7 +347,7 @@ impl Oracle {
     }
 
     pub fn evaluate(&mut self, question: &Question, answer: &Answer) -> Verdict {
-        let due = self.due(question);
+        let due = self.due_promise(question);
         let is_required = due.as_ref().is_some_and(|due| self.is_required(question, due));
         self.n_required += usize::from(is_required);
         let verdict = match answer {
@@ -368,10 +370,10 @@ impl Oracle {
     }
 
     /// The newest promise that the answer has to honor.
-    fn due(&self, question: &Question) -> Option<Promise> {
+    fn due_promise(&self, question: &Question) -> Option<Promise> {
         let current = &self.in_scope(question).next_back()?.timeline;
         // With several clusters in the store, only the order of their backups tells which one is live.
-        let is_clear =
+        let one_cluster =
             self.in_scope(question).all(|promise| cluster(&promise.timeline) == cluster(current));
         let applies = |promise: &&Promise| match &question.goal {
             Goal::Backup(id) => promise.backup.as_ref() == Some(id) && self.holds(promise),
@@ -379,9 +381,9 @@ impl Oracle {
             Goal::Latest => {
                 promise.backup.is_some()
                     && self.holds(promise)
-                    && (is_clear || !self.has_clock_jumped && self.damage.is_empty())
+                    && (one_cluster || !self.has_clock_jumped && self.damage.is_empty())
             }
-            _ if !is_clear => false,
+            _ if !one_cluster => false,
             Goal::LatestRecorded => self.holds(promise),
             Goal::Revision(revision) => {
                 promise.position.1 == *revision
@@ -402,11 +404,11 @@ impl Oracle {
         let by = if let Goal::Time(time) = question.goal { time } else { Timestamp::MAX };
         let last =
             self.in_scope(question).rfind(|promise| promise.backup.is_some() && promise.at <= by);
-        let is_clear = self
+        let one_cluster = self
             .in_scope(question)
             .all(|promise| cluster(&promise.timeline) == cluster(&due.timeline));
         matches!(question.goal, Goal::Backup(_))
-            || is_clear && last.is_some_and(|last| last.timeline == due.timeline)
+            || one_cluster && last.is_some_and(|last| last.timeline == due.timeline)
     }
 
     /// Whether the agent may refuse because of a key loss, and ask the operator to name a timeline.
@@ -438,13 +440,13 @@ impl Oracle {
         timeline: &str,
         due: Option<&Promise>,
     ) -> Verdict {
-        let (timeline, mut position) = (full_name(timeline), self.find(state, Timestamp::MAX)?);
+        let (timeline, mut position) = (full_name(timeline), self.locate(state, Timestamp::MAX)?);
         let names_timeline = question.scope.as_ref().is_some_and(|scope| scope.contains('.'));
         if names_timeline && question.scope.as_ref() != Some(&timeline) {
             return Err(format!("restored from {timeline}"));
         }
         match question.goal {
-            Goal::Time(time) => position = self.find(state, time)?,
+            Goal::Time(time) => position = self.locate(state, time)?,
             Goal::Revision(revision) if revision != state.revision => {
                 return Err(format!("restored revision {}", state.revision));
             }

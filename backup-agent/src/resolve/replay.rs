@@ -73,13 +73,13 @@ impl Replay {
         if self.has_reached_revision() {
             return Ok(applied);
         }
-        delta.previous.iter().try_for_each(|previous| self.compare(previous))?;
+        delta.previous.iter().try_for_each(|previous| self.check_history(previous))?;
         if let Some(revision) = self.remnants.contradiction(delta) {
             return Err(ReplayError::OtherHistory(revision));
         }
         for batch in &delta.batches {
             for events in by_revision(&batch.events) {
-                if self.accept(batch, Fingerprint::of(events))? {
+                if self.advance(batch, Fingerprint::of(events))? {
                     applied.extend(events);
                 }
             }
@@ -105,7 +105,7 @@ impl Replay {
         matches!(self.stop, Stop::Revision(stop) if self.revision >= stop)
     }
 
-    fn compare(&self, fingerprint: &Fingerprint) -> Result<(), ReplayError> {
+    fn check_history(&self, fingerprint: &Fingerprint) -> Result<(), ReplayError> {
         match self.tail.contradicts(fingerprint) {
             true => Err(ReplayError::OtherHistory(fingerprint.revision)),
             false => Ok(()),
@@ -114,10 +114,10 @@ impl Replay {
 
     /// Returns whether to apply one revision, and advances to it if so. Skips a revision that is already applied or
     /// lies beyond the target.
-    fn accept(&mut self, batch: &Batch, fingerprint: Fingerprint) -> Result<bool, ReplayError> {
+    fn advance(&mut self, batch: &Batch, fingerprint: Fingerprint) -> Result<bool, ReplayError> {
         // Deltas overlap the base, and each other if two agents recorded at once.
         if fingerprint.revision <= self.revision || self.has_reached_revision() {
-            return self.compare(&fingerprint).map(|()| false);
+            return self.check_history(&fingerprint).map(|()| false);
         }
         let is_next = fingerprint.revision == self.revision + 1;
         match self.stop {

@@ -129,7 +129,7 @@ async fn create(session: &Session, put: pb::PutRequest) -> Outcome<Restored> {
 
 fn read(path: &std::path::Path) -> Outcome<Vec<pb::PutRequest>> {
     let shown = path.display();
-    let wrong = |what: String| {
+    let invalid = |what: String| {
         let text = format!(
             "{shown}: {what}. Pass a deleted-*.json file or the output of `get --prefix -w json`"
         );
@@ -137,18 +137,18 @@ fn read(path: &std::path::Path) -> Outcome<Vec<pb::PutRequest>> {
     };
     let bytes =
         std::fs::read(path).map_err(|error| Failure::new(exit::IO, format!("{shown}: {error}")))?;
-    let text = quorate_input::decode(&bytes).map_err(|error| wrong(error.to_string()))?;
+    let text = quorate_input::decode(&bytes).map_err(|error| invalid(error.to_string()))?;
     let mut pairs = Vec::new();
     for document in serde_json::Deserializer::from_str(&text).into_iter() {
-        match document.map_err(|error| wrong(error.to_string()))? {
+        match document.map_err(|error| invalid(error.to_string()))? {
             Document::Response { kvs } => pairs.extend(kvs),
             Document::Pair(pair) => pairs.push(pair),
         }
     }
     if pairs.is_empty() {
-        return Err(wrong("the file contains no keys".into()));
+        return Err(invalid("the file contains no keys".into()));
     }
-    let decode = |text: &str| STANDARD.decode(text).map_err(|error| wrong(error.to_string()));
+    let decode = |text: &str| STANDARD.decode(text).map_err(|error| invalid(error.to_string()));
     let put = |pair: &Pair| {
         let (key, value) = (decode(&pair.key)?.into(), decode(&pair.value)?.into());
         Ok(pb::PutRequest { key, value, lease: pair.lease, ..pb::PutRequest::default() })

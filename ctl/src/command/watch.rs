@@ -124,17 +124,17 @@ fn variable(names: [&str; 2]) -> Option<OsString> {
     names.iter().find_map(|name| std::env::var_os(name).filter(|value| !value.is_empty()))
 }
 
-/// Prints each message. Calls `opened` with the progress-request handle of each new stream.
+/// Prints each message. Calls `on_open` with the progress-request handle of each new stream.
 async fn print_all(
     watcher: &mut Watcher,
     session: &Session,
     command: &[OsString],
-    opened: impl Fn(Progress),
+    on_open: impl Fn(Progress),
 ) -> Outcome {
     while let Some(message) = watcher.next().await {
         let message = match message {
             Ok(message) if message.created => {
-                watcher.progress().into_iter().for_each(&opened);
+                watcher.progress().into_iter().for_each(&on_open);
                 continue;
             }
             Ok(message) => message,
@@ -205,7 +205,7 @@ async fn interactive(session: &Session) -> Outcome {
     // etcdctl blocks until a watch is created before it reads the next line. To match that, an
     // early `progress` sets this flag, and is sent once the watch exists.
     let is_deferred: Rc<Cell<bool>> = Rc::default();
-    let mut started = 0;
+    let mut n_started = 0;
     let mut watches = futures::stream::FuturesUnordered::new();
     let mut lines = lines();
     loop {
@@ -232,24 +232,24 @@ async fn interactive(session: &Session) -> Outcome {
         };
         match words.first().and_then(|word| word.to_str()) {
             Some("progress") => {
-                is_deferred.set(handles.borrow().len() < started);
+                is_deferred.set(handles.borrow().len() < n_started);
                 handles.borrow_mut().retain(Progress::request);
             }
             Some("watch") => {
                 let Some((options, command)) = parse_watch(text, &words, session)? else {
                     continue;
                 };
-                started += 1;
+                n_started += 1;
                 let (handles, is_deferred) = (handles.clone(), is_deferred.clone());
                 watches.push(async move {
                     let mut watcher = start(&session.client, options);
-                    let opened = |handle: Progress| {
+                    let on_open = |handle: Progress| {
                         if is_deferred.take() {
                             handle.request();
                         }
                         handles.borrow_mut().push(handle);
                     };
-                    print_all(&mut watcher, session, &command, opened).await
+                    print_all(&mut watcher, session, &command, on_open).await
                 });
             }
             _ if words.is_empty() => {

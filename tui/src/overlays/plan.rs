@@ -13,7 +13,7 @@ use ratatui::text::{Line, Span};
 use unicode_width::UnicodeWidthStr;
 
 use quorate_cluster::plan::{
-    Action as Step, Check, Confirmation, Operation, Plan, Verdict, script,
+    Action as StepAction, Check, Confirmation, Operation, Plan, Step, Verdict, script,
 };
 
 use super::Palette;
@@ -58,7 +58,7 @@ impl PlanDialog {
     pub fn of(intent: Intent, world: &World) -> Self {
         let plan = intent.plan(world);
         let is_value_hidden = plan.steps.iter().any(|step| match &step.action {
-            Step::Put { key, value, .. } => world.settings.is_value_hidden(key, value),
+            StepAction::Put { key, value, .. } => world.settings.is_value_hidden(key, value),
             _ => false,
         });
         Self {
@@ -123,9 +123,9 @@ impl PlanDialog {
     }
 
     /// A step's command, unless it contains a hidden value.
-    fn command<'a>(&self, step: &'a quorate_cluster::plan::Step) -> &'a str {
+    fn command<'a>(&self, step: &'a Step) -> &'a str {
         match step.action {
-            Step::Put { .. } if self.is_value_hidden => {
+            StepAction::Put { .. } if self.is_value_hidden => {
                 "# the command is not shown, because it contains a hidden value"
             }
             _ => &step.command,
@@ -277,13 +277,13 @@ impl Overlay for PlanDialog {
     /// Plans again. If the steps, the confirmation or the checks need another review, confirmation starts over.
     fn on_snapshot(&mut self, world: &mut World) -> Vec<Request> {
         let mut plan = self.replanned(world);
-        let is_same = plan.steps.len() == self.plan.steps.len()
+        let same_steps = plan.steps.len() == self.plan.steps.len()
             && plan.steps.iter().zip(&self.plan.steps).all(|(a, b)| is_same(&a.action, &b.action));
-        if is_same {
+        if same_steps {
             // Execute exactly the steps that the operator read.
             plan.steps.clone_from(&self.plan.steps);
         }
-        if !is_same
+        if !same_steps
             || plan.confirmation != self.plan.confirmation
             || plan.is_blocked() != self.plan.is_blocked()
             || has_new_failure(&self.plan.checks, &plan.checks)
@@ -304,16 +304,16 @@ impl Overlay for PlanDialog {
     }
 
     fn hints(&self, world: &World) -> Vec<(String, &'static str)> {
-        let is_taken = |label: &String| {
+        let is_in_name = |label: &String| {
             self.plan.confirmation == Confirmation::Typed && world.name().starts_with(label)
         };
-        let copy = Some(world.keymap.label(Action::Copy, false)).filter(|label| !is_taken(label));
+        let copy = Some(world.keymap.label(Action::Copy, false)).filter(|label| !is_in_name(label));
         let copy = copy.unwrap_or_else(|| world.keymap.label(Action::CopyRow, false));
         let mut hints = vec![("Esc".into(), "cancel")];
-        let is_free = self.input.text().is_empty() && !world.name().starts_with(&copy);
+        let can_copy = self.input.text().is_empty() && !world.name().starts_with(&copy);
         if self.plan.confirmation == Confirmation::Simple
             || self.why_unconfirmable(world).is_some()
-            || is_free
+            || can_copy
         {
             hints.push((copy, "copy commands"));
         }
@@ -347,10 +347,10 @@ fn abridged(command: &str) -> String {
 
 /// Whether two steps are equivalent, ignoring the current revision and the timestamp in a file name, which change with
 /// every poll.
-fn is_same(one: &Step, other: &Step) -> bool {
+fn is_same(one: &StepAction, other: &StepAction) -> bool {
     match (one, other) {
-        (Step::Compact { .. }, Step::Compact { .. })
-        | (Step::SaveKeys { .. }, Step::SaveKeys { .. }) => true,
+        (StepAction::Compact { .. }, StepAction::Compact { .. })
+        | (StepAction::SaveKeys { .. }, StepAction::SaveKeys { .. }) => true,
         _ => one == other,
     }
 }

@@ -40,14 +40,14 @@ impl Details<'_> {
         // Peers report only while the member does not respond.
         fields.extend(member.peer_reports.iter().map(|report| self.peer(report)));
         fields.extend(member.addresses.iter().map(|address| self.address(address)));
-        let is_voter =
+        let voter =
             if member.is_learner { self.wording("no (learner)", "no, a learner") } else { "yes" };
         let started =
             self.value(&member.started, |at| format!("{} ago", self.world.short_age(*at)));
         fields.extend([
             Field::new("role", self.value(&member.role, |role| role.label().into())),
             Field::new("id", member.id.to_string()),
-            Field::new(self.wording("voter", "votes"), is_voter),
+            Field::new(self.wording("voter", "votes"), voter),
             Field::new("client URLs", joined(&member.client_urls)),
             Field::new("peer URLs", joined(&member.peer_urls)),
             Field::new("version", self.value(&member.version, String::clone)),

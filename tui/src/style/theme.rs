@@ -102,7 +102,7 @@ const DARK_SIXTEEN: Shades =
     [Color::Cyan, Color::Green, Color::Yellow, Color::LightRed, Color::LightBlue];
 const LIGHT_SIXTEEN: Shades = [Color::Blue, Color::Green, Color::Magenta, Color::Red, Color::Blue];
 
-// Mid-tones, with a contrast ratio of at least 3.5 against both.
+// Mid-tones, with a contrast ratio of at least 3.5 against both black and white.
 const NEUTRAL: Shades = shades([31, 28, 166, 197, 68]);
 // The terminal's cyan and yellow vanish on white, and its blue on black.
 const NEUTRAL_SIXTEEN: Shades =

@@ -34,34 +34,34 @@ impl MemberSetup {
     /// settings that name its peer URLs, so they may be stale or missing.
     pub fn identify(&mut self, facts: &mut SurvivorFacts) {
         let is_configured = self.setting("initial-advertise-peer-urls").is_some();
-        let own = &mut *self.installation;
+        let config = &mut *self.installation;
         // The member's ID is recorded only in its log, which may be lost.
         let is_own = |member: &&MemberFacts| {
-            member.name == own.name
-                || member.peer_urls.iter().any(|url| own.peer_urls.contains(url))
+            member.name == config.name
+                || member.peer_urls.iter().any(|url| config.peer_urls.contains(url))
         };
-        let Some(record) = facts.own().or(facts.members.iter().find(is_own)).cloned() else {
+        let Some(stored) = facts.own().or(facts.members.iter().find(is_own)).cloned() else {
             return;
         };
-        facts.member_id = record.id.parse().ok();
-        if own.name.is_empty() {
-            own.name.clone_from(&record.name);
+        facts.member_id = stored.id.parse().ok();
+        if config.name.is_empty() {
+            config.name.clone_from(&stored.name);
         }
-        if own.advertised_client_urls.is_empty() {
-            own.advertised_client_urls = record.client_urls;
+        if config.advertised_client_urls.is_empty() {
+            config.advertised_client_urls = stored.client_urls;
         }
         let any = |urls: &[String], test: fn(&str) -> bool| urls.iter().any(|url| test(url));
         let is_reachable = |urls| any(urls, |url| !is_loopback(url));
         // A package starts its member on loopback before the operator has configured it.
-        let is_default = !is_reachable(&record.peer_urls) && is_reachable(&own.peer_urls);
+        let is_default = !is_reachable(&stored.peer_urls) && is_reachable(&config.peer_urls);
         // The data was moved here from another host: the configured peer URLs are local, and the
         // recorded ones are not.
-        let has_changed_hosts = record.peer_urls != own.peer_urls
-            && (is_configured || record.name != own.name)
-            && any(&own.peer_urls, is_local)
-            && !any(&record.peer_urls, is_local);
+        let has_changed_hosts = stored.peer_urls != config.peer_urls
+            && (is_configured || stored.name != config.name)
+            && any(&config.peer_urls, is_local)
+            && !any(&stored.peer_urls, is_local);
         if !is_default && !has_changed_hosts {
-            own.peer_urls = record.peer_urls;
+            config.peer_urls = stored.peer_urls;
         }
     }
 

@@ -13,13 +13,13 @@ use crate::plugin::Plugin;
 
 /// The end of the sentence "If they are gone for good, …", which tells how to recover. `on_member` completes "on …
 /// member's host", for example with "this" or "a surviving".
-fn recover(on_member: &str) -> String {
+fn recovery_hint(on_member: &str) -> String {
     let on_host = || format!("run `quorate-backup-agent recover` on {on_member} member's host");
     Plugin::current().and_then(Plugin::recovery).unwrap_or_else(on_host)
 }
 
-fn start_or_recover() -> String {
-    let recover = recover("a surviving");
+fn quorum_advice() -> String {
+    let recover = recovery_hint("a surviving");
     format!("Start the members that are down. If they are gone for good, {recover}.")
 }
 
@@ -63,7 +63,7 @@ fn no_response(
 ) -> Finding {
     let ports = &snapshot.audit.ports;
     let line =
-        |(silent, reason): &(&UnmatchedEndpoint, &str)| format!("{}: {reason}", silent.endpoint);
+        |(entry, reason): &(&UnmatchedEndpoint, &str)| format!("{}: {reason}", entry.endpoint);
     let mut evidence = silent.iter().map(line).collect::<Vec<_>>().join(", ");
     if ports.is_leaderless() {
         let urls: Vec<&str> = ports.has_leader.keys().map(String::as_str).collect();
@@ -75,20 +75,20 @@ fn no_response(
         evidence += &format!("; the peer ports of {} refuse connections", down.join(", "));
     }
     let endpoints = || silent.iter().map(|(endpoint, _)| *endpoint);
-    let is_closed_here = |silent: &UnmatchedEndpoint| {
-        is_loopback(&silent.endpoint) && silent.failure == Some(Failure::ConnectionRefused)
+    let is_closed_here = |entry: &UnmatchedEndpoint| {
+        is_loopback(&entry.endpoint) && entry.failure == Some(Failure::ConnectionRefused)
     };
     let waiting = format!(
         "Start the other members. If they are running, check their peer certificates, their peer \
          URLs and the network between them. If they are gone for good, {}.",
-        recover("this")
+        recovery_hint("this")
     );
     let (title, advice) = if all_silent && snapshot.reachability().quorum == Reach::Broken {
         let title = format!("quorum lost: {} down, and the rest is waiting", down.join(", "));
-        (title, start_or_recover())
+        (title, quorum_advice())
     } else if all_silent && ports.is_leaderless() {
         ("no leader: a member is running, and is waiting for a quorum".into(), waiting)
-    } else if all_silent && endpoints().any(|silent| silent.failure == Some(Failure::NoAnswer)) {
+    } else if all_silent && endpoints().any(|entry| entry.failure == Some(Failure::NoAnswer)) {
         let advice = format!(
             "Read the member's log: it may be hung, or be waiting for a quorum after a restart. In that case: {waiting}"
         );
@@ -107,7 +107,7 @@ fn no_response(
         let in_pods = Plugin::current().map(|plugin| {
             let pods = format!("Check the pods with `{} get pods`.", plugin.kubectl());
             match all_silent {
-                true => format!("{pods} If most have lost their data, {}.", recover("a")),
+                true => format!("{pods} If most have lost their data, {}.", recovery_hint("a")),
                 false => pods,
             }
         });
@@ -125,7 +125,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     let model = snapshot.reachability();
     let quorum = model.votes();
     let finding = |severity, title: &str, advice: &str| {
-        Finding::new("quorum", severity, title).evidence(votes(snapshot, &model)).advice(advice)
+        Finding::new("quorum", severity, title).evidence(tally(snapshot, &model)).advice(advice)
     };
     let found = match (model.quorum, model.can_lose) {
         (Reach::Broken, _) if quorum.voters - model.n_voters(Reach::Broken) >= quorum.needed() => {
@@ -137,8 +137,8 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
         }
         (Reach::Broken, _) => {
             let title = "quorum lost: writes and linearizable reads fail";
-            let recover = format!("if they are gone for good, {}", recover("a surviving"));
-            finding(Severity::Critical, title, &start_or_recover())
+            let recover = format!("if they are gone for good, {}", recovery_hint("a surviving"));
+            finding(Severity::Critical, title, &quorum_advice())
                 .remedy(Remedy::manual("start the members that are down", &[]))
                 .remedy(Remedy::manual(&recover, &[]))
         }
@@ -153,7 +153,7 @@ pub(super) fn quorum(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
             &format!(
                 "They may still have quorum and be serving, so check their hosts and the network \
                  first. If they are off for good, {}.",
-                recover("a surviving")
+                recovery_hint("a surviving")
             ),
         ),
         // The rules about the leader report why nothing is served.
@@ -206,7 +206,7 @@ fn unknown_tolerance(snapshot: &ClusterSnapshot, model: &Reachability) -> Gap {
 }
 
 /// How many voters are alive, and why not all of those add fault tolerance.
-fn votes(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
+fn tally(snapshot: &ClusterSnapshot, model: &Reachability) -> String {
     let quorum = model.votes();
     let mut text =
         format!("{} of {} voters alive, {} needed", quorum.up, quorum.voters, quorum.needed());

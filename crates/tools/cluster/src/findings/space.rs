@@ -15,10 +15,10 @@ pub(super) fn alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     let Some(alarms) = snapshot.alarms.known() else {
         return Verdict::NotKnown("no member is responding".into());
     };
-    Verdict::Checked(alarms.iter().map(|alarm| of_alarm(snapshot, thresholds, alarm)).collect())
+    Verdict::Checked(alarms.iter().map(|alarm| finding_for(snapshot, thresholds, alarm)).collect())
 }
 
-fn of_alarm(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) -> Finding {
+fn finding_for(snapshot: &ClusterSnapshot, thresholds: &Thresholds, alarm: &Alarm) -> Finding {
     let member = snapshot.member(alarm.member);
     let title = format!("alarm {}", alarm_name(snapshot, alarm));
     let finding = Finding::new("alarm", Severity::Critical, title)
@@ -167,7 +167,7 @@ fn raise_the_quota(then: &str) -> Remedy {
 /// Evidence that live data fills the quota, so reclaiming space again will not help.
 enum LiveData {
     /// There is neither history nor free space.
-    NothingElse,
+    Unreclaimable,
     /// Describes the size that the last defragmentation left.
     AfterDefrag(String),
 }
@@ -175,7 +175,7 @@ enum LiveData {
 /// Returns `None` if live data does not fill the quota, or if that is unknown.
 fn live_data(snapshot: &ClusterSnapshot) -> Option<LiveData> {
     if reclaimable_space(snapshot).verdict == crate::plan::Verdict::Blocks {
-        return Some(LiveData::NothingElse);
+        return Some(LiveData::Unreclaimable);
     }
     snapshot.members.iter().find_map(|member| {
         let (live, quota) = (*member.live_size.last()?, *member.db_quota.last()?);
@@ -195,7 +195,7 @@ impl LiveData {
             .remedy(Remedy::manual("delete unneeded keys", &[]))
             .remedy(raise_the_quota(then));
         match self {
-            Self::NothingElse => finding.advice(format!(
+            Self::Unreclaimable => finding.advice(format!(
                 "Live data fills the quota, so compaction and defragmentation will not help. Delete keys or raise the \
                  quota{then}. Deleting frees no space by itself: right after it, run `quoratectl doctor` again for the \
                  command that reclaims the space."
@@ -223,7 +223,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     if snapshot.has_alarm(&AlarmKind::Nospace) {
         return Verdict::NotApplicable("the NOSPACE alarm already reports a full database".into());
     }
-    let (learners, full): (Vec<_>, Vec<(&MemberSnapshot, u64, u64)>) = snapshot
+    let (learners, voting): (Vec<_>, Vec<(&MemberSnapshot, u64, u64)>) = snapshot
         .members
         .iter()
         .filter_map(|member| Some((member, *member.db_size.known()?, *member.db_quota.last()?)))
@@ -236,7 +236,7 @@ pub(super) fn quota(snapshot: &ClusterSnapshot, thresholds: &Thresholds) -> Verd
     };
     let findings = [Severity::Critical, Severity::Warning].into_iter().filter_map(|wanted| {
         let alike =
-            full.iter().filter(|(_, size, quota)| severity(share(*size, *quota)) == Some(wanted));
+            voting.iter().filter(|(_, size, quota)| severity(share(*size, *quota)) == Some(wanted));
         let alike: Vec<_> = alike.copied().collect();
         let highest_share =
             alike.iter().map(|(_, size, quota)| share(*size, *quota)).reduce(f64::max)?;
@@ -293,10 +293,10 @@ fn nearly_full(
         member.db_in_use.known().is_some_and(|in_use| (*in_use as f64) < limit)
     };
     if full.iter().all(is_mostly_free) {
-        let act = Operation::Defragment { members: finding.members.clone() };
+        let defrag = Operation::Defragment { members: finding.members.clone() };
         return finding
             .advice("Most of that is free space. Defragmenting reclaims it, and keeps the history.")
-            .remedy(Remedy::by_plan(snapshot, "defragment one member at a time", act));
+            .remedy(Remedy::by_plan(snapshot, "defragment one member at a time", defrag));
     }
     if let Some(live) = live_data(snapshot) {
         return live.with_advice(snapshot, finding, "");
@@ -325,7 +325,7 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
         }
         let free = (1.0 - share) * 100.0;
         let title = format!("{free:.0} % of {}'s database is free space", member.label());
-        let act = Operation::Defragment { members: vec![member.id] };
+        let defrag = Operation::Defragment { members: vec![member.id] };
         let finding = Finding::new("fragmentation", Severity::Info, title)
             .about([member.id])
             .evidence(format!("{} of {} MiB in use", mib(in_use), mib(size)));
@@ -334,7 +334,7 @@ pub(super) fn fragmentation(snapshot: &ClusterSnapshot, thresholds: &Thresholds)
         }
         let finding = finding
             .advice("Defragment one member at a time, the leader last. An etcd member blocks requests while it is defragmented.")
-            .remedy(Remedy::by_plan(snapshot, "defragment the member", act))
+            .remedy(Remedy::by_plan(snapshot, "defragment the member", defrag))
             .chart(Measure::DbSize);
         Some(finding)
     });

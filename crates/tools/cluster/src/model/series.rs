@@ -24,6 +24,7 @@ const PAUSE_FACTOR: i64 = 3;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Measure {
+    /// Puts per second.
     Puts,
     /// p99 WAL fsync latency, in seconds.
     Fsync,

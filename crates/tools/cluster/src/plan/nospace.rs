@@ -269,7 +269,7 @@ pub(crate) fn blocking_learners(
     full_learners(cluster).filter(|learner| !runs_quorate(learner))
 }
 
-/// No learner would raise a disarmed alarm again. A learner that lagged when the plan was made can be full by now.
+/// Checks that no learner would raise a disarmed alarm again. A learner that lagged when the plan was made can be full by now.
 pub(super) fn no_blocking_learner(cluster: &ClusterSnapshot) -> Check {
     let wanted = "no learner would raise the alarm again";
     let Some(learner) = blocking_learners(cluster).next() else {
@@ -293,7 +293,7 @@ pub(super) fn full_learner_check(cluster: &ClusterSnapshot) -> Option<Check> {
     (!full.is_empty()).then(|| Check::new("no learner is full", found, false, Verdict::Warns))
 }
 
-/// The learner would not raise the alarm. `None` if its size or quota is unknown.
+/// Checks that the learner would not raise the alarm. `None` if its size or quota is unknown.
 pub(super) fn learner_has_room(
     cluster: &ClusterSnapshot,
     learner: &MemberSnapshot,
