@@ -34,7 +34,7 @@ impl Arguments {
     pub fn parse(words: impl IntoIterator<Item = OsString>) -> Result<Self> {
         let (mut parsed, mut words) = (Self::default(), words.into_iter());
         // Whether the previous argument is a flag of the tool that still needs its value.
-        let mut is_value = false;
+        let mut awaits_value = false;
         while let Some(word) = words.next() {
             let text = word.to_string_lossy().into_owned();
             if text == "--" {
@@ -42,11 +42,11 @@ impl Arguments {
                 break;
             } else if text.starts_with('-') {
                 if parsed.take_flag(&text, &mut words)? {
-                    is_value = false;
+                    awaits_value = false;
                     continue;
                 }
-                is_value = split(&text).1.is_none() && !is_among(TOOL_SWITCHES, &text);
-            } else if !std::mem::take(&mut is_value) {
+                awaits_value = split(&text).1.is_none() && !is_among(TOOL_SWITCHES, &text);
+            } else if !std::mem::take(&mut awaits_value) {
                 if parsed.positions.is_empty() && text.contains('/') {
                     parsed.selection.target = Some(text);
                     continue;

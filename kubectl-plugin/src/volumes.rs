@@ -44,10 +44,10 @@ pub enum Source {
 
 /// Resolves a path in the container through the innermost volume mount that contains it.
 pub fn source(pod: &Pod, path: &str) -> Source {
-    let below = mounts(pod).filter_map(|(mount, volume)| {
+    let matching = mounts(pod).filter_map(|(mount, volume)| {
         Some((Path::new(path).strip_prefix(text(&mount["mountPath"])).ok()?, mount, volume))
     });
-    let Some((rest, mount, volume)) = below.min_by_key(|(rest, ..)| rest.iter().count()) else {
+    let Some((rest, mount, volume)) = matching.min_by_key(|(rest, ..)| rest.iter().count()) else {
         return Source::Container;
     };
     let inner = format!("{}/{}", text(&mount["subPath"]), rest.display());
@@ -61,8 +61,8 @@ pub fn source(pod: &Pod, path: &str) -> Source {
     });
     // An object without `items` mounts all of its keys. With several such objects, the pod's spec
     // does not show which one has the file.
-    let mut whole = parts(volume).filter(|(_, reference)| reference["items"].is_null());
-    listed.unwrap_or_else(|| match (whole.next(), whole.next()) {
+    let mut unlisted = parts(volume).filter(|(_, reference)| reference["items"].is_null());
+    listed.unwrap_or_else(|| match (unlisted.next(), unlisted.next()) {
         (Some((object, _)), None) => Source::Object(object, inner.to_owned()),
         _ => Source::Container,
     })

@@ -64,33 +64,25 @@ pub type Response = Result<Reply, String>;
 
 #[derive(Debug, Clone, PartialEq, Serialize, Deserialize)]
 pub enum Reply {
-    /// The reply to [`Query::Folder`].
     Folder(Vec<Entry>),
-    /// The reply to [`Query::Value`].
     Value(Found),
     /// The reply to [`Query::Deleted`]. `None` if the remaining history has no trace of the key.
     Deleted(Option<Deleted>),
-    /// The reply to [`Query::Usage`].
     Usage(Box<Usage>),
     /// Progress of [`Query::Usage`], sent any number of times before the result. The unit is keys, or bytes for a file.
     Scanning { done: u64, total: u64 },
     /// The reply to [`Query::Watch`], which gets many replies.
     Watch(WatchUpdate),
-    /// The reply to [`Query::Count`].
     Count {
         n_keys: u64,
         /// The store's revision when they were counted.
         revision: i64,
     },
-    /// The reply to [`Query::WriteSample`].
     WriteSample(WriteSample),
-    /// The reply to [`Query::Leases`].
     Leases(Leases),
-    /// The reply to [`Query::Lease`].
     Lease { n_keys: u64 },
     /// The reply to [`Query::Lease`] for a lease that no longer exists.
     LeaseExpired,
-    /// The reply to [`Query::Auth`].
     Auth(Auth),
     /// The reply to a [`crate::past::PastQuery`].
     #[serde(skip)]
@@ -231,7 +223,6 @@ pub enum WatchUpdate {
 pub struct Change {
     pub revision: i64,
     pub key: Vec<u8>,
-    /// Whether the key was deleted.
     pub is_delete: bool,
     /// Bytes of the new value.
     pub size: u64,
@@ -261,9 +252,7 @@ pub struct Lease {
 pub struct Auth {
     /// Whether authentication is enabled. Servers before 3.5 do not report it.
     pub is_on: Option<bool>,
-    /// The users with their roles.
     pub users: Vec<User>,
-    /// The roles with their permissions.
     pub roles: Vec<Role>,
 }
 

@@ -105,12 +105,12 @@ pub async fn run(
     }
     let _flush_on_drop = FlushOnDrop(collector.recorder().clone());
     let mut snapshots = collector.snapshots();
-    let (answer, mut answers) = mpsc::channel(ANSWERS_MAX);
-    let mut effect_runner = EffectRunner::new(client, answer, collector, screen);
+    let (sender, mut answers) = mpsc::channel(ANSWERS_MAX);
+    let mut effect_runner = EffectRunner::new(client, sender, collector, screen);
     let mut input = EventStream::new();
     effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
     planted_panic();
-    let (mut drawn, mut is_draw_deferred) = (Instant::now(), false);
+    let (mut drawn_at, mut is_draw_deferred) = (Instant::now(), false);
     loop {
         let message = tokio::select! {
             biased;
@@ -124,7 +124,7 @@ pub async fn run(
                 Ok(()) => Some(Message::Snapshot(snapshots.borrow_and_update().clone())),
                 Err(_) => return Err(io::Error::other("the collector has stopped")),
             },
-            () = tokio::time::sleep_until((drawn + DRAWING_PAUSE).into()), if is_draw_deferred => None,
+            () = tokio::time::sleep_until((drawn_at + DRAWING_PAUSE).into()), if is_draw_deferred => None,
         };
         // Keys redraw immediately. Other updates can arrive by the thousand, so they are batched.
         let is_user_input = matches!(message, Some(Message::Key(_) | Message::Resized(..)));
@@ -153,10 +153,10 @@ pub async fn run(
             effect_runner.run_external(external, &mut app)?;
             input = EventStream::new();
         }
-        is_draw_deferred = !is_user_input && drawn.elapsed() < DRAWING_PAUSE;
+        is_draw_deferred = !is_user_input && drawn_at.elapsed() < DRAWING_PAUSE;
         if !is_draw_deferred {
             effect_runner.screen.draw(|buffer| screens::draw(&app, buffer))?;
-            drawn = Instant::now();
+            drawn_at = Instant::now();
         }
     }
 }
@@ -175,7 +175,7 @@ struct EffectRunner<'a> {
     collector: Collector,
     queries: QueryWorker,
     past: PastWorker,
-    runner: Runner,
+    plans: Runner,
     answers: mpsc::Sender<Message>,
     /// The program to run next.
     external: Option<ExternalProgram>,
@@ -201,7 +201,7 @@ impl<'a> EffectRunner<'a> {
         };
         let metrics_urls = collector.options().metrics_urls.clone();
         Self {
-            runner: Runner::new(client.clone(), metrics_urls, answers.clone(), recorder.clone()),
+            plans: Runner::new(client.clone(), metrics_urls, answers.clone(), recorder.clone()),
             past: PastWorker::new(Some(client.config().clone()), answers.clone()),
             queries: QueryWorker::new(client, answers.clone(), recorder.clone()),
             answers,
@@ -274,7 +274,7 @@ impl<'a> EffectRunner<'a> {
             Effect::CompareData => self.collector.compare_data(),
             Effect::SetInterval(interval) => self.collector.set_interval(interval),
             Effect::Report { path, text } => {
-                self.status_message = Some(report(&path, &text, self.collector.recorder()));
+                self.status_message = Some(save_report(&path, &text, self.collector.recorder()));
             }
             Effect::Ask { query_id, question, endpoints } => {
                 self.queries.ask(query_id, question, &endpoints);
@@ -288,10 +288,10 @@ impl<'a> EffectRunner<'a> {
                 self.past.forget(query_id);
             }
             Effect::Restore { id, plan, query_id } => {
-                self.runner.restore(id, *plan, self.past.take_writes(query_id), world);
+                self.plans.restore(id, *plan, self.past.take_writes(query_id), world);
             }
-            Effect::Begin { id, plan } => self.runner.begin(id, *plan, world),
-            Effect::Stop => self.runner.stop(),
+            Effect::Begin { id, plan } => self.plans.begin(id, *plan, world),
+            Effect::Stop => self.plans.stop(),
             Effect::DeleteJournals(paths) => {
                 // A journal that cannot be deleted is reported again at the next start.
                 let mut failed = paths.iter().filter_map(|path| std::fs::remove_file(path).err());
@@ -336,7 +336,7 @@ pub fn message_of(event: Event) -> Option<Message> {
 }
 
 /// Writes the report, and a recording of the last hour next to it.
-fn report(path: &Path, text: &str, recorder: &Recorder) -> String {
+fn save_report(path: &Path, text: &str, recorder: &Recorder) -> String {
     let status_message = files::write_new(path, text.as_bytes());
     let beside = path.with_extension("record.gz");
     match recorder.last_hour() {

@@ -6,7 +6,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 
 pub const N_AGENTS: usize = 2;
-/// Enough keys that losing them counts as a key loss.
+/// The number of filler keys, from key 100 on. Deleting them all counts as a key loss.
 const N_FILLED: u8 = 12;
 /// Enough deltas that they are merged.
 const N_TRICKLED: usize = 62;

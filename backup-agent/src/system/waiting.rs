@@ -99,7 +99,7 @@ mod tests {
             error.to_string().contains("waiting for m2 to start timed out after 70s: starting")
         );
         let reported = PRINTED.lock().expect("the lock").clone();
-        let condition: Vec<_> = reported.iter().map(|line| line.contains("starting")).collect();
-        assert_eq!(condition, [false, true, true], "{reported:?}");
+        let starting: Vec<_> = reported.iter().map(|line| line.contains("starting")).collect();
+        assert_eq!(starting, [false, true, true], "{reported:?}");
     }
 }

@@ -61,9 +61,9 @@ fn backup_path(id: &str, edit: &FileEdit) -> PathBuf {
 pub fn is_edited(member: &MemberSetup, changes: &[Change]) -> Result<bool> {
     let mut found = detect_members().installations.into_iter();
     let found = found.find(|found| found.control == member.installation.control);
-    let now = MemberSetup::read(found.unwrap_or_else(|| (*member.installation).clone()))?;
+    let setup = MemberSetup::read(found.unwrap_or_else(|| (*member.installation).clone()))?;
     // Detection cannot interpret every script, so it is enough that the values are written there.
-    let is_opaque = now.installation.has_unknown_settings || now.installation.pid.is_some();
-    let is_made = |edit: &Change| edit.holds_for(&now) || (is_opaque && edit.is_written(&now));
+    let is_opaque = setup.installation.has_unknown_settings || setup.installation.pid.is_some();
+    let is_made = |edit: &Change| edit.holds_for(&setup) || (is_opaque && edit.is_written(&setup));
     Ok(changes.iter().all(is_made))
 }

@@ -38,7 +38,7 @@ pub async fn prepare(planner: &Planner<'_>, earlier: Option<Journal>) -> Result<
         _ if options.undo => return resume(planner, request).await,
         Phase::RolledBack => "was rolled back",
         Phase::Preparing if may_differ || !is_same => "has not changed anything",
-        Phase::Finished if !serves(planner, request).await? => {
+        Phase::Finished if !responds(planner, request).await? => {
             reject_old_source(options, request)?;
             "is finished, and its cluster does not respond"
         }
@@ -152,8 +152,8 @@ fn access(planner: &Planner<'_>, request: &RecoverRequest) -> Result<Access> {
     })
 }
 
-/// Whether the first member responds. Assumed true if its address is unknown.
-async fn serves(planner: &Planner<'_>, request: &RecoverRequest) -> Result<bool> {
+/// Queries the recovered cluster's first member. Assumes that it responds if its address is unknown.
+async fn responds(planner: &Planner<'_>, request: &RecoverRequest) -> Result<bool> {
     let Some(url) = &request.first().client_url else { return Ok(true) };
     let status = access(planner, request)?.connect([url]).await?.maintenance().status().await;
     // A member that rejects the password is still running.

@@ -80,7 +80,7 @@ pub fn describe(member: &MemberFacts) -> String {
 }
 
 /// Returns the members that stay, and those to remove. `replace` has the names or IDs of failed members
-/// that may be removed. If it is `None`, a single failed member may be.
+/// that may be removed. With `None`, a failed voter is removed if no other member has failed or is replaced.
 pub async fn split_members(
     access: &Access,
     survey: &MemberSurvey,
@@ -105,9 +105,11 @@ pub async fn split_members(
         let is_here = own.shares_peer_url(&member.peer_urls);
         let is_replaced =
             is_here || member.name == own.name || named.iter().any(|name| is_named(member, name));
-        // This host's member is stopped first, and its removal checks its state again.
-        let is_own = is_here && (survey.is_running || !state.is_some_and(MemberState::is_reached));
-        let list = match (is_own || state.is_some_and(MemberState::is_removable), is_replaced) {
+        // This host's member counts as down: it is stopped first, and its removal checks its state again.
+        let is_down = (is_here
+            && (survey.is_running || !state.is_some_and(MemberState::is_reached)))
+            || state.is_some_and(MemberState::is_removable);
+        let list = match (is_down, is_replaced) {
             (true, true) => &mut removed,
             (true, false) => &mut failed,
             (false, false) if state.is_some_and(MemberState::is_alive) => &mut remaining,

@@ -25,7 +25,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     // With separate HTTP listeners, the client port serves only gRPC.
     let metrics = [urls("listen-metrics-urls", ""), urls("listen-client-http-urls", "")];
     let uses_tls = listening.iter().any(|url| endpoints::is_tls(url));
-    warn(host, &member, &endpoints);
+    report_warnings(host, &member, &endpoints);
     let mut peer_urls = urls("initial-advertise-peer-urls", "");
     if peer_urls.is_empty() {
         peer_urls = endpoints::peer_urls(&urls("listen-peer-urls", DEFAULT_PEER_URL), &advertised);
@@ -55,7 +55,7 @@ pub(crate) fn describe(host: &Host, member: Candidate) -> Installation {
     }
 }
 
-fn warn(host: &Host, member: &Candidate, endpoints: &[String]) {
+fn report_warnings(host: &Host, member: &Candidate, endpoints: &[String]) {
     let warn = |reason: &str| host.report(ProblemKind::Warning, member.origin(), reason);
     let conflicts = member.launch.conflicts().join(", ");
     if member.pid.is_none() && !conflicts.is_empty() && member.value("config-file").is_none() {

@@ -216,7 +216,7 @@ impl Session {
     }
 }
 
-/// Waits if the cluster has no leader or no member responds, and fails if an endpoint denies access.
+/// Returns `Wait` if the cluster has no leader or no member responds, and `Fail` if an endpoint denies access.
 fn check_leader(cluster: &ClusterSnapshot) -> Result<(), Interruption> {
     if cluster.leader.known() == Some(&None) {
         return Err(Interruption::Wait("the cluster has no leader".into()));
@@ -287,7 +287,7 @@ impl From<StepError> for Interruption {
     fn from(error: StepError) -> Self {
         match error {
             StepError::Call(error) => (*error).into(),
-            unreachable => Self::Wait(unreachable.to_string()),
+            other => Self::Wait(other.to_string()),
         }
     }
 }

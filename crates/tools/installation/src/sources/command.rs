@@ -138,7 +138,8 @@ fn is_command_option(word: &str) -> bool {
     word.starts_with('-') && !word.starts_with("--") && word.contains('c')
 }
 
-/// The host path and the text of a shell script. `None` for a binary, or a file in an image.
+/// The host path and the text of a shell script. Unless `is_script` is already known, the file
+/// needs a shell's `#!` line. `None` for a binary, or a file in an image.
 fn script_file(
     host: &Host,
     launch: &Launch,

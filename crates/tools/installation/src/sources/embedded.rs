@@ -26,7 +26,7 @@ const VARIABLES: [(&str, &str); 5] = [
 pub struct ProductSettings {
     /// `k3s` or `rke2`.
     pub program: &'static str,
-    /// What the unit sets through variables and then flags, by long flag name. The last one wins.
+    /// The unit's variables, followed by its flags, all by long flag name. The last entry wins.
     pub flags: Vec<(String, String)>,
     /// From `config.yaml` and its `.d` directory, each with its file.
     configured: BTreeMap<String, (String, PathBuf)>,

@@ -36,7 +36,7 @@ fn measure(view: &FileView, options: &Options, progress: &Progress) -> Result<Us
 
     tree.restart();
     let (mut largest, mut most_versions) = (Ranking::new(options.top_keys), Vec::new());
-    let (mut row_number, mut chains) = (0, newest.most_versions.iter().peekable());
+    let (mut row_number, mut ranked) = (0, newest.most_versions.iter().peekable());
     FileView::scan(&view.database, &progress.pass(1, 2), |row| {
         if !row.key.starts_with(&options.prefix) {
             return Ok(());
@@ -47,9 +47,9 @@ fn measure(view: &FileView, options: &Options, progress: &Progress) -> Result<Us
         } else {
             tree.add(row.key, Size::history(row.size()));
         }
-        if let Some(chain) = chains.next_if(|chain| chain.row == row_number) {
-            let (key, bytes) = (row.key.to_vec(), Some(chain.bytes));
-            most_versions.push(VersionedKey { key, versions: chain.versions, bytes });
+        if let Some(top) = ranked.next_if(|top| top.row == row_number) {
+            let (key, bytes) = (row.key.to_vec(), Some(top.bytes));
+            most_versions.push(VersionedKey { key, versions: top.versions, bytes });
         }
         row_number += 1;
         Ok(())

@@ -22,7 +22,7 @@ pub(super) struct Tree {
 struct Slot {
     /// The size of the keys that have this prefix but belong to none of its children.
     own: Size,
-    children: usize,
+    n_children: usize,
 }
 
 impl Tree {
@@ -61,8 +61,8 @@ impl Tree {
         // Children come before their parents, and the root comes last.
         slots.sort_unstable_by(|(a, _), (b, _)| b.cmp(a));
         let mut finished: Vec<Node> = Vec::new();
-        for (prefix, Slot { own: mut size, children }) in slots {
-            let mut children = finished.split_off(finished.len() - children);
+        for (prefix, Slot { own: mut size, n_children }) in slots {
+            let mut children = finished.split_off(finished.len() - n_children);
             children.reverse();
             children.sort_by_key(|child| std::cmp::Reverse(child.size.total_bytes()));
             children.iter().for_each(|child| size += child.size);
@@ -86,30 +86,30 @@ impl Tree {
         if self.prefixes.len() > self.capacity {
             while self.prefixes.len() > self.capacity * 3 / 4 && self.merge_small_leaves(prefix) {}
         }
-        let mut children = 0;
+        let mut n_children = 0;
         let mut missing = prefix;
         while !self.prefixes.contains_key(missing) {
-            self.prefixes.insert(missing.into(), Slot { own: Size::default(), children });
-            (missing, children) = (self.parent(missing), 1);
+            self.prefixes.insert(missing.into(), Slot { own: Size::default(), n_children });
+            (missing, n_children) = (self.parent(missing), 1);
         }
-        self.slot(missing).children += 1;
+        self.slot(missing).n_children += 1;
     }
 
     /// Merges the smaller half of the leaves, except those that contain `current`. Returns false if there are none.
     fn merge_small_leaves(&mut self, current: &[u8]) -> bool {
-        let is_leaf =
-            |prefix: &[u8], slot: &Slot| slot.children == 0 && !current.starts_with(prefix);
-        let leaves = self.prefixes.iter().filter(|(prefix, slot)| is_leaf(prefix, slot));
+        let may_merge =
+            |prefix: &[u8], slot: &Slot| slot.n_children == 0 && !current.starts_with(prefix);
+        let leaves = self.prefixes.iter().filter(|(prefix, slot)| may_merge(prefix, slot));
         let mut sizes: Vec<u64> = leaves.map(|(_, slot)| slot.own.total_bytes()).collect();
         let Some(last) = sizes.len().checked_sub(1) else { return false };
         let median = *sizes.select_nth_unstable(last / 2).1;
         let is_small = |slot: &Slot| slot.own.total_bytes() <= median;
         let small =
-            self.prefixes.extract_if(|prefix, slot| is_leaf(prefix, slot) && is_small(slot));
+            self.prefixes.extract_if(|prefix, slot| may_merge(prefix, slot) && is_small(slot));
         for (prefix, leaf) in small.collect::<Vec<_>>() {
             let parent = self.slot(self.parent(&prefix));
             parent.own += leaf.own;
-            parent.children -= 1;
+            parent.n_children -= 1;
         }
         true
     }
