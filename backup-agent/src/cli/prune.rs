@@ -100,7 +100,7 @@ impl PruneCommand {
         Ok(Outcome { store: name, dry_run: self.dry_run, plan, done })
     }
 
-    /// On a terminal, shows the plan and asks for confirmation.
+    /// Asks only on a terminal, and only if backups would be deleted.
     fn confirm(&self, plan: &PrunePlan) -> Result<()> {
         let n_backups = plan.decisions.iter().filter(|decision| !decision.keep).count();
         if self.yes || !is_interactive() || n_backups == 0 {

@@ -18,7 +18,7 @@ impl Daemon {
     /// A failed prune is reported and retried after the next backup. It does not fail the backup or block pruning of other stores.
     pub(super) async fn prune(&mut self) {
         let cluster_id = self.cluster_id.clone().unwrap_or_default();
-        let (mut all, mut failed) = (Pruned::default(), None);
+        let (mut total, mut failed) = (Pruned::default(), None);
         let (replicas, deadline) = (replicas(&self.store), self.options.deadline);
         for (index, replica) in replicas.iter().enumerate() {
             let pruned = Box::pin(self.prune_replica(&replicas, index, &cluster_id));
@@ -28,9 +28,9 @@ impl Daemon {
             };
             match tokio::time::timeout(deadline, pruned).await.unwrap_or_else(timed_out) {
                 Ok(done) => {
-                    all.n_backups += done.n_backups;
-                    all.n_abandoned += done.n_abandoned;
-                    all.locked.extend(done.locked);
+                    total.n_backups += done.n_backups;
+                    total.n_abandoned += done.n_abandoned;
+                    total.locked.extend(done.locked);
                 }
                 Err(error) => failed = Some(error),
             }
@@ -38,9 +38,9 @@ impl Daemon {
         match failed {
             None => {
                 tracing::info!(
-                    backups = all.n_backups,
-                    left_overs = all.n_abandoned,
-                    locked = all.locked.len(),
+                    backups = total.n_backups,
+                    left_overs = total.n_abandoned,
+                    locked = total.locked.len(),
                     "pruning finished"
                 );
                 self.status.update(|status| status.last_prune_error = None);

@@ -95,7 +95,7 @@ impl Recorder {
                         self.status.update(|status| status.recording_error = Some(error));
                     }
                     if !is_requested && !state.backups.has_changed().unwrap_or_default() {
-                        if stop.run_until_cancelled(request_pause(n_requests)).await.is_none() {
+                        if stop.run_until_cancelled(back_off(n_requests)).await.is_none() {
                             return;
                         }
                         self.requests.request_to_resume();
@@ -115,7 +115,7 @@ impl Recorder {
     }
 }
 
-async fn request_pause(n_requests: u32) {
+async fn back_off(n_requests: u32) {
     let factor = 2_u32.saturating_pow(n_requests) - 1;
     tokio::time::sleep(REQUEST_PAUSE.saturating_mul(factor).min(REQUEST_PAUSE_MAX)).await;
 }
@@ -125,10 +125,10 @@ async fn watchdog(status: StatusFile, limit: Duration) {
     let (mut seen, mut seen_at) = (status.status().recorded_at, Instant::now());
     loop {
         tokio::time::sleep(Duration::from_secs(1)).await;
-        let now = status.status();
-        if now.recorded_at != seen {
-            (seen, seen_at) = (now.recorded_at, Instant::now());
-        } else if seen_at.elapsed() > limit && now.recording_error.is_none() {
+        let current = status.status();
+        if current.recorded_at != seen {
+            (seen, seen_at) = (current.recorded_at, Instant::now());
+        } else if seen_at.elapsed() > limit && current.recording_error.is_none() {
             let error = format!("no recording has been confirmed for {} s", limit.as_secs());
             tracing::error!("{error}");
             status.update(|status| status.recording_error = Some(error));

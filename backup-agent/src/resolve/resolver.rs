@@ -80,7 +80,7 @@ pub fn resolve(
         Target::RevisionFrom(id, revision) => {
             let base = by_id(catalogue, scope, id)?;
             let plan = Some(base).filter(|base| base.is_valid_backup());
-            let plan = plan.and_then(|base| to_revision(catalogue, base, *revision));
+            let plan = plan.and_then(|base| plan_from(catalogue, base, *revision));
             plan.ok_or(Refusal::NotReachedFrom { id: id.clone(), revision: *revision })
         }
         Target::Latest => Ok(Plan::of_backup(newest(catalogue, scope)?)),
@@ -99,7 +99,7 @@ pub fn resolve(
             let candidates = catalogue.unbroken_timelines(timeline).into_iter();
             candidates
                 .filter(|name| may_look_back || *name == timeline)
-                .find_map(|name| at_revision(catalogue, name, *revision))
+                .find_map(|name| plan_in(catalogue, name, *revision))
                 .ok_or_else(|| no_revision(catalogue, timeline, *revision))
         }
         Target::Time(time) => at_time(catalogue, scope, *time),
@@ -204,13 +204,14 @@ fn newest<'a>(catalogue: &'a Catalogue, scope: Option<&str>) -> Result<&'a Manif
     })
 }
 
-fn at_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
+/// Plans `revision` from the timeline's newest backup at or before it.
+fn plan_in(catalogue: &Catalogue, timeline: &str, revision: i64) -> Option<Plan> {
     let backups = catalogue.valid_backups(Some(timeline));
     let bases = backups.filter(|backup| backup.snapshot.revision <= revision);
-    to_revision(catalogue, catalogue.newest_among(bases)?, revision)
+    plan_from(catalogue, catalogue.newest_among(bases)?, revision)
 }
 
-fn to_revision(catalogue: &Catalogue, base: &Manifest, revision: i64) -> Option<Plan> {
+fn plan_from(catalogue: &Catalogue, base: &Manifest, revision: i64) -> Option<Plan> {
     let deltas = chain(catalogue, base, revision, Timestamp::MAX);
     let plan = Plan { base: base.clone(), deltas, stop: Stop::Revision(revision) };
     (base.snapshot.revision..=plan.last_revision()).contains(&revision).then_some(plan)
@@ -224,7 +225,7 @@ fn no_revision(catalogue: &Catalogue, timeline: &str, revision: i64) -> Refusal 
         revision,
         nearest: all.into_iter().take(n_before + 1).skip(n_before.saturating_sub(1)).collect(),
         elsewhere: other_timeline(catalogue, timeline, |other| {
-            at_revision(catalogue, other, revision).is_some()
+            plan_in(catalogue, other, revision).is_some()
         }),
     }
 }
@@ -274,7 +275,7 @@ fn at_time(catalogue: &Catalogue, scope: Option<&str>, time: Timestamp) -> Resul
     Ok(Plan { base: base.clone(), deltas, stop: Stop::Time(time) })
 }
 
-/// The deltas that lead from a backup towards `revision` without a gap.
+/// The deltas that lead from a backup towards `revision` without a gap. `time` does not end the chain.
 ///
 /// Several agents may have recorded the same revisions. Among the deltas written by `time`, the one that reaches
 /// furthest is chosen. If there is none, the earliest written one is chosen, because its timestamps are the most
@@ -300,10 +301,10 @@ fn chain(catalogue: &Catalogue, base: &Manifest, revision: i64, time: Timestamp)
 fn other_timeline(
     catalogue: &Catalogue,
     timeline: &str,
-    has_it: impl Fn(&str) -> bool,
+    has_target: impl Fn(&str) -> bool,
 ) -> Option<String> {
     let related = catalogue.related_timelines(timeline);
-    related.into_iter().rfind(|other| *other != timeline && has_it(other)).map(str::to_owned)
+    related.into_iter().rfind(|other| *other != timeline && has_target(other)).map(str::to_owned)
 }
 
 /// The newest revision that a timeline can restore. 0 if it has no usable backup.

@@ -64,7 +64,7 @@ pub fn draw(columns: &[&str], rows: &[Vec<String>]) -> String {
         out.push_str(&rule('├', '┼', '┤'));
     }
     for row in rows {
-        out.push_str(&line(row.iter().zip(&widths).map(|(cell, width)| right(cell, *width))));
+        out.push_str(&line(row.iter().zip(&widths).map(|(cell, width)| pad(cell, *width))));
     }
     out.push_str(&rule('└', '┴', '┘'));
     out
@@ -75,7 +75,7 @@ fn line(cells: impl Iterator<Item = String>) -> String {
     format!("│{}│\n", cells.join("│"))
 }
 
-fn right(text: &str, width: usize) -> String {
+fn pad(text: &str, width: usize) -> String {
     format!("{}{text}", " ".repeat(width - text.width()))
 }
 

@@ -85,8 +85,8 @@ fn fetch_target(arguments: &Arguments, world: &World) -> Result<(String, Vec<Str
     }
 }
 
-/// Converts a time of day to a full timestamp, in the operator's zone, in which the dashboard also shows times. Any
-/// other form is returned unchanged, for the agent to parse.
+/// Converts a time of day to its latest occurrence in the operator's zone, in which the dashboard also shows times.
+/// Any other form is returned unchanged, for the agent to parse.
 fn with_zone(time: &str, world: &World) -> String {
     let is_time_of_day =
         time.contains(':') && time.chars().all(|letter| letter.is_ascii_digit() || letter == ':');
@@ -193,8 +193,8 @@ pub fn restore_entries(
         ("typed", " --overwrite"),
         ("typed", " --overwrite --delete-extra"),
     ];
-    let entry = |(text, (asks, flags))| {
-        MenuEntry::new(text, asks, format!("restore-keys{flags}{revision}"))
+    let entry = |(text, (confirmation, flags))| {
+        MenuEntry::new(text, confirmation, format!("restore-keys{flags}{revision}"))
             .unless(chosen.as_ref().err().cloned())
     };
     texts.into_iter().zip(modes).map(entry).collect()

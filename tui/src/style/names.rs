@@ -21,9 +21,9 @@ pub fn distinct(names: &[(String, String)], width: usize, symbols: &Symbols) -> 
     }
     let letters: Vec<Vec<char>> = whole.iter().map(|name| name.chars().collect()).collect();
     // A wide character takes two columns, so fewer than `width` characters may fit.
-    let mut shared = (1..=width).rev().map(|n| without_shared(&letters, n, symbols.cut));
-    if let Some(shared) = shared.find(|shown| shown.len() == whole.len() && fits(shown)) {
-        return shared;
+    let mut trimmed = (1..=width).rev().map(|n| without_shared(&letters, n, symbols.cut));
+    if let Some(trimmed) = trimmed.find(|shown| shown.len() == whole.len() && fits(shown)) {
+        return trimmed;
     }
     let cut: Vec<String> = whole.iter().map(|name| clip_middle(name, width, symbols.cut)).collect();
     if fits(&cut) {
@@ -55,15 +55,15 @@ fn without_shared(names: &[Vec<char>], n_letters: usize, cut: &str) -> Vec<Strin
     let n_prefix = common_length(false, shortest);
     let n_suffix = common_length(true, shortest - n_prefix);
     // Keep as much of the shared text as fits, nearest to the part that differs.
-    let longest = names.iter().map(Vec::len).max().unwrap_or(0) - n_prefix - n_suffix;
-    let spare = n_letters.saturating_sub(longest + 2);
+    let n_unique = names.iter().map(Vec::len).max().unwrap_or(0) - n_prefix - n_suffix;
+    let spare = n_letters.saturating_sub(n_unique + 2);
     let kept_prefix = n_prefix.min(spare.div_ceil(2));
-    let n_prefix = n_prefix - kept_prefix;
-    let n_suffix = n_suffix - n_suffix.min(spare - kept_prefix);
+    let cut_prefix = n_prefix - kept_prefix;
+    let cut_suffix = n_suffix - n_suffix.min(spare - kept_prefix);
     let shown = |name: &Vec<char>| {
-        let own: String = name[n_prefix..name.len() - n_suffix].iter().collect();
+        let own: String = name[cut_prefix..name.len() - cut_suffix].iter().collect();
         let mark = |n: usize| if n > 0 { cut } else { "" };
-        format!("{}{own}{}", mark(n_prefix), mark(n_suffix))
+        format!("{}{own}{}", mark(cut_prefix), mark(cut_suffix))
     };
     names.iter().map(shown).collect()
 }

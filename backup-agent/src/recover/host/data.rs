@@ -14,10 +14,10 @@ use crate::recover::survivor::read_log_end;
 use crate::system::config_file::{Attributes, create_parent, remove, rename, with_suffix};
 use crate::system::durable::{create_private_dir, write_atomic};
 
-/// A marker file, written after the old data has been moved. If the marker exists, the move is
+/// Written after the old data has been moved. If the marker exists, the move is
 /// complete, and any `member/` in the data directory holds new data.
-const NOTE: &str = "README";
-const NOTE_TEXT: &str = "quorate-backup-agent moved this member's previous data here.\n\
+const MARKER: &str = "README";
+const MARKER_TEXT: &str = "quorate-backup-agent moved this member's previous data here.\n\
     Delete this directory once a backup of the recovered cluster has passed a drill.\n";
 const STAGING: &str = "restore.tmp";
 const BEFORE: &str = "before";
@@ -60,7 +60,7 @@ fn separate_wal(member: &MemberSetup) -> Option<PathBuf> {
 }
 
 pub fn is_set_aside(id: &str, member: &MemberSetup) -> bool {
-    kept_path(id, member).join(NOTE).exists()
+    kept_path(id, member).join(MARKER).exists()
 }
 
 /// Moves the stopped member's data to `kept_path`. Fails if `log_end`, a term and an index, is
@@ -74,7 +74,7 @@ pub fn set_aside(id: &str, member: &MemberSetup, log_end: Option<(u64, u64)>) ->
         create_data_dir(member)?;
         create_private_dir(&kept)?;
         move_all(kept_moves(id, member))?;
-        write_atomic(&kept.join(NOTE), NOTE_TEXT.as_bytes())?;
+        write_atomic(&kept.join(MARKER), MARKER_TEXT.as_bytes())?;
     }
     if !kept.join("member").exists() {
         return Ok("there was no old data".to_owned());
@@ -119,7 +119,7 @@ fn move_all(moves: impl IntoIterator<Item = (PathBuf, PathBuf)>) -> Result<()> {
 pub fn check_kept(id: &str, member: &MemberSetup, had_data: bool) -> Result<String> {
     let kept = kept_path(id, member);
     let moved = kept_moves(id, member).into_iter().map(|(_, to)| to);
-    let mut needed = [kept.join(NOTE)].into_iter().chain(moved.filter(|_| had_data));
+    let mut needed = [kept.join(MARKER)].into_iter().chain(moved.filter(|_| had_data));
     match needed.find(|path| !path.exists()) {
         None => Ok(format!("{} is there", kept.display())),
         Some(missing) => Err(AgentError::refused(
@@ -143,7 +143,7 @@ pub fn move_back(id: &str, member: &MemberSetup) -> Result<String> {
             create_private_dir(&undone)?;
         }
         move_all(moves(member, &label))?;
-        remove(&kept.join(NOTE))?;
+        remove(&kept.join(MARKER))?;
     }
     move_all(kept_moves(id, member).into_iter().map(|(from, to)| (to, from)))?;
     // Ignore errors: the directory may not exist, or may contain the operator's own files.
@@ -191,7 +191,7 @@ impl StagedRestore {
         Ok(Self { staged: DataDir::new(&root, Some(&wal)), target, separate_wal, attributes })
     }
 
-    /// `member` is moved last, so the restore is complete if it exists.
+    /// `member/` is moved last, so the restore is complete if it exists.
     pub fn publish(self) -> Result<()> {
         let wal = self.separate_wal.map(|wal| (self.staged.wal(), wal));
         for (from, to) in wal.into_iter().chain([(self.staged.member(), self.target.member())]) {

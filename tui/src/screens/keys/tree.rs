@@ -13,11 +13,10 @@ pub enum Node {
     /// Keys with a common prefix.
     Folder(Folder),
     Key(KeyRow),
-    /// A range that has not been read.
     Gap(Gap),
 }
 
-/// A range of keys that has not been read.
+/// The unread keys in `from..to`.
 #[derive(Debug)]
 pub struct Gap {
     from: Vec<u8>,
@@ -111,7 +110,7 @@ impl Folder {
     }
 
     /// The first gap that matches, and its parent's prefix.
-    fn gap(&mut self, is_match: &dyn Fn(&Gap) -> bool) -> Option<(&[u8], &mut Gap)> {
+    fn find_gap(&mut self, is_match: &dyn Fn(&Gap) -> bool) -> Option<(&[u8], &mut Gap)> {
         let at = self.nodes.iter().position(|node| match node {
             Node::Gap(gap) => is_match(gap),
             Node::Folder(folder) => folder.has_gap(is_match),
@@ -119,7 +118,7 @@ impl Folder {
         })?;
         match &mut self.nodes[at] {
             Node::Gap(gap) => Some((&self.prefix, gap)),
-            Node::Folder(folder) => folder.gap(is_match),
+            Node::Folder(folder) => folder.find_gap(is_match),
             Node::Key(_) => None,
         }
     }
@@ -141,7 +140,7 @@ impl Folder {
     pub fn start_read(&mut self, from: &[u8], query_id: u64, is_from_end: bool) -> Option<Query> {
         let is_match =
             |gap: &Gap| gap.from == from && gap.query_id.is_none() && gap.error.is_none();
-        let (prefix, gap) = self.gap(&is_match)?;
+        let (prefix, gap) = self.find_gap(&is_match)?;
         (gap.query_id, gap.is_from_end) = (Some(query_id), is_from_end);
         let (from, to) = (gap.from.clone(), gap.to.clone());
         Some(Query::Folder { prefix: prefix.to_vec(), from, to, is_from_end })
@@ -149,7 +148,7 @@ impl Folder {
 
     /// The row ID of this query's gap, if the query reads the gap from its end.
     pub fn gap_read_backward(&mut self, query_id: u64) -> Option<String> {
-        let (_, gap) = self.gap(&|gap| gap.query_id == Some(query_id) && gap.is_from_end)?;
+        let (_, gap) = self.find_gap(&|gap| gap.query_id == Some(query_id) && gap.is_from_end)?;
         Some(gap.id())
     }
 
@@ -201,7 +200,7 @@ impl Folder {
         if let Some(at) = self.nodes.iter().position(is_match) {
             match answer {
                 Ok(entries) => {
-                    self.nodes.splice(at..=at, entries.into_iter().map(node));
+                    self.nodes.splice(at..=at, entries.into_iter().map(to_node));
                 }
                 Err(error) => {
                     if let Node::Gap(gap) = &mut self.nodes[at] {
@@ -278,7 +277,7 @@ impl Gap {
     }
 }
 
-fn node(entry: Entry) -> Node {
+fn to_node(entry: Entry) -> Node {
     match entry {
         Entry::Folder { prefix, n_keys } => Node::Folder(Folder::new(prefix, Some(n_keys))),
         Entry::Key(row) => Node::Key(row),

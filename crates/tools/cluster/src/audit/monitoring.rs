@@ -1,4 +1,4 @@
-//! Examines a cluster for a program that monitoring starts every minute.
+//! Examines a cluster in a one-shot check, which a monitoring system may run every minute.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -17,9 +17,10 @@ use crate::plan::runs_quorate;
 
 const RUN_DOCTOR: &str = "Run `quoratectl doctor`.";
 
-/// Like [`Collector::examine`], followed by a comparison of hashes. Above 64 MiB, only Quorate's are compared.
+/// Like [`Collector::examine`], followed by a comparison of hashes. Above 64 MiB, they are compared only if no
+/// member runs etcd.
 ///
-/// If `state_dir` can keep the last results, hashes and peer certificates are read only once an
+/// If results can be cached in `state_dir`, hashes and peer certificates are read only once an
 /// hour, unless they show a problem.
 pub async fn examine_for_monitoring(
     mut options: CollectorOptions,
@@ -71,12 +72,12 @@ async fn cached_or_compare(
     let unfinished = Gap::new("the last comparison of hashes has not finished", RUN_DOCTOR);
     let unfinished = Dated { at: cluster.at, result: unfinished.into() };
     drop(save(&file, mismatch.as_ref().unwrap_or(&unfinished)).await);
-    let mut found = comparison.await;
-    if let Some(last) = mismatch.filter(|last| !supersedes(&found.result, &last.result, cluster)) {
-        found = last;
+    let mut latest = comparison.await;
+    if let Some(last) = mismatch.filter(|last| !supersedes(&latest.result, &last.result, cluster)) {
+        latest = last;
     }
-    drop(save(&file, &found).await);
-    found
+    drop(save(&file, &latest).await);
+    latest
 }
 
 async fn compare(
@@ -85,8 +86,8 @@ async fn compare(
     cluster: &ClusterSnapshot,
     thresholds: &Thresholds,
 ) -> Comparison {
-    // Only asking shows whether an etcd member has stored its last compaction's hash. If it has not, it scans its
-    // database, and would pause on every run until the next compaction.
+    // An etcd member that has not stored its last compaction's hash scans its database, and would pause on every run
+    // until the next compaction. There is no way to tell without requesting the hash.
     let is_etcd =
         |member: &MemberSnapshot| member.program.last().is_some() && !runs_quorate(member);
     if !is_small(cluster) && cluster.members.iter().any(is_etcd) {

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::MemberId;
 
-/// The methods that only inspect a cluster. They are never load, because other instances of the tools call them too.
+/// The methods that only inspect a cluster. They never count as load, because other instances of the tools call them too.
 pub(super) const INSPECTION_METHODS: [&str; 4] = ["Status", "MemberList", "HashKV", "LeaseLeases"];
 
 /// The member that a request goes to, if that is known, and its gRPC method.
@@ -42,7 +42,7 @@ pub(crate) async fn own_request<T>(
     result
 }
 
-/// Ends a request when it is dropped, because a member counts a cancelled request as failed.
+/// Records the outcome on drop, because a member counts a cancelled request as failed.
 struct Pending {
     destination: Destination,
     has_succeeded: bool,
@@ -57,8 +57,8 @@ impl Drop for Pending {
     }
 }
 
-/// The bounds on the own requests to one method that a metrics page includes. A request that overlaps the scrape may or
-/// may not be in it.
+/// Bounds on how many of this process's requests to one method a metrics scrape includes. A request that overlaps the
+/// scrape may or may not be included.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct OwnRequests {
     pub min: u64,
