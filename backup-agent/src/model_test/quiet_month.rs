@@ -74,7 +74,7 @@ fn month(seed: u64) -> (Script, bool) {
             _ => {}
         }
         let txns = writes(&mut rng, workload);
-        // Never, periodic, by revision count, and up to the current revision.
+        // The compaction modes: never, periodic, by revision count, and up to the current revision.
         let keep = [None, Some(txns.len() as i64), Some(5), Some(0)][compaction as usize];
         ops.push(Op::Write(txns));
         ops.extend(keep.map(|keep| Op::Compact { keep }));
@@ -97,13 +97,13 @@ fn all_windows(catalogue: &Catalogue) -> Vec<Window> {
 
 async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -> Verdict {
     let before = world.catalogue(0).await.map_err(|error| error.to_string())?;
-    // `--keep-deltas` needs one base for each window that it covers, and the successor of the oldest base. With
+    // `--keep-deltas` needs a base backup for each window that it covers, and the backup after the oldest base. With
     // `--keep-last 1`, the gaps that pruning leaves look like clock jumps, which delays expiry by one backup.
     let cutoff = before.read_at().as_second() - script.keep_deltas_seconds;
     let is_covered = |window: &Window| window.has_deltas && window.until.as_second() >= cutoff;
     let n_bases = all_windows(&before).into_iter().filter(is_covered).count();
     let n_spare = if script.keep_last == 1 { 2 } else { 1 };
-    let n_bases = n_bases + before.deltas().next().map_or(0, |_| n_spare);
+    let n_extra = n_bases + before.deltas().next().map_or(0, |_| n_spare);
     Box::pin(world.run(&Op::Prune)).await?;
     let catalogue = world.catalogue(0).await.map_err(|error| error.to_string())?;
     let current = catalogue.current_timeline(&world.cluster_id).ok_or("no timeline")?;
@@ -113,7 +113,7 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
         (world.n_notifications > 0, "a notification was sent"),
         (catalogue.key_loss(current).is_some(), "a backup was pinned"),
         (restorable_revision(&catalogue, current) != world.data.revision(), "the store is behind"),
-        (catalogue.backups.len() > script.keep_last as usize + n_bases, "too many backups"),
+        (catalogue.backups.len() > script.keep_last as usize + n_extra, "too many backups"),
         (
             catalogue.deltas().any(|delta| delta.until.as_second() < cutoff - 10 * DAY),
             "deltas do not expire",
@@ -127,7 +127,7 @@ async fn prune_and_check(world: &mut World, script: &Script, reconnects: bool) -
     faults.iter().find(|fault| fault.0).map_or(Ok(()), |fault| Err(fault.1.to_owned()))
 }
 
-/// `check` with its default limits.
+/// Runs the health check of the `check` command, with its default limits.
 async fn check(world: &mut World) -> Verdict {
     let limits = Limits {
         max_age: SignedDuration::from_hours(26),

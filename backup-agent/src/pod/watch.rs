@@ -52,8 +52,9 @@ impl Sidecar<'_> {
         let was_outdated = std::mem::take(&mut self.was_outdated);
         let waiting = |reason| Err(Delay::explain(reason, &situation, pod));
         let has_data = matches!(situation.volume, Volume::Data { .. });
+        // Every arm that does not return gives a reason to replace the pod.
         let cause = match (&decide(&situation), &situation.quorum) {
-            (Decision::Wait(Reason::Recovery(at)), _) if *at != pod.name() => {
+            (Decision::Wait(Reason::Recovery(owner)), _) if *owner != pod.name() => {
                 "another pod is recovering the cluster"
             }
             (Decision::Wait(reason @ (Reason::Recovery(_) | Reason::Unreadable(_))), _)

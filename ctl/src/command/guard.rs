@@ -35,14 +35,14 @@ impl Guard {
         self.confirm_comparing(session, |_| false, plan).await
     }
 
-    /// Like [`Guard::confirm`], but first compares the voters' hashes if `is_needed` returns true.
+    /// Like [`Guard::confirm`], but first compares the voters' hashes if `needs_comparison` returns true.
     pub async fn confirm_comparing(
         self,
         session: &Session,
-        is_needed: impl FnOnce(&ClusterSnapshot) -> bool,
+        needs_comparison: impl FnOnce(&ClusterSnapshot) -> bool,
         plan: impl FnOnce(&ClusterSnapshot) -> Plan,
     ) -> Outcome<Option<ConfirmedPlan>> {
-        let cluster = inspect(session, is_needed).await?;
+        let cluster = inspect(session, needs_comparison).await?;
         let plan = plan(&cluster);
         // A dry run shows warnings in the plan, and a blocked plan reports only why it is blocked.
         if !self.dry_run && !plan.is_blocked() {

@@ -143,7 +143,7 @@ fn note_progress(app: &mut App, id: u64, progress: &Progress) -> Vec<Request> {
 }
 
 /// Starts an action. The dialog and the runner also check read-only mode, as defence in depth.
-fn begin(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
+fn start_action(app: &mut App, intent: &Intent, plan: Box<Plan>) -> Vec<Request> {
     let world = &mut app.world;
     let is_allowed = world.mode == Mode::Write || !plan.changes_cluster();
     if !is_allowed || world.jobs.running().is_some() {
@@ -320,7 +320,7 @@ fn replay_action(app: &mut App, action: Action) -> Option<Vec<Request>> {
     let now = app.world.now;
     let can_seek = !matches!(app.screen().location(), Location::Key(_) | Location::Version { .. });
     let playing = app.world.playing.as_mut()?;
-    let second = jiff::SignedDuration::from_secs(playing.speed);
+    let step = jiff::SignedDuration::from_secs(playing.speed);
     let to = match action {
         Action::Freeze => {
             playing.is_running = !playing.is_running;
@@ -335,8 +335,8 @@ fn replay_action(app: &mut App, action: Action) -> Option<Vec<Request>> {
             return Some(Vec::new());
         }
         Action::Refresh => return Some(vec![Request::Do(Effect::Redraw)]),
-        Action::Earlier if can_seek => now.checked_sub(second).ok()?,
-        Action::Later if can_seek => now.checked_add(second).ok()?,
+        Action::Earlier if can_seek => now.checked_sub(step).ok()?,
+        Action::Later if can_seek => now.checked_add(step).ok()?,
         Action::NextPoint if can_seek => {
             app.world.timeline.events().find(|event| event.at > now)?.at
         }
@@ -402,7 +402,7 @@ fn process_requests(app: &mut App, requests: Vec<Request>) -> Vec<Effect> {
                 None => Vec::new(),
             },
             Request::Press(action) => dispatch(app, action),
-            Request::Begin(intent, plan) => begin(app, &intent, plan),
+            Request::Begin(intent, plan) => start_action(app, &intent, plan),
             Request::SetPast(past) => set_past(app, past.map(|past| *past)),
             Request::ShowMessage(text) => {
                 app.notice = Some(text);

@@ -38,9 +38,9 @@ pub(super) async fn write_sample(member: &Client) -> Result<WriteSample, String>
             break;
         };
         let events = message.map_err(|error| error.message())?.events;
-        for pair in events.into_iter().filter_map(|event| event.kv) {
-            let size = (pair.key.len() + pair.value.len()) as u64;
-            let group = groups.entry(group_of(&pair.key).to_vec()).or_default();
+        for kv in events.into_iter().filter_map(|event| event.kv) {
+            let size = (kv.key.len() + kv.value.len()) as u64;
+            let group = groups.entry(group_of(&kv.key).to_vec()).or_default();
             *group = (group.0 + 1, group.1 + size);
             (writes, bytes) = (writes + 1, bytes + size);
         }

@@ -120,12 +120,12 @@ fn reason_to_omit(object: &Object, selecting_services: &HashSet<String>) -> Opti
 
 /// Whether this is an unmodified `default` ServiceAccount. Applying it would race with the controller that creates it.
 fn is_unmodified_default(account: &Object) -> bool {
-    let members = |value: &Value| value.as_object().map_or(0, |object| object.len());
+    let n_keys = |value: &Value| value.as_object().map_or(0, |object| object.len());
     let cleaned = clean(account.clone());
     // `apiVersion`, `kind` and `metadata`, with `name` and `namespace`.
     account.name() == "default"
         && cleaned.lost_fields.is_empty()
-        && (members(&cleaned.object.json), members(&cleaned.object.json["metadata"])) == (3, 2)
+        && (n_keys(&cleaned.object.json), n_keys(&cleaned.object.json["metadata"])) == (3, 2)
 }
 
 fn clean(mut object: Object) -> Manifest {
@@ -184,7 +184,7 @@ fn clean_kind(object: &mut Object) -> Option<&'static str> {
     None
 }
 
-/// Whether a client set this member of `spec`. A field that the API server filled in has no manager.
+/// Whether a client set this field of `spec`. A field that the API server filled in has no manager.
 fn is_declared(object: &Object, name: &str) -> bool {
     let mut entries = object.list("/metadata/managedFields").iter();
     entries.any(|entry| entry["fieldsV1"]["f:spec"].get(format!("f:{name}")).is_some())

@@ -160,12 +160,12 @@ fn peer_reports(snapshot: &ClusterSnapshot, member: &MemberSnapshot) -> String {
             parts.push(format!("{}{given}: {reason}", address.url));
         }
     }
-    let who = |predicate: fn(&PeerContact) -> bool| {
+    let peers_with = |predicate: fn(&PeerContact) -> bool| {
         let reports = member.peer_reports.iter().filter(|report| predicate(&report.contact));
         super::names(reports.filter_map(|report| snapshot.member(report.peer)))
     };
-    let in_contact = who(|contact| *contact == PeerContact::InContact);
-    let lost = who(|contact| matches!(contact, PeerContact::HasLost { .. }));
+    let in_contact = peers_with(|contact| *contact == PeerContact::InContact);
+    let lost = peers_with(|contact| matches!(contact, PeerContact::HasLost { .. }));
     if !in_contact.is_empty() {
         parts.push(format!("reachable from {in_contact}"));
     }

@@ -91,12 +91,12 @@ impl Collector {
         for url in options.config.endpoints.iter_mut().chain(&mut options.metrics_urls) {
             *url = without_user(url.trim());
         }
-        let (publish, snapshots) = watch::channel(Arc::new(ClusterSnapshot::empty()));
-        let (commands, receive_commands) = mpsc::channel(COMMANDS_MAX);
+        let (snapshot_tx, snapshots) = watch::channel(Arc::new(ClusterSnapshot::empty()));
+        let (commands, command_rx) = mpsc::channel(COMMANDS_MAX);
         let mut task = JoinSet::new();
         let recorder = Recorder::new(Access::of(&options.config));
         task.spawn(
-            CollectorTask::new(options.clone(), publish, recorder.clone()).run(receive_commands),
+            CollectorTask::new(options.clone(), snapshot_tx, recorder.clone()).run(command_rx),
         );
         Self { options, snapshots, commands, recorder, _task: task }
     }
@@ -140,7 +140,7 @@ impl Collector {
 /// The state of the collector's background task.
 struct CollectorTask {
     options: CollectorOptions,
-    publish: watch::Sender<Arc<ClusterSnapshot>>,
+    snapshot_tx: watch::Sender<Arc<ClusterSnapshot>>,
     recorder: Recorder,
     /// The client whose authentication all probes share.
     auth_client: Result<Client, ProbeError>,
@@ -164,12 +164,12 @@ struct CollectorTask {
 impl CollectorTask {
     fn new(
         options: CollectorOptions,
-        publish: watch::Sender<Arc<ClusterSnapshot>>,
+        snapshot_tx: watch::Sender<Arc<ClusterSnapshot>>,
         recorder: Recorder,
     ) -> Self {
         let (observation_tx, observations) = mpsc::channel(OBSERVATIONS_MAX);
         Self {
-            publish,
+            snapshot_tx,
             recorder,
             auth_client: Err(ProbeError::not_polled()),
             access: Access::of(&options.config),
@@ -191,7 +191,7 @@ impl CollectorTask {
     async fn run(mut self, mut commands: mpsc::Receiver<Command>) {
         self.auth_client = shared_client(&self.options.config, self.options.timeout).await;
         for endpoint in self.options.config.endpoints.clone() {
-            self.add(&endpoint, Origin::Given);
+            self.add_endpoint(&endpoint, Origin::Given);
         }
         let auditor = self.start_auditor();
         let _ports = self.follow_ports();
@@ -199,7 +199,7 @@ impl CollectorTask {
         let mut ticks = ticks(self.options.interval);
         loop {
             let publish_at = self.publish_at;
-            let due = async move {
+            let publish_due = async move {
                 match publish_at {
                     Some(at) => tokio::time::sleep_until(at).await,
                     None => std::future::pending().await,
@@ -223,24 +223,24 @@ impl CollectorTask {
                     self.recorder.audit(&audits.borrow_and_update());
                     self.publish_at.get_or_insert_with(|| tokio::time::Instant::now() + LATE_GRACE);
                 }
-                _ = ticks.tick() => self.begin_round(self.due()),
-                () = due => self.publish(),
+                _ = ticks.tick() => self.begin_round(self.due_probes()),
+                () = publish_due => self.publish(),
             }
         }
     }
 
     fn start_auditor(&self) -> Option<Auditor> {
         let (options, client) = (self.options.audit.as_ref()?, self.auth_client.as_ref().ok()?);
-        let snapshots = self.publish.subscribe();
+        let snapshots = self.snapshot_tx.subscribe();
         Some(Auditor::start(options, client, self.options.timeout, &snapshots, &self.audit))
     }
 
-    /// Dropping the result stops the probes.
+    /// Starts the audit's port probes. Dropping the result stops them.
     fn follow_ports(&self) -> JoinSet<()> {
         let mut task = JoinSet::new();
         let CollectorOptions { config, metrics_urls, audit, .. } = self.options.clone();
         if let Some(audit) = audit {
-            let snapshots = self.publish.subscribe();
+            let snapshots = self.snapshot_tx.subscribe();
             let results = self.audit.clone();
             task.spawn(follow_ports(config, metrics_urls, audit.local, snapshots, results));
         }
@@ -248,7 +248,7 @@ impl CollectorTask {
     }
 
     /// The probes to run in the next round.
-    fn due(&self) -> &'static [ProbeKind] {
+    fn due_probes(&self) -> &'static [ProbeKind] {
         let is_recent =
             self.last_full_poll.is_some_and(|at| at.elapsed() < HEALTHY_FULL_POLL_INTERVAL);
         let is_healthy = self.endpoints.iter().all(EndpointCache::is_healthy);
@@ -294,7 +294,7 @@ impl CollectorTask {
         if !found_more {
             snapshot.audit = self.audit.borrow().clone();
             self.recorder.snapshot(round, moment);
-            self.publish.send_replace(Arc::new(snapshot));
+            self.snapshot_tx.send_replace(Arc::new(snapshot));
         }
     }
 
@@ -308,7 +308,7 @@ impl CollectorTask {
             return false;
         }
         let discovered_urls: Vec<(String, Origin)> =
-            snapshot.members.iter().flat_map(endpoints).collect();
+            snapshot.members.iter().flat_map(urls_to_poll).collect();
         let needed = |member| pinned::needed(snapshot, member, &self.endpoints);
         let pinned: Vec<String> = snapshot.members.iter().flat_map(needed).collect();
         if !snapshot.members.is_empty() {
@@ -320,10 +320,10 @@ impl CollectorTask {
         let mut found_more = false;
         let pinned = pinned.into_iter().map(|name| (name, Origin::Given));
         for (url, origin) in discovered_urls.into_iter().chain(pinned) {
-            let is_room =
+            let has_room =
                 self.endpoints.len() < self.options.config.endpoints.len() + DISCOVERED_MAX;
-            if is_room && !self.endpoints.iter().any(|e| is_same(&e.name, &url)) {
-                self.add(&url, origin);
+            if has_room && !self.endpoints.iter().any(|e| is_same(&e.name, &url)) {
+                self.add_endpoint(&url, origin);
                 found_more = true;
             }
         }
@@ -340,7 +340,7 @@ impl CollectorTask {
         }
     }
 
-    fn add(&mut self, endpoint: &str, origin: Origin) {
+    fn add_endpoint(&mut self, endpoint: &str, origin: Origin) {
         if self.endpoints.iter().any(|e| e.name == endpoint) {
             return;
         }
@@ -350,11 +350,11 @@ impl CollectorTask {
             auth_client.map(|client| Probe::new(client, endpoint, metrics_urls, *timeout)),
         );
         let mut tasks = JoinSet::new();
-        for question in ProbeKind::ALL {
+        for kind in ProbeKind::ALL {
             tasks.spawn(probe_every_round(ProbeTask {
                 probe: Arc::clone(&probe),
                 endpoint: endpoint.to_owned(),
-                question,
+                kind,
                 began: self.began,
                 rounds: self.rounds.subscribe(),
                 observation_tx: self.observation_tx.clone(),
@@ -366,15 +366,15 @@ impl CollectorTask {
     }
 }
 
-/// The addresses at which to poll a member.
-fn endpoints(member: &MemberSnapshot) -> Vec<(String, Origin)> {
+/// The address at which a member responds, or else all its addresses.
+fn urls_to_poll(member: &MemberSnapshot) -> Vec<(String, Origin)> {
     let all = of(&member.client_urls, &member.peer_urls);
-    let answers = |url: &str| {
+    let responds = |url: &str| {
         let mut open = member.addresses.iter().filter(|a| a.contact == Contact::Answers);
         open.any(|address| is_same(&address.url, url))
     };
     match &member.endpoint {
-        Some(polled) if answers(polled) => {
+        Some(polled) if responds(polled) => {
             all.into_iter().filter(|(url, _)| is_same(url, polled)).collect()
         }
         _ => all,
@@ -406,7 +406,7 @@ struct Round {
 struct ProbeTask {
     probe: Arc<Result<Probe, ProbeError>>,
     endpoint: String,
-    question: ProbeKind,
+    kind: ProbeKind,
     began: Instant,
     rounds: watch::Receiver<Round>,
     observation_tx: mpsc::Sender<Observation>,
@@ -417,17 +417,17 @@ struct ProbeTask {
 async fn probe_every_round(mut task: ProbeTask) {
     while task.rounds.changed().await.is_ok() {
         let round = *task.rounds.borrow_and_update();
-        if !round.probes.contains(&task.question) {
+        if !round.probes.contains(&task.kind) {
             continue;
         }
         let result = match &*task.probe {
-            Ok(probe) => probe.run(task.question).await,
+            Ok(probe) => probe.run(task.kind).await,
             Err(error) => Err(error.clone()),
         };
         let observation = Observation {
             endpoint: task.endpoint.clone(),
             round: round.number,
-            question: task.question,
+            question: task.kind,
             at: task.began.elapsed(),
             result,
         };

@@ -74,6 +74,7 @@ impl<'a> Shell<'a> {
             });
             let exported = self.launch.environment.get(name).map(|setting| &setting.value);
             let value = exported.or(self.unexported.get(name)).map(String::as_str);
+            // In `${NAME:-default}`, the default also replaces an empty value.
             value.filter(|value| !value.is_empty()).or(default).or(value).map(str::to_owned)
         })
     }
