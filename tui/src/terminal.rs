@@ -107,8 +107,8 @@ impl Screen {
 
     /// Opens a file in the operator's editor. The inner error says why editing failed.
     pub fn edit(&mut self, path: &Path) -> io::Result<Result<(), String>> {
-        let of = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
-        let editor = of("VISUAL").or_else(|| of("EDITOR"));
+        let var = |name| std::env::var(name).ok().filter(|editor| !editor.trim().is_empty());
+        let editor = var("VISUAL").or_else(|| var("EDITOR"));
         let editor = editor.as_deref().unwrap_or(system::EDITOR);
         let ended = run_in_foreground(&mut system::editor(editor, path));
         self.reacquire()?;

@@ -50,7 +50,7 @@ pub async fn stream(
     expected_bytes: u64,
 ) -> Result<Streamed> {
     check_free_space(target, expected_bytes)?;
-    let cluster =
+    let cluster_error =
         |what: String| AgentError::Cluster { what: format!("snapshot of {endpoint}: {what}") };
     let failed = |error| AgentError::request(format!("snapshot of {endpoint}: {error}"), &error);
     let mut snapshot = member.snapshot().await.map_err(failed)?;
@@ -66,7 +66,7 @@ pub async fn stream(
             Ok(Ok(Some(chunk))) => chunk,
             Ok(Ok(None)) => break,
             Ok(Err(error)) => return Err(failed(error)),
-            Err(_) => return Err(cluster(format!("no data received for {IDLE_TIMEOUT:?}"))),
+            Err(_) => return Err(cluster_error(format!("no data received for {IDLE_TIMEOUT:?}"))),
         };
         captured_at.get_or_insert_with(Timestamp::now);
         hasher.update(&chunk);
@@ -82,7 +82,7 @@ pub async fn stream(
     drop(batches);
     writing.await.map_err(|_| AgentError::Cancelled)?.map_err(AgentError::io("write", target))?;
     let Some(database_sha256) = snapshot.sha256().map(str::to_owned) else {
-        return Err(cluster("the stream ended without a digest".into()));
+        return Err(cluster_error("the stream ended without a digest".into()));
     };
     Ok(Streamed {
         size: snapshot.received(),

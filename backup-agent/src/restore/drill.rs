@@ -131,8 +131,8 @@ async fn compare(
         hash_kv,
         seconds,
     };
-    let answer = match hash_at(&server.client().await?.maintenance(), &manifest.snapshot).await {
-        Ok(answer) => answer,
+    let response = match hash_at(&server.client().await?.maintenance(), &manifest.snapshot).await {
+        Ok(response) => response,
         Err(error) if is_auth_error(&error) => {
             tracing::warn!("auth is enabled in this backup: pass --user to compare HashKV too");
             return Ok(report(None));
@@ -141,12 +141,12 @@ async fn compare(
             return Err(AgentError::Server { what: format!("HashKV of the drill: {error}") });
         }
     };
-    let is_comparable = answer.compact_revision == compact_revision;
-    if is_comparable && answer.hash != hash_kv {
+    let is_comparable = response.compact_revision == compact_revision;
+    if is_comparable && response.hash != hash_kv {
         return Err(AgentError::damaged(format!(
             "the server computes HashKV {}, the manifest says {hash_kv}",
-            answer.hash
+            response.hash
         )));
     }
-    Ok(report(is_comparable.then_some(answer.hash)))
+    Ok(report(is_comparable.then_some(response.hash)))
 }

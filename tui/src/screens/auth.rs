@@ -39,14 +39,13 @@ pub struct Access {
     lists: [List; 3],
 }
 
-/// Formats a permission's key range.
-fn keys(grant: &Grant) -> String {
-    let end = quorate_client::prefix_end(&grant.key);
+fn key_range(grant: &Grant) -> String {
+    let prefix_end = quorate_client::prefix_end(&grant.key);
     if grant.end.is_empty() {
         printable(&grant.key)
     } else if grant.end == [0] && (grant.key.is_empty() || grant.key == [0]) {
         "all".into()
-    } else if grant.end == end {
+    } else if grant.end == prefix_end {
         format!("{}*", printable(&grant.key))
     } else if grant.end == [0] {
         format!("from {}", printable(&grant.key))
@@ -118,7 +117,7 @@ fn permission_rows(auth: &Auth, world: &World) -> Vec<Row> {
                 let none = Cell::text("none (empty role)", style);
                 push(name, "", none.exported_as("nothing: an empty role"));
             }
-            grants.iter().for_each(|grant| push(name, &keys(grant), access(grant, style)));
+            grants.iter().for_each(|grant| push(name, &key_range(grant), access(grant, style)));
         }
     }
     rows
@@ -134,7 +133,7 @@ fn role_rows(auth: &Auth, world: &World) -> Vec<Row> {
         } else if role.grants.is_empty() {
             push("", Cell::text("none", style).exported_as("nothing"));
         }
-        role.grants.iter().for_each(|grant| push(&keys(grant), access(grant, style)));
+        role.grants.iter().for_each(|grant| push(&key_range(grant), access(grant, style)));
     }
     rows
 }
@@ -234,7 +233,7 @@ mod tests {
     #[test]
     fn ranges_in_words() {
         let of = |key: &[u8], end: &[u8]| {
-            keys(&Grant { key: key.into(), end: end.into(), may_read: true, may_write: false })
+            key_range(&Grant { key: key.into(), end: end.into(), may_read: true, may_write: false })
         };
         assert_eq!(of(b"/a", b""), "/a");
         assert_eq!(of(b"/a/", b"/a0"), "/a/*");

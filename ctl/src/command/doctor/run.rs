@@ -78,8 +78,8 @@ pub(super) struct Diagnosis<'a> {
 impl<'a> Diagnosis<'a> {
     pub(super) fn of(cluster: &'a ClusterSnapshot, thresholds: &Thresholds) -> Self {
         let mut report = evaluate(cluster, thresholds);
-        // If an unfinished recovery keeps this host's member stopped, that replaces the usual
-        // advice for a lack of response.
+        // If an unfinished recovery keeps this host's member stopped, say so instead of giving the
+        // usual advice for a member that does not respond.
         let is_no_response = |finding: &&mut Finding| {
             (finding.rule, finding.subject.as_str()) == ("reachable", "silent")
         };

@@ -58,8 +58,8 @@ pub fn run(session: &Session) -> Outcome {
             let _ = fs::remove_dir(target.root());
         }
     }
-    let entries = copied.map_err(|error| Failure::general(files_failure(error).text))?;
-    let fields = [("backup-dir", &*name.to_string()), ("entries", &entries.to_string())];
+    let n_entries = copied.map_err(|error| Failure::general(files_failure(error).text))?;
+    let fields = [("backup-dir", &*name.to_string()), ("entries", &n_entries.to_string())];
     log("info", "saved a backup; start etcd on it with --force-new-cluster", &fields);
     Ok(())
 }

@@ -16,7 +16,7 @@ use crate::model::{ClusterSnapshot, MemberId, own_request};
 use crate::plan::Target;
 use crate::text::short_duration;
 
-/// The revisions, and why responding voters are missing from them.
+/// Returns each voter's revision, and the gaps that explain why a responding voter has none.
 pub(super) async fn compare(
     client: &Client,
     cluster: &ClusterSnapshot,

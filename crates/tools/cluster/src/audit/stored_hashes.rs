@@ -99,13 +99,13 @@ pub(super) fn last_compaction(cluster: &ClusterSnapshot) -> Result<Compaction, S
     Ok(best)
 }
 
-/// Sorts the voters by whether they finished the compaction to `revision` at the time `at`, or shortly before.
+/// Partitions the voters by whether they finished the compaction to `revision` at the time `at`, or shortly before.
 fn holders_of(cluster: &ClusterSnapshot, revision: i64, at: Timestamp) -> Compaction {
     let mut found = Compaction { revision, at, holders: Vec::new(), left_out: Vec::new() };
-    let is_together = |own| own <= at && at.duration_since(own) <= SPREAD_MAX;
+    let is_together = |finished| finished <= at && at.duration_since(finished) <= SPREAD_MAX;
     for member in voters(cluster) {
         let why = match stored_by(member) {
-            Ok(own) if own.0 == revision && is_together(own.1) => {
+            Ok((stored, finished)) if stored == revision && is_together(finished) => {
                 found.holders.push(member.id);
                 continue;
             }
@@ -140,14 +140,14 @@ mod tests {
 
     #[test]
     fn a_hash_must_be_close_to_the_current_revision() {
-        let little = |compact_revision, revision, later| {
+        let is_old = |compact_revision, revision, later| {
             let member = samples::IDS[0];
             is_too_old(&MemberHash { member, revision, compact_revision, hash: 0 }, later)
         };
-        assert!(!little(1_000_000, 1_010_000, 20_000), "Kubernetes, just before it compacts");
-        assert!(!little(999, 1_000, 5));
-        assert!(little(2, 3, 400));
-        assert!(little(1_000_000_002, 1_000_000_003, 50_000), "after a restore with a bump");
+        assert!(!is_old(1_000_000, 1_010_000, 20_000), "Kubernetes, just before it compacts");
+        assert!(!is_old(999, 1_000, 5));
+        assert!(is_old(2, 3, 400));
+        assert!(is_old(1_000_000_002, 1_000_000_003, 50_000), "after a restore with a bump");
     }
 
     #[test]

@@ -1,9 +1,9 @@
 //! Decides for each direction between two members whether one can connect to the other.
 //!
-//! A member's metrics show which of its peer connections are inactive. Quorate pings each peer, so its report stands on
-//! its own. etcd marks a peer inactive after a single failed request, and can leave it so while their streams work. Its
-//! report counts only if the reverse direction, the other members or the peer port confirm it. Its report of an active
-//! peer counts only if [heartbeats](super::heartbeats) prove it.
+//! A member's metrics show which of its peer connections are inactive. Quorate pings each peer, so its report needs no
+//! confirmation. etcd marks a peer inactive after a single failed request, and can leave it so while their streams work.
+//! So etcd's "inactive" counts only if the reverse direction, the other members or the peer port confirm it, and etcd's
+//! "active" only if [heartbeats](super::heartbeats) prove it.
 
 use std::time::Duration;
 
@@ -62,7 +62,7 @@ pub(super) fn awaits_proof(cluster: &ClusterSnapshot, member: &MemberSnapshot) -
         && !is_proven(cluster, member)
 }
 
-/// Whether a peer has a working connection to `member`. A peer's report is believed while its heartbeats are still
+/// Whether a peer has a working connection to `member`. A peer's report is trusted while its heartbeats are still
 /// being counted.
 pub(super) fn has_connected_peer(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
     cluster.members.iter().filter(|peer| peer.id != member.id).any(|peer| {
@@ -147,7 +147,7 @@ impl ClusterSnapshot {
         may_run(member) && n_disconnected(self, member, POLL_SKEW) > 0
     }
 
-    /// Whether a running member's connections, to it or from it, have not been observed for long enough to be believed.
+    /// Whether a running member's connections, to it or from it, have not been observed for long enough to be trusted.
     pub(crate) fn has_unconfirmed_links(&self) -> bool {
         self.members.iter().filter(|member| may_run(member)).any(|member| {
             awaits_proof(self, member)
@@ -178,11 +178,11 @@ impl ClusterSnapshot {
     /// Whether the member's peer URLs work only on its own host, although the cluster uses other addresses.
     pub(crate) fn has_stray_loopback_url(&self, member: &MemberSnapshot) -> bool {
         let is_remote = |url: &String| !super::is_loopback(url) && host_of(url) != "0.0.0.0";
-        let others = match &self.members[..] {
+        let has_remote_url = match &self.members[..] {
             [only] => only.client_urls.iter().any(is_remote),
             members => members.iter().flat_map(|member| &member.peer_urls).any(is_remote),
         };
-        others
+        has_remote_url
             && !member.peer_urls.is_empty()
             && member.peer_urls.iter().all(|url| super::is_loopback(url))
     }

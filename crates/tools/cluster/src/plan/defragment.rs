@@ -91,7 +91,8 @@ pub(super) fn steps(cluster: &ClusterSnapshot, members: &[&MemberSnapshot]) -> V
     steps
 }
 
-/// While an etcd leader is defragmented, lease renewals stall on all members. A Quorate leader keeps serving.
+/// Whether the member may stay leader while it is defragmented. An etcd leader would stall lease renewals on all
+/// members, but a Quorate leader keeps serving.
 fn may_lead(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
     runs_quorate(member) || voters(cluster).count() == 1
 }

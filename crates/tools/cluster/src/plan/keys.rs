@@ -51,7 +51,7 @@ pub(super) fn put(
     Plan { confirmation: confirmation_for(key, 1), ..plan }
 }
 
-/// Deletes a key or a prefix. A prefix is saved to a file first.
+/// Deletes a key or a prefix if it is unchanged since revision `read_at`. A prefix is saved to a file first.
 pub(super) fn delete(
     cluster: &ClusterSnapshot,
     key: &[u8],

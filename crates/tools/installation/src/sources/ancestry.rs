@@ -49,7 +49,7 @@ pub(super) fn is_run_by(host: &Host, unit: &str, lineage: &[u32]) -> bool {
     let Some(main) = lineage.last() else { return false };
     // Since version 248, systemd records which process it started.
     let variables = null_separated(&dir(host, lineage[0]).join("environ")).unwrap_or_default();
-    let started = variables.iter().find_map(|entry| entry.strip_prefix("SYSTEMD_EXEC_PID="));
+    let exec_pid = variables.iter().find_map(|entry| entry.strip_prefix("SYSTEMD_EXEC_PID="));
     let is_alone = || {
         let all = host.list(&host.path("/proc")).unwrap_or_default();
         let pids = all.iter().filter_map(|dir| file_name(dir).parse().ok());
@@ -57,6 +57,6 @@ pub(super) fn is_run_by(host: &Host, unit: &str, lineage: &[u32]) -> bool {
     };
     lineage.iter().all(is_in_unit)
         && lineage[1..].iter().all(runs_script)
-        && started.is_none_or(|pid| pid.parse() == Ok(*main))
+        && exec_pid.is_none_or(|pid| pid.parse() == Ok(*main))
         && is_alone()
 }

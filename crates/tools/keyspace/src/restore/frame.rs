@@ -1,9 +1,9 @@
 //! The format of an undo file: [`MAGIC`], then frames of length, CRC-32C and a protobuf message.
 //!
+//! An undo file is the journal of a key restore. A step is the planned write of one key.
+//!
 //! The file holds one `Record` per step, then a `Seal` that ends the plan, then a `Mark` for each change of status.
 //! Released files must stay readable, so fields and statuses may be added but never renumbered.
-//!
-//! An undo file is the journal of a key restore. A step is the planned write of one key.
 
 use std::io::{self, Read};
 

@@ -32,7 +32,7 @@ impl Culprit {
             rows.filter(|row| methods.contains(&row.method.as_str()))
         };
         let total: u64 = rows(|top| &top.methods).map(weight).sum();
-        // The row that takes its group's sum above half of the total.
+        // Keeps a running sum per group (client or prefix), and stops at the row that takes one above half of the total.
         let dominant_row = |group: fn(&Usage) -> String| {
             let mut sums = BTreeMap::<String, u64>::new();
             rows(|top| &top.flows).find(|&row| {
