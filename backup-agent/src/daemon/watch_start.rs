@@ -20,7 +20,7 @@ const HASH_TIMEOUT: Duration = Duration::from_secs(60);
 const STATUS_ATTEMPTS: usize = 7;
 const PAGE_KEYS: i64 = 200;
 /// etcd walks all remaining keys for each page. With more keys than this, a full backup is cheaper.
-const STATE_KEYS_MAX: i64 = 50_000;
+const DIGEST_KEYS_MAX: i64 = 50_000;
 
 pub(super) async fn open_watch(
     member: &Client,
@@ -40,7 +40,7 @@ pub(super) async fn open_watch(
     if let Some(expected) = start.hash
         && recording.verify_by_hash(hash_kv(member, expected.revision).await?).is_err()
     {
-        recording.verify_by_state(state_at(member, expected.revision).await)?;
+        recording.verify_by_state(digest_at(member, expected.revision).await)?;
     }
     Ok(watch)
 }
@@ -122,8 +122,8 @@ async fn hash_kv(member: &Client, revision: i64) -> Result<Option<KvHash>, Inter
 
 /// A digest of all keys at `revision`. `None` if the keys cannot be read, for example because the revision is
 /// compacted. A full backup then takes over.
-async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
-    let (mut state, mut key) = (StateDigest::default(), vec![0]);
+async fn digest_at(member: &Client, revision: i64) -> Option<StateDigest> {
+    let (mut digest, mut key) = (StateDigest::default(), vec![0]);
     loop {
         let request = RangeRequest {
             key: key.into(),
@@ -133,9 +133,9 @@ async fn state_at(member: &Client, revision: i64) -> Option<StateDigest> {
             ..Default::default()
         };
         let page = member.with_timeout(Some(HASH_TIMEOUT)).kv().range(request).await;
-        let page = page.ok().filter(|page| page.count <= STATE_KEYS_MAX)?;
-        state = page.kvs.iter().map(StateDigest::of).fold(state, StateDigest::merge);
-        let Some(last) = page.kvs.last().filter(|_| page.more) else { return Some(state) };
+        let page = page.ok().filter(|page| page.count <= DIGEST_KEYS_MAX)?;
+        digest = page.kvs.iter().map(StateDigest::of).fold(digest, StateDigest::merge);
+        let Some(last) = page.kvs.last().filter(|_| page.more) else { return Some(digest) };
         key = [&last.key[..], &[0]].concat();
     }
 }

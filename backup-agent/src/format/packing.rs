@@ -47,7 +47,6 @@ impl Compression {
 pub struct StoredFacts {
     pub size_bytes: u64,
     pub sha256: String,
-    /// How the file was packed.
     pub compression: Compression,
     /// `age`, or absent if the object is not encrypted.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -81,9 +81,9 @@ fn children() -> Vec<Pid> {
     let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
     let is_child = |pid: &i32| {
         let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-        // The process name, in parentheses, may contain any character.
-        let behind_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
-        behind_name.split_whitespace().nth(1) == Some(own.as_str())
+        // The process name, in parentheses, may contain any character. The state and the parent PID follow it.
+        let after_name = stat.rsplit_once(')').map_or("", |(_, rest)| rest);
+        after_name.split_whitespace().nth(1) == Some(own.as_str())
     };
     pids.filter(is_child).filter_map(Pid::from_raw).collect()
 }

@@ -64,15 +64,15 @@ impl Source {
     where
         F: Future<Output = Result<T, ClientError>>,
     {
-        let mut waiting = self.members.iter().cloned().enumerate();
+        let mut untried = self.members.iter().cloned().enumerate();
         let mut running = FuturesUnordered::new();
         let mut failure: Option<ClientError> = None;
         loop {
-            if let Some((at, member)) = waiting.next() {
+            if let Some((at, member)) = untried.next() {
                 let answer = ask(member);
                 running.push(async move { (at, answer.await) });
             }
-            let answered = if waiting.len() == 0 {
+            let answered = if untried.len() == 0 {
                 running.next().await
             } else {
                 match tokio::time::timeout(HEDGE_DELAY, running.next()).await {

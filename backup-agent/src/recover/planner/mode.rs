@@ -1,4 +1,7 @@
 //! Decides whether a recovery works in place, and calls the planner for that mode.
+//!
+//! An in-place recovery stops, reconfigures and starts the installed members. In a manual one, the
+//! operator starts the members.
 
 use std::path::PathBuf;
 
@@ -17,7 +20,7 @@ use crate::system::progress::print_line;
 
 const MANUAL_WORK_DIR: &str = "quorate-recovery";
 
-/// Reads, checks and asks, but changes nothing.
+/// Plans the recovery. May prompt the operator, but changes nothing.
 pub async fn prepare(options: &Options, operator: &dyn Operator) -> Result<Task> {
     let is_in_place = selects_in_place(options).unwrap_or_else(is_installed);
     let planner =

@@ -1,7 +1,7 @@
 //! Advice for the CORRUPT alarm.
 //!
 //! The alarm says only that the data differed when it was raised. It can name a good member, and it stays active after
-//! the wrong one is gone. The advice therefore follows from the comparison of the voters.
+//! the member that differed is gone. The advice therefore follows from the comparison of the voters.
 
 use jiff::SignedDuration;
 

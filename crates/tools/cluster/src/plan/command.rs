@@ -27,11 +27,11 @@ impl<'a> Etcdctl<'a> {
 
     /// Like [`Etcdctl::of`], for commands that must still work once the member `leaving` is gone.
     pub(super) fn without(cluster: &'a ClusterSnapshot, leaving: Option<MemberId>) -> Self {
-        let answers = |member: &&MemberSnapshot| {
+        let is_usable = |member: &&MemberSnapshot| {
             !member.is_learner && member.state.is_reached() && Some(member.id) != leaving
         };
-        let leader = cluster.leader_member().filter(answers);
-        let asked = leader.or_else(|| cluster.members.iter().find(answers));
+        let leader = cluster.leader_member().filter(is_usable);
+        let asked = leader.or_else(|| cluster.members.iter().find(is_usable));
         let endpoint = asked.and_then(|member| match cluster.is_behind_balancer(member) {
             true => member.endpoint.clone(),
             false => Some(Target::of(cluster, member).url().to_owned()),
@@ -86,8 +86,8 @@ impl<'a> Etcdctl<'a> {
         self.build("quoratectl", endpoints, metrics.as_deref(), words)
     }
 
-    /// Assembles the command line: variable assignments, the program, the connection flags, and then `words`. Under
-    /// `kubectl quorate`, the plugin's command replaces `program`.
+    /// Assembles the command line. Variable assignments go before the program, and the connection flags and `words`
+    /// after it. Under `kubectl quorate`, the plugin's command replaces `program`.
     fn build(
         &self,
         program: &str,
@@ -97,6 +97,7 @@ impl<'a> Etcdctl<'a> {
     ) -> String {
         let plugin = Plugin::current();
         let program = plugin.map_or(program, |plugin| &plugin.command);
+        // The plugin supplies its own endpoints, so they need no flag.
         let is_implied = plugin.is_some()
             && self.assignment("--endpoints").is_some()
             && endpoint == self.access.endpoints.join(",");

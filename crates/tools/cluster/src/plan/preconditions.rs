@@ -90,9 +90,9 @@ pub(super) fn added<'a>(
     cluster: &'a ClusterSnapshot,
     peer_urls: &[String],
 ) -> Option<&'a MemberSnapshot> {
-    let has_one =
+    let shares_url =
         |member: &&MemberSnapshot| member.peer_urls.iter().any(|url| peer_urls.contains(url));
-    cluster.members.iter().find(has_one)
+    cluster.members.iter().find(shares_url)
 }
 
 /// Whether a newly added member has started.

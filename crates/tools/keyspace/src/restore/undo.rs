@@ -1,6 +1,7 @@
 //! Plans the reversal of a restore. Only keys that the restore wrote, and that nobody has changed since, are reverted.
 //!
-//! Also finds the keys that a late undo or resume might bring back although another client has deleted them.
+//! Also finds *unverifiable creations*: keys that an undo or resume would create, but whose history has been compacted.
+//! Another client may have deleted them on purpose, and nothing would show it.
 
 use std::collections::BTreeSet;
 
@@ -91,7 +92,7 @@ impl Plan {
         let steps = self.steps.iter().zip(indexes).filter(|(step, _)| step.current.is_none());
         let creations =
             steps.filter_map(|(step, index)| Some((step.key.clone(), journal.written_at(*index)?)));
-        if_compacted(&self.target, creations.collect()).await
+        keys_if_compacted(&self.target, creations.collect()).await
     }
 }
 
@@ -109,13 +110,13 @@ impl Journal {
         let Some((first, _)) = creations.first() else { return Ok(Vec::new()) };
         let cluster = LiveView::pin(client, &Selection::key(first.clone())).await?;
         self.check_cluster(&cluster)?;
-        if_compacted(&cluster, creations).await
+        keys_if_compacted(&cluster, creations).await
     }
 }
 
 /// Each key comes with a revision at which it was absent. Returns all the keys if the oldest of those revisions has
 /// been compacted.
-async fn if_compacted(cluster: &LiveView, creations: Vec<(Bytes, i64)>) -> Result<Vec<Bytes>> {
+async fn keys_if_compacted(cluster: &LiveView, creations: Vec<(Bytes, i64)>) -> Result<Vec<Bytes>> {
     let Some((key, revision)) = creations.iter().min_by_key(|(_, at)| *at) else {
         return Ok(Vec::new());
     };

@@ -54,14 +54,14 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
     let written: HashMap<&str, &Item> =
         registry.items.iter().map(|item| (&*item.uid, item)).collect();
     let (owners, mut live_owners) = (owner_uids(registry), LiveOwners::default());
-    // The keys whose deletion a running collector must not have seen.
-    let (mut exposed, mut orphans) = (undecryptable_risks(registry), Vec::new());
+    // A key is at risk if the running collector may have seen its deletion.
+    let (mut at_risk, mut orphans) = (undecryptable_risks(registry), Vec::new());
     for item in &registry.items {
         let mut n_missing = 0;
         for owner in &item.owners {
             let recreated_owner = match written.get(&*owner.uid) {
                 Some(owner) => {
-                    live_owners.is_replaced(registry, owner).await?.then(|| owner.key.clone())
+                    live_owners.is_recreated(registry, owner).await?.then(|| owner.key.clone())
                 }
                 None => match live_owners.find(registry, item, owner).await? {
                     // An owner that is newer than the reference to it comes from an earlier restore.
@@ -80,7 +80,7 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
             let may_be_examined =
                 owners.contains(&*item.uid) || item.owners.len() > 1 || !has_one_api_version(owner);
             if let Some(key) = recreated_owner.filter(|_| may_be_examined) {
-                exposed.extend([key, item.key.clone()]);
+                at_risk.extend([key, item.key.clone()]);
             }
         }
         if n_missing > 0 && n_missing == item.owners.len() {
@@ -93,8 +93,8 @@ pub async fn check(registry: &Registry, is_restarted: bool, review: &mut Review)
             "Restore the owner with them, or use `export --namespace`, which removes owner references.",
         ));
     }
-    if !exposed.is_empty() && !is_restarted {
-        review.blockers.extend(require_restart(registry, exposed).await?);
+    if !at_risk.is_empty() && !is_restarted {
+        review.blockers.extend(require_restart(registry, at_risk).await?);
     }
     Ok(())
 }
@@ -130,20 +130,20 @@ struct LiveOwners {
     /// For each directory, whether all its objects could be decoded.
     is_readable: HashMap<String, bool>,
     by_uid: HashMap<String, Presence>,
-    /// The cached results of the method `is_replaced`, by the owner's step index.
-    is_replaced: HashMap<usize, bool>,
+    /// The cached results of `is_recreated`, by the owner's step index.
+    recreated: HashMap<usize, bool>,
 }
 
 impl LiveOwners {
     /// Whether writing `owner` brings back a UID that the cluster does not have now.
-    async fn is_replaced(&mut self, registry: &Registry, owner: &Item) -> Result<bool> {
-        if let Some(known) = self.is_replaced.get(&owner.step) {
+    async fn is_recreated(&mut self, registry: &Registry, owner: &Item) -> Result<bool> {
+        if let Some(known) = self.recreated.get(&owner.step) {
             return Ok(*known);
         }
-        let is_replaced = owner.is_created
+        let is_recreated = owner.is_created
             || registry.object(&owner.key).await?.is_none_or(|object| object.uid() != owner.uid);
-        self.is_replaced.insert(owner.step, is_replaced);
-        Ok(is_replaced)
+        self.recreated.insert(owner.step, is_recreated);
+        Ok(is_recreated)
     }
 
     async fn find(&mut self, registry: &Registry, item: &Item, owner: &Owner) -> Result<Presence> {
@@ -192,7 +192,7 @@ async fn require_restart(registry: &Registry, keys: BTreeSet<Bytes>) -> Result<O
         ),
         Some(leader) => {
             let (before, live) =
-                (before_term(registry, &leader).await?, View::Live(registry.live.clone()));
+                (before_leader(registry, &leader).await?, View::Live(registry.live.clone()));
             let then = match before {
                 Some(before) => match live
                     .deleted_after(&Selection::Keys(keys), before, &Progress::default())
@@ -232,7 +232,7 @@ async fn leader_at(registry: &Registry, revision: i64) -> Result<Option<String>>
 /// Bisects for the last revision before `leader` acquired the Kubernetes lease. `None` if that
 /// revision has been compacted or has no readable lease. Revisions are compared instead of the
 /// lease's times, because the clocks of the hosts may differ.
-async fn before_term(registry: &Registry, leader: &str) -> Result<Option<i64>> {
+async fn before_leader(registry: &Registry, leader: &str) -> Result<Option<i64>> {
     let (mut before, mut during, mut is_readable) = (0, registry.live.revision, false);
     while before + 1 < during {
         let middle = before + (during - before) / 2;
