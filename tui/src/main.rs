@@ -70,6 +70,7 @@ struct Launcher {
 }
 
 impl Launcher {
+    /// Whether the flag is on the command line, rather than from a variable or a default.
     fn is_typed(&self, flag: &str) -> bool {
         self.matches.value_source(flag) == Some(ValueSource::CommandLine)
     }
@@ -116,8 +117,8 @@ impl Launcher {
             generate(dir).with_context(|| format!("cannot write to {}", dir.display()))?;
             return Ok(ExitCode::SUCCESS);
         }
-        let usual = file_config::default_path().unwrap_or_default();
-        let path = flags.config.as_ref().unwrap_or(&usual);
+        let default_path = file_config::default_path().unwrap_or_default();
+        let path = flags.config.as_ref().unwrap_or(&default_path);
         let mut file = FileConfig::read(path, flags.config.is_some())?;
         if quorate_cluster::plugin::Plugin::current().is_some() {
             // The plugin's tunnels lead to only one cluster.
@@ -360,8 +361,8 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
     let mut code = if has_responded { ExitCode::SUCCESS } else { ExitCode::FAILURE };
     let text = match flags.output {
         _ if flags.check => {
-            let (line, number) = once::check(&app.world);
-            code = ExitCode::from(number);
+            let (line, status) = once::check(&app.world);
+            code = ExitCode::from(status);
             line
         }
         Some(Output::Json) => once::json(&app.world)?,
@@ -384,14 +385,14 @@ fn print(app: &App, flags: &Flags) -> anyhow::Result<ExitCode> {
 }
 
 fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
-    let of = |name| std::env::var(name).unwrap_or_default();
+    let var = |name| std::env::var(name).unwrap_or_default();
     // no-color.org: present and not empty.
-    let is_plain = flags.no_color || !of("NO_COLOR").is_empty() || of("TERM") == "dumb";
+    let is_plain = flags.no_color || !var("NO_COLOR").is_empty() || var("TERM") == "dumb";
     let name = match flags.theme.or(file.theme) {
         _ if is_plain => ThemeName::Plain,
         Some(name) => name,
         // In `15;0` the last number is the background. 7 and 9 to 15 are light colours.
-        None => match of("COLORFGBG").rsplit(';').next().and_then(|colour| colour.parse().ok()) {
+        None => match var("COLORFGBG").rsplit(';').next().and_then(|colour| colour.parse().ok()) {
             Some(7 | 9..=15) => ThemeName::Light,
             Some(_) => ThemeName::Dark,
             None => ThemeName::Neutral,
@@ -399,7 +400,7 @@ fn appearance(flags: &Flags, file: &FileConfig) -> Appearance {
     };
     // tmux accepts 256 colours even with TERM=screen, and converts them for its terminal.
     let has_many =
-        of("TERM").contains("256") || !of("COLORTERM").is_empty() || !of("TMUX").is_empty();
+        var("TERM").contains("256") || !var("COLORTERM").is_empty() || !var("TMUX").is_empty();
     let colours = if has_many { Colours::Many } else { Colours::Sixteen };
     Appearance::new(name, colours, !flags.ascii && !file.ascii && is_utf8())
 }

@@ -16,8 +16,8 @@ pub fn text(world: &World) -> String {
     let mut text = String::new();
     let verdict = verdict(world);
     let votes = votes(&world.cluster).map_or_else(String::new, |votes| format!(", {votes}"));
-    // Writing to a `String` cannot fail.
     let now = world.now.strftime("%Y-%m-%d %H:%M:%S UTC");
+    // Writing to a `String` cannot fail.
     let _ = writeln!(text, "Report on {}, {now}", world.name());
     let _ = writeln!(
         text,

@@ -35,7 +35,7 @@ pub struct Progress {
 }
 
 /// Backfills the stores periodically and after each missed delta, and publishes which of them are behind. Runs until it
-/// is dropped.
+/// is dropped. A shortfall is reported once fewer than `--stores-needed` stores have been complete for `outage_max`.
 pub(super) async fn keep_stores_complete(
     all: Arc<dyn SnapshotStore>,
     mut progress: watch::Receiver<Progress>,
@@ -136,7 +136,7 @@ async fn copy_missing(
     Ok(restorable_revision(&catalogue, &stored.timeline))
 }
 
-/// The deltas in `offered` with revisions that `own` lacks. Revisions that precede its deltas and newest backup do not count:
+/// The deltas in `offered` with revisions that `own` lacks. Revisions that precede `own`'s deltas and newest backup do not count:
 /// they have expired there, or predate that store.
 fn missing<'a>(own: &Catalogue, offered: &'a Catalogue, timeline: &str) -> Vec<&'a DeltaName> {
     let Some(newest) = own.newest_of(timeline) else { return Vec::new() };

@@ -10,7 +10,7 @@ use crate::format::backup_id::{ObjectKind, object_kind};
 use crate::format::manifest::Manifest;
 use crate::store::{SnapshotStore, StoredObject, replicas};
 
-/// The stores that have had a backup since the agent started, by index.
+/// The directory stores that have had a backup since the agent started, by index.
 #[derive(Debug, Default)]
 pub(super) struct EmptyStoreGuard(BTreeMap<usize, KnownManifests>);
 
@@ -33,6 +33,7 @@ async fn directory_id(store: &dyn SnapshotStore) -> Option<(u64, u64)> {
 }
 
 impl KnownManifests {
+    /// Whether the directory has been replaced by one without any manifest, other than strays.
     async fn is_gone(&self, store: &Arc<dyn SnapshotStore>) -> bool {
         if self.directory.is_some() && self.directory == directory_id(store.as_ref()).await {
             return false;
@@ -49,21 +50,22 @@ impl EmptyStoreGuard {
     /// Records which stores have this backup.
     pub(super) async fn note(&mut self, store: &Arc<dyn SnapshotStore>, backup: &Manifest) {
         let object = backup.object();
-        for (number, replica) in replicas(store).iter().enumerate() {
+        for (index, replica) in replicas(store).iter().enumerate() {
             let directory = directory_id(replica.store.as_ref()).await;
             if replica.store.directory().is_none()
                 || !matches!(replica.store.stat(&object).await, Ok(Some(_)))
             {
                 continue;
             }
-            if let Some(held) = self.0.get_mut(&number) {
-                held.strays.insert(object.clone());
-                if held.is_gone(&replica.store).await {
+            if let Some(known) = self.0.get_mut(&index) {
+                // The new backup must not count as evidence. If the disk is mounted, this entry is replaced below.
+                known.strays.insert(object.clone());
+                if known.is_gone(&replica.store).await {
                     continue;
                 }
             }
             let (newest, strays) = (object.clone(), BTreeSet::new());
-            self.0.insert(number, KnownManifests { newest, strays, directory });
+            self.0.insert(index, KnownManifests { newest, strays, directory });
         }
     }
 
@@ -73,9 +75,9 @@ impl EmptyStoreGuard {
     /// Too few stores are left for a successful backup.
     pub(super) async fn check(&self, store: &Arc<dyn SnapshotStore>) -> Result<Option<String>> {
         let (replicas, mut emptied) = (replicas(store), Vec::new());
-        for (number, held) in &self.0 {
-            let Some(replica) = replicas.get(*number) else { continue };
-            if held.is_gone(&replica.store).await {
+        for (index, known) in &self.0 {
+            let Some(replica) = replicas.get(*index) else { continue };
+            if known.is_gone(&replica.store).await {
                 emptied.push(replica.store.describe());
             }
         }

@@ -14,7 +14,7 @@ use super::reload::Connections;
 use crate::backup::linearizable_read;
 
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// How long an election may take before the quorum counts as lost.
+/// How long a Raft election may take before the quorum counts as lost.
 const ELECTION_TIME: Duration = Duration::from_secs(3);
 const RETRY_PAUSE: Duration = Duration::from_millis(250);
 

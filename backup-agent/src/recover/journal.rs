@@ -258,7 +258,7 @@ impl Journal {
                     request = Some((*asked, at));
                 }
                 Ok(Line::Event { step, progress, at, detail }) => {
-                    note(&mut steps, &step, progress, at, &detail);
+                    apply(&mut steps, &step, progress, at, &detail);
                 }
                 // Truncated or damaged. The step is repeated, or found to be complete.
                 Err(error) => tracing::warn!(%error, "skipping an unreadable journal line"),
@@ -295,7 +295,7 @@ impl Journal {
     /// Appends an event and syncs it.
     pub fn note(&mut self, step: &StepId, progress: Progress, detail: &str) -> Result<()> {
         let at = Timestamp::now();
-        note(&mut self.steps, step, progress, at, detail);
+        apply(&mut self.steps, step, progress, at, detail);
         self.append(&Line::Event { at, step: step.clone(), progress, detail: detail.to_owned() })
     }
 
@@ -321,15 +321,15 @@ fn damaged(path: &Path, what: &str) -> AgentError {
     AgentError::Integrity { what, hint: "Start over with another --work-dir.".into() }
 }
 
-/// Applies an event to the step's record, and moves the record to the end of `steps`.
-fn note(steps: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timestamp, detail: &str) {
-    let known = steps.extract_if(.., |record| record.id == *id).next();
+/// Applies an event to the step's record, and moves the record to the end of `all`.
+fn apply(all: &mut Vec<StepRecord>, id: &StepId, progress: Progress, at: Timestamp, detail: &str) {
+    let known = all.extract_if(.., |record| record.id == *id).next();
     let (mut started_at, mut n_tries) = known.map_or((at, 0), |old| (old.started_at, old.n_tries));
     if progress == Progress::Begun {
         (started_at, n_tries) = (at, n_tries + 1);
     }
     let (id, detail) = (id.clone(), detail.to_owned());
-    steps.push(StepRecord { id, progress, started_at, ended_at: at, n_tries, detail });
+    all.push(StepRecord { id, progress, started_at, ended_at: at, n_tries, detail });
 }
 
 #[cfg(test)]

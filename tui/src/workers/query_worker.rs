@@ -38,13 +38,13 @@ impl QueryWorker {
     }
 
     /// Starts a query. Does not block.
-    pub fn ask(&mut self, query_id: u64, question: Query, endpoints: &[String]) {
+    pub fn ask(&mut self, query_id: u64, query: Query, endpoints: &[String]) {
         let replier = Replier { query_id, answers: self.answers.clone() };
         let recorder = self.recorder.clone();
         let mut source = Source::new(&self.client, endpoints);
         let config = Config { endpoints: endpoints.to_vec(), ..self.client.config().clone() };
         self.tasks.spawn(query_id, async move {
-            let reply = match question {
+            let reply = match query {
                 Query::Watch { prefix, from } => {
                     // A dedicated client lets the watch fail over to any member.
                     match Client::connect(config).await {
@@ -52,10 +52,10 @@ impl QueryWorker {
                         Err(error) => Err(error.message()),
                     }
                 }
-                question => {
-                    let reply = answer(&mut source, question.clone(), &replier).await;
+                query => {
+                    let reply = answer(&mut source, query.clone(), &replier).await;
                     if let Ok(reply) = &reply {
-                        let note = json!({"question": question, "reply": without_value(reply)});
+                        let note = json!({"question": query, "reply": without_value(reply)});
                         recorder.note(NOTE, note);
                     }
                     reply
@@ -86,8 +86,8 @@ fn without_value(reply: &Reply) -> Reply {
 }
 
 /// A long query sends its progress to `replier`.
-async fn answer(source: &mut Source, question: Query, replier: &Replier) -> Response {
-    match question {
+async fn answer(source: &mut Source, query: Query, replier: &Replier) -> Response {
+    match query {
         Query::Folder { prefix, from, to, is_from_end } => {
             let entries =
                 prefix::folder(KeySource::Cluster(source), &prefix, from, to, is_from_end).await?;

@@ -89,7 +89,8 @@ impl ControlPlane {
         };
         let port = pod.flag("secure-port").unwrap_or_else(|| "6443".to_owned());
         let url = format!("https://{address}:{port}");
-        // Like the kubelet's probe, this does not verify the server. A client certificate is sent in case anonymous access is disabled.
+        // Like the kubelet's probe, this does not verify the server. The second attempt sends a client
+        // certificate, in case anonymous access is disabled.
         let file = |flag| pod.flag(flag).map(PathBuf::from).filter(|path| path.exists());
         let (cert, key) =
             file("kubelet-client-certificate").zip(file("kubelet-client-key")).unzip();

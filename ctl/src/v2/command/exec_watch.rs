@@ -34,7 +34,8 @@ pub async fn run(session: &Session) -> Outcome {
     until_interrupted(watch).await
 }
 
-/// Splits `KEY -- COMMAND …`, or `COMMAND … KEY` if no `--` follows the key.
+/// Splits `KEY -- COMMAND …`, or `COMMAND … KEY` if no `--` follows the key. `before_dashes` counts the
+/// words before `--`.
 fn key_and_command(
     words: &[OsString],
     before_dashes: Option<usize>,

@@ -81,7 +81,6 @@ impl ClusterSnapshot {
         }
     }
 
-    /// The member with this id.
     pub fn member(&self, id: MemberId) -> Option<&MemberSnapshot> {
         self.members.iter().find(|member| member.id == id)
     }

@@ -23,8 +23,8 @@ pub fn runs_quorate(member: &MemberSnapshot) -> bool {
     member.program.last().is_some_and(|program| program == "quorate-server")
 }
 
-/// Whether a plan may rely on the voter to acknowledge writes. If it responds, it must have served a linearizable read,
-/// which proves that it has applied everything that was committed.
+/// Whether a plan may rely on the voter to acknowledge writes. If it responds and the cluster serves reads, it must
+/// have served a linearizable read, which proves that it has applied everything that was committed.
 pub(super) fn is_dependable(cluster: &ClusterSnapshot, member: &MemberSnapshot) -> bool {
     let has_evidence = match member.state {
         MemberState::Healthy | MemberState::Impaired { .. } => {
@@ -123,7 +123,7 @@ pub(super) fn majority_without(
     Check::new("quorum is kept", format!("{outcome}: {found}"), survives, Verdict::Blocks)
 }
 
-/// Removing a working voter must not leave a quorum only with voters that do not respond here. Their peers' contact
+/// Removing a working voter must not make the quorum depend on voters that do not respond here. Their peers' contact
 /// does not show that they can acknowledge writes.
 pub(super) fn unverified_majority(
     cluster: &ClusterSnapshot,
@@ -136,6 +136,7 @@ pub(super) fn unverified_majority(
     };
     let names: Vec<_> = voters(cluster).filter(is_unverified).map(MemberSnapshot::label).collect();
     let spare = without(cluster, Some(member)).margin()?;
+    // Unless the cluster serves reads, a missing read shows nothing about a voter.
     cluster.is_serving.known().filter(|is_serving| **is_serving)?;
     let found = format!(
         "the remaining quorum depends on {}, which cannot be checked from here: run this on a host that reaches every member",

@@ -284,6 +284,7 @@ impl<F> Listener<F> {
 struct StepRun<'a, F> {
     runner: &'a Runner,
     plan: &'a Plan,
+    /// The step's index in the plan.
     at: usize,
     step: &'a Step,
     stop: Option<watch::Receiver<bool>>,
@@ -331,10 +332,11 @@ impl<F: FnMut(&Step, StepOutput)> StepRun<'_, F> {
         }
     }
 
-    /// The first check that currently fails.
+    /// The first check that currently fails. A change whose checks are not repeated gets a health read instead.
     async fn blocking(&self) -> Result<Option<String>, PlanError> {
         let age = Timestamp::now().duration_since(self.plan.looked_at);
         let is_fresh = self.at == 0 && age.unsigned_abs() <= PLAN_FRESH_FOR;
+        // An empty snapshot is enough to learn whether the action has any checks.
         let needs_snapshot = !conditions(&self.step.action, &ClusterSnapshot::empty()).is_empty();
         if needs_snapshot && !is_fresh {
             return Ok(blocking(&self.step.action, &*self.runner.poll().await));
