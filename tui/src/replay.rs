@@ -49,8 +49,8 @@ pub struct Player {
     replay: Replay,
     /// The timestamps of all snapshots.
     snapshot_times: Vec<Timestamp>,
-    /// The current position, as an index into `snapshot_times`.
-    at: usize,
+    /// An index into `snapshot_times`.
+    position: usize,
     /// The recorded replies and their times, by the query's JSON.
     replies: HashMap<String, Vec<(Timestamp, Reply)>>,
 }
@@ -88,20 +88,20 @@ impl Player {
         };
         world.playing = Some(Playing { span: (*first, *last), is_running: false, speed: 1 });
         world.settings.endpoints.clone_from(&replay.header().access.endpoints);
-        let at = snapshot_times.len() - 1;
-        Ok(Self { replay, snapshot_times, at, replies })
+        let position = snapshot_times.len() - 1;
+        Ok(Self { replay, snapshot_times, position, replies })
     }
 
     /// Seeks to the last snapshot at or before `at`.
     pub fn seek(&mut self, at: Timestamp) -> Option<Arc<ClusterSnapshot>> {
         let after = self.snapshot_times.partition_point(|moment| *moment <= at);
-        self.at = after.saturating_sub(1);
+        self.position = after.saturating_sub(1);
         self.snapshot()
     }
 
     /// The snapshot at the current position.
     pub fn snapshot(&mut self) -> Option<Arc<ClusterSnapshot>> {
-        let wanted = *self.snapshot_times.get(self.at)?;
+        let wanted = *self.snapshot_times.get(self.position)?;
         // Start over a minute earlier, because rates and percentiles need history.
         self.replay.seek(wanted.saturating_sub(SignedDuration::from_secs(70)).unwrap_or(wanted));
         let mut found = None;
@@ -118,11 +118,11 @@ impl Player {
 
     /// The last recorded reply to a query up to the current position, or else the first one after it.
     fn reply(&self, question: &Query) -> Response {
-        let at = self.snapshot_times.get(self.at).copied().unwrap_or_default();
+        let at = self.snapshot_times.get(self.position).copied().unwrap_or_default();
         let key = serde_json::to_value(question).map(|key| key.to_string()).unwrap_or_default();
         let replies = self.replies.get(&key).map_or(&[][..], Vec::as_slice);
-        let read = replies.iter().rev().find(|(read, _)| *read <= at).or(replies.first());
-        read.map(|(_, reply)| reply.clone()).ok_or_else(|| NOT_RECORDED.into())
+        let found = replies.iter().rev().find(|(time, _)| *time <= at).or(replies.first());
+        found.map(|(_, reply)| reply.clone()).ok_or_else(|| NOT_RECORDED.into())
     }
 }
 

@@ -177,22 +177,22 @@ fn decide_series(
 ) {
     let valid =
         backups.iter().filter(|backup| backup.is_valid_backup).map(|backup| backup.taken_at);
-    let within = policy.keep_within.map(|within| {
+    let keep_from = policy.keep_within.map(|within| {
         let from = retention_reference(valid, now, within);
         from.checked_sub(within).unwrap_or(Timestamp::MIN)
     });
-    let mut slots = Slots::new(policy, within);
-    let mut is_newest = true;
+    let mut slots = Slots::new(policy, keep_from);
+    let mut is_first_valid = true;
     for backup in backups {
         let mut reasons = Vec::new();
         if backup.taken_at > now {
             reasons.push(Reason::Future);
         } else if backup.is_valid_backup {
             slots.claim(backup.taken_at, &mut reasons);
-            if (is_newest || backup.is_newest) && reasons.is_empty() {
+            if (is_first_valid || backup.is_newest) && reasons.is_empty() {
                 reasons.push(Reason::Newest);
             }
-            is_newest = false;
+            is_first_valid = false;
         } else if is_older(backup.taken_at, now, policy.keep_disputed_days) {
             reasons.push(Reason::DisputedExpired);
         } else {
@@ -235,8 +235,8 @@ pub fn retention_reference(
 
 /// How many more backups each keep rule can retain. Backups claim these slots newest first.
 struct Slots {
-    /// Backups from this time on are kept.
-    within: Option<Timestamp>,
+    /// The cutoff of `--keep-within`.
+    keep_from: Option<Timestamp>,
     last_left: u32,
     calendar: [CalendarRule; 4],
 }
@@ -244,22 +244,22 @@ struct Slots {
 /// A rule that keeps the newest backup of each of the last n periods.
 struct CalendarRule {
     left: u32,
-    newest_period: Option<String>,
+    last_period: Option<String>,
     format: &'static str,
     reason: fn(String) -> Reason,
 }
 
 impl Slots {
-    fn new(policy: &RetentionPolicy, within: Option<Timestamp>) -> Self {
+    fn new(policy: &RetentionPolicy, keep_from: Option<Timestamp>) -> Self {
         let rule =
-            |left, format, reason| CalendarRule { left, newest_period: None, format, reason };
+            |left, format, reason| CalendarRule { left, last_period: None, format, reason };
         let calendar = [
             rule(policy.keep_hourly, "%Y-%m-%dT%H", Reason::Hourly as fn(String) -> Reason),
             rule(policy.keep_daily, "%Y-%m-%d", Reason::Daily),
             rule(policy.keep_weekly, "%G-W%V", Reason::Weekly),
             rule(policy.keep_monthly, "%Y-%m", Reason::Monthly),
         ];
-        Self { within, last_left: policy.keep_last, calendar }
+        Self { keep_from, last_left: policy.keep_last, calendar }
     }
 
     /// Offers the next older backup to every rule, and records the rules that keep it.
@@ -271,14 +271,14 @@ impl Slots {
         let civil = taken_at.to_zoned(TimeZone::UTC);
         for rule in &mut self.calendar {
             let period = civil.strftime(rule.format).to_string();
-            if rule.left == 0 || rule.newest_period.as_ref() == Some(&period) {
+            if rule.left == 0 || rule.last_period.as_ref() == Some(&period) {
                 continue;
             }
             rule.left -= 1;
-            rule.newest_period = Some(period.clone());
+            rule.last_period = Some(period.clone());
             reasons.push((rule.reason)(period));
         }
-        if self.within.is_some_and(|within| taken_at >= within) {
+        if self.keep_from.is_some_and(|from| taken_at >= from) {
             reasons.push(Reason::Within);
         }
     }

@@ -28,7 +28,7 @@ pub(super) fn write_object(
     let part = part_path(&target.with_added_extension(format!("{:016x}", rand::random::<u64>())));
     let mut file = create_private_file(&part)?;
     if let Some((user, group)) = owner {
-        warn_unless_changed(fchown(&file, Some(user), Some(group)), target);
+        warn_if_chown_failed(fchown(&file, Some(user), Some(group)), target);
     }
     let filled = fill(&mut file, &part);
     drop(file);
@@ -59,7 +59,7 @@ fn create_directories(path: &Path, owner: Option<Owner>) -> Result<()> {
     for directory in missing.into_iter().rev() {
         match (fs::DirBuilder::new().owner_only().create(directory), owner) {
             (Ok(()), Some((user, group))) => {
-                warn_unless_changed(lchown(directory, Some(user), Some(group)), directory);
+                warn_if_chown_failed(lchown(directory, Some(user), Some(group)), directory);
             }
             (Err(error), _) if error.kind() != ErrorKind::AlreadyExists => {
                 return Err(AgentError::io("create", directory)(error));
@@ -71,7 +71,7 @@ fn create_directories(path: &Path, owner: Option<Owner>) -> Result<()> {
 }
 
 /// Some network file systems forbid `chown`. That must not fail a backup.
-fn warn_unless_changed(changed: std::io::Result<()>, path: &Path) {
+fn warn_if_chown_failed(changed: std::io::Result<()>, path: &Path) {
     if let Err(error) = changed {
         tracing::warn!(path = %path.display(), %error, "cannot chown the file to the store's owner");
     }

@@ -32,13 +32,13 @@ impl Archive {
                 false => std::path::absolute(path),
             };
             let added = absolute.and_then(|path| archive.add(&path));
-            archive.note(path, added);
+            archive.note_problem(path, added);
         }
         archive.tar.finish().expect("writing to memory cannot fail");
         archive
     }
 
-    fn note(&mut self, path: &Path, outcome: io::Result<()>) {
+    fn note_problem(&mut self, path: &Path, outcome: io::Result<()>) {
         if let Err(error) = outcome
             && self.problems.len() < PROBLEMS_MAX
         {
@@ -53,8 +53,8 @@ impl Archive {
         }
         if !metadata.is_file() {
             // Skip sockets in an included directory, because they have no content.
-            let is_named = self.ancestors.is_empty();
-            return if is_named { Err(io::Error::other("not a regular file")) } else { Ok(()) };
+            let is_top_level = self.ancestors.is_empty();
+            return if is_top_level { Err(io::Error::other("not a regular file")) } else { Ok(()) };
         }
         let mut content = Vec::new();
         File::open(path)?.take(self.remaining_bytes() as u64 + 1).read_to_end(&mut content)?;
@@ -75,9 +75,9 @@ impl Archive {
             match entry.map(|entry| entry.path()) {
                 Ok(child) => {
                     let added = self.add(&child);
-                    self.note(&child, added);
+                    self.note_problem(&child, added);
                 }
-                Err(error) => self.note(path, Err(error)),
+                Err(error) => self.note_problem(path, Err(error)),
             }
         }
         self.ancestors.pop();

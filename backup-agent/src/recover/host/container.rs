@@ -1,7 +1,7 @@
 //! Stops, recreates and starts a Docker or Podman container.
 //!
 //! A container's command and environment cannot be changed. To edit them, it is renamed and kept,
-//! and a new one takes its name.
+//! and a new one takes its name. `id` identifies the recovery, not a container.
 
 use super::state;
 use super::supervisor::{Commands, Observed, Supervisor};

@@ -42,8 +42,8 @@ pub fn stop<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
         for (host, member) in in_place.members() {
             // A member that had founded a separate cluster would accept writes from the clients.
             let member = &if host.is_standalone { member.kept_stopped() } else { member.clone() };
-            let own = Managed { host: workspace.host(host), id: &in_place.id, member };
-            done.push(own.change(Action::Release).await?);
+            let managed = Managed { host: workspace.host(host), id: &in_place.id, member };
+            done.push(managed.change(Action::Release).await?);
         }
         Ok(done.join(", "))
     })
@@ -58,10 +58,10 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
     let (fenced, ends) =
         both(reject_old_quorum(workspace, in_place), read_log_ends(workspace, in_place)).await;
     let ends = fenced.and(ends)?;
-    let source = in_place.source().and_then(|(_, member)| ends.get(member.name()));
+    let source_end = in_place.source().and_then(|(_, member)| ends.get(member.name()));
     for (host, member) in in_place.members() {
-        let now = ends.get(member.name());
-        if now != host.log_end.as_ref() && now > source && !workspace.request.is_later_lost {
+        let end = ends.get(member.name());
+        if end != host.log_end.as_ref() && end > source_end && !workspace.request.is_later_lost {
             return Err(AgentError::refused(
                 format!("{} has received writes since the plan was made", member.name()),
                 "To recover them too, roll back with --undo and start over. To continue without \
@@ -69,12 +69,12 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
             ));
         }
     }
-    if source != workspace.request.log_end.as_ref() {
+    if source_end != workspace.request.log_end.as_ref() {
         source::discard(workspace).await?;
     }
     let json = serde_json::to_vec(&ends).expect("plain data");
     write_atomic(&workspace.directory.join(LOG_ENDS), &json)?;
-    Ok(source.map_or("stopped".to_owned(), |(term, index)| {
+    Ok(source_end.map_or("stopped".to_owned(), |(term, index)| {
         format!("stopped; the source ends at entry {index} of term {term}")
     }))
 }
@@ -82,8 +82,8 @@ async fn stop_all(workspace: &Workspace, in_place: &InPlace) -> Result<String> {
 /// Fails if a member has run since it was stopped. A reboot starts k3s and RKE2 on their old data,
 /// which the recovery does not move aside.
 pub async fn reject_restart(workspace: &Workspace, in_place: &InPlace) -> Result<()> {
-    let is_lost = workspace.request.is_later_lost;
-    if is_lost || read_log_ends(workspace, in_place).await? == saved_log_ends(workspace) {
+    let is_waived = workspace.request.is_later_lost;
+    if is_waived || read_log_ends(workspace, in_place).await? == saved_log_ends(workspace) {
         return Ok(());
     }
     Err(AgentError::refused(
@@ -130,27 +130,27 @@ pub fn start_first<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<
 }
 
 pub fn join<'a>(workspace: &'a Workspace, in_place: &'a InPlace, index: usize) -> Step<'a> {
-    let (host, own) = (in_place.member(index).0, workspace.member(in_place, index));
+    let (host, managed) = (in_place.member(index).0, workspace.member(in_place, index));
     let commands = vec![move_command(in_place, index), start_command(in_place, index)];
     let step = join::join(workspace, index, commands, async move |has_started| {
         // `rejoin` may have started it, so its data must not be moved aside.
         if !has_started {
             move_data(workspace, in_place, index).await?;
             let edits = workspace.edits(in_place, index)?;
-            own.wait_for_edits(&edits, workspace.waiting("your edits".into())).await?;
-            own.change(Action::Configure(edits)).await?;
+            managed.wait_for_edits(&edits, workspace.waiting("your edits".into())).await?;
+            managed.change(Action::Configure(edits)).await?;
         }
-        own.change(Action::Start).await?;
-        Ok(Some(host.command(&own.member.supervisor().commands().log)))
+        managed.change(Action::Start).await?;
+        Ok(Some(host.command(&managed.member.supervisor().commands().log)))
     });
     // A rollback abandons the whole new cluster, so the member need not be removed from it.
     step.undo(REVERT, revert(workspace, in_place, index))
 }
 
 async fn move_data(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {
-    let own = workspace.member(in_place, index);
-    let log_end = saved_log_ends(workspace).remove(own.member.name());
-    own.change(Action::SetAside(log_end.filter(|_| !workspace.request.is_later_lost))).await
+    let managed = workspace.member(in_place, index);
+    let log_end = saved_log_ends(workspace).remove(managed.member.name());
+    managed.change(Action::SetAside(log_end.filter(|_| !workspace.request.is_later_lost))).await
 }
 
 async fn revert(workspace: &Workspace, in_place: &InPlace, index: usize) -> Result<String> {

@@ -178,7 +178,7 @@ impl Space {
         area.message(1, &Line::styled(self.status(world), theme.text));
         let Some(usage) = &self.usage else { return };
         let mut summary: Vec<_> =
-            usage.breakdown.iter().flat_map(|breakdown| parts(breakdown, world)).collect();
+            usage.breakdown.iter().flat_map(|breakdown| part_lines(breakdown, world)).collect();
         let width = area.width().saturating_sub(6);
         let notes = usage.notes.iter().flat_map(|note| wrap(note, width, &look.symbols));
         summary.extend(notes.map(|line| Line::styled(format!("     {line}"), theme.warning)));
@@ -214,7 +214,7 @@ fn shares(usage: &Usage, node: &Node) -> Vec<Share> {
 }
 
 /// One line per part of the database file.
-fn parts(breakdown: &Breakdown, world: &World) -> Vec<Line<'static>> {
+fn part_lines(breakdown: &Breakdown, world: &World) -> Vec<Line<'static>> {
     let theme = &world.look.theme;
     let line = |(part, size): &(Part, u64)| {
         let is_measured = !matches!(part, Part::Unmeasured | Part::UnmeasuredWithOtherKeys);

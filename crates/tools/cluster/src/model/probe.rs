@@ -108,7 +108,7 @@ impl Probe {
         if self.member.borrow().is_some() {
             return request(&client).await;
         }
-        // A load balancer may have picked a hung member for the first connection.
+        // Only the first Status probe gets here. A load balancer may have picked a hung member for the first connection.
         let others = (0..EXTRA_CONNECTIONS).map(async |_| {
             tokio::time::sleep(EXTRA_CONNECTIONS_AFTER).await;
             let other = client.reconnected_at(&self.endpoint).ok()?;
@@ -159,8 +159,8 @@ impl Probe {
                 ProbeKind::Status => {
                     let start = Instant::now();
                     let status = maintenance.status().await?;
-                    let is_newer = !status.version.starts_with("3.4.");
-                    self.has_linearizable_member_list.store(is_newer, Ordering::Relaxed);
+                    let is_after_3_4 = !status.version.starts_with("3.4.");
+                    self.has_linearizable_member_list.store(is_after_3_4, Ordering::Relaxed);
                     Ok(ProbeResponse::Status(status.into(), start.elapsed()))
                 }
                 ProbeKind::Members => {
@@ -260,9 +260,9 @@ impl Probe {
     }
 
     async fn diagnose_connection(&self, reason: &str) -> Option<Obstacle> {
-        let held = self.diagnosis.lock().ok()?.clone();
-        if let Some((at, of, obstacle)) = held
-            && of == reason
+        let cached = self.diagnosis.lock().ok()?.clone();
+        if let Some((at, explained, obstacle)) = cached
+            && explained == reason
             && at.elapsed() < DIAGNOSIS_TTL
         {
             return Some(obstacle);

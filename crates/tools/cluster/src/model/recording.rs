@@ -243,9 +243,9 @@ impl RecorderState {
 
     fn answer(&mut self, observation: &Observation) {
         let key = (observation.endpoint.clone(), observation.question);
-        let known = self.answers.entry(key).or_default();
+        let history = self.answers.entry(key).or_default();
         let Ok(json) = serde_json::to_value(observation) else { return };
-        let line = match &known.written {
+        let line = match &history.written {
             Some(before) => Line::Change {
                 endpoint: observation.endpoint.clone(),
                 question: observation.question,
@@ -253,13 +253,13 @@ impl RecorderState {
             },
             None => Line::Answer { answer: json.clone() },
         };
-        known.written = Some(json);
+        history.written = Some(json);
         if observation.result.is_ok() {
-            known.good = Some(observation.clone());
-            (known.first_failure, known.last_failure) = (None, None);
+            history.good = Some(observation.clone());
+            (history.first_failure, history.last_failure) = (None, None);
         } else {
-            known.first_failure.get_or_insert_with(|| observation.clone());
-            known.last_failure = Some(observation.clone());
+            history.first_failure.get_or_insert_with(|| observation.clone());
+            history.last_failure = Some(observation.clone());
         }
         self.line(&line);
     }
@@ -274,11 +274,11 @@ impl RecorderState {
             self.line(&Line::Endpoint { url, origin });
         }
         let mut lines = Vec::from_iter(self.audit.clone().map(|audit| Line::Audit { audit }));
-        for known in self.answers.values_mut() {
-            let parts = [&known.good, &known.first_failure, &known.last_failure];
-            for observation in parts.into_iter().flatten() {
+        for history in self.answers.values_mut() {
+            let results = [&history.good, &history.first_failure, &history.last_failure];
+            for observation in results.into_iter().flatten() {
                 if let Ok(answer) = serde_json::to_value(observation) {
-                    known.written = Some(answer.clone());
+                    history.written = Some(answer.clone());
                     lines.push(Line::Answer { answer });
                 }
             }
@@ -292,8 +292,8 @@ impl RecorderState {
         let part = std::mem::replace(&mut self.part, gzip_encoder()).finish()?;
         // The next gzip member must be readable without this one.
         self.part_began = None;
-        for known in self.answers.values_mut() {
-            known.written = None;
+        for history in self.answers.values_mut() {
+            history.written = None;
         }
         let part = Arc::new(part);
         self.append(&part);
