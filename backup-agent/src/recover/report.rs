@@ -56,7 +56,7 @@ impl RecoveryReport {
         let file = SnapshotFile::open(&workspace.snapshot());
         let revision =
             file.and_then(|file| current_revision(&file.database()?)).map_err(file_error)?;
-        let until = |id| {
+        let seconds_to = |id| {
             let done = journal.record(&id).filter(|_| journal.is_done(&id))?;
             Some(done.ended_at.duration_since(journal.started_at()).as_secs_f64())
         };
@@ -76,7 +76,7 @@ impl RecoveryReport {
                 .into(),
         ];
         clients.extend((!urls.is_empty()).then(|| format!("client endpoints: {}", urls.join(","))));
-        let first_write_seconds = until(StepId::StartFirst);
+        let first_write_seconds = seconds_to(StepId::StartFirst);
         let verdict = match (request.mode(), first_write_seconds, urls.len()) {
             (Mode::Embedded(_), ..) => {
                 "The snapshot is ready, but the cluster is not recovered yet.".into()
@@ -86,7 +86,7 @@ impl RecoveryReport {
             }
             (_, Some(seconds), n) => {
                 // Pods take much longer to join than members that the recovery starts itself.
-                let joined = until(StepId::Confirm).filter(|_| request.is_in_pod());
+                let joined = seconds_to(StepId::Confirm).filter(|_| request.is_in_pod());
                 let seconds = joined.unwrap_or(seconds);
                 let size = if n == 1 {
                     "but has only one member"
@@ -101,7 +101,7 @@ impl RecoveryReport {
             revision,
             lost: known_losses(workspace).into_iter().chain(possible_loss(workspace)).collect(),
             first_write_seconds,
-            all_members_seconds: until(StepId::Confirm),
+            all_members_seconds: seconds_to(StepId::Confirm),
             steps: steps.collect(),
             clients,
             needs_cluster_reset: matches!(request.mode(), Mode::Embedded(_)),

@@ -110,7 +110,8 @@ pub fn place(
         return capture.start_timeline(cluster_id, Cause::FirstBackup, None, None, None);
     };
     let is_same_cluster = cluster_of(previous) == cluster_id;
-    // A disputed snapshot may be corrupt. It is kept as evidence and says nothing about the history.
+    // If other members reported a different hash, the snapshot may be corrupt. It is kept as evidence and says nothing
+    // about the history.
     if !manifest.is_valid_backup() {
         return capture.within(catalogue, if is_same_cluster { previous } else { &cluster_id });
     }
@@ -145,8 +146,8 @@ pub fn place(
     };
     protect_from_key_loss(catalogue, previous, manifest.snapshot.total_keys, &mut placement);
     let Placement { timeline, lineage, to_pin } = &mut placement;
-    // When continuity is unknown, a new timeline only serves to keep deltas apart, so stay in the previous one if no
-    // delta could join the two. After a key loss, keep the new timeline, because the cluster may have been wiped.
+    // When continuity is unknown, a new timeline only prevents deltas from linking the old backups to this one. If no
+    // delta could do that, stay in the previous timeline, except after a key loss: the cluster may have been wiped.
     let is_unknown = lineage.origin.as_ref().is_some_and(|origin| origin.cause == Cause::Unproved);
     if is_unknown && to_pin.is_empty() && !evidence.can_join(history.compact_revision()) {
         (*timeline, lineage.origin) = (previous.to_owned(), catalogue.origin(previous).cloned());
@@ -174,16 +175,17 @@ fn protect_from_key_loss(
     let origin = placement.lineage.origin.as_ref().filter(|_| placement.timeline != previous);
     let is_unrelated =
         origin.is_some_and(|origin| origin.is_break() && origin.fork_revision.is_none());
-    // A cluster that restarted with empty data has lost its keys, however many new keys it has by now. Detecting this
-    // requires the previous backup's fingerprints, which older releases did not store.
     let is_restored = catalogue.notes(previous).successors.contains(&placement.timeline);
-    let is_replaced = newest.lineage.is_some() && !is_restored && before > 0;
+    // An unrelated history that no restore created is a cluster that restarted with empty data. It has lost its keys,
+    // however many new keys it has by now. Detecting this requires the previous backup's fingerprints (`lineage`),
+    // which older releases did not store.
+    let may_be_wiped = newest.lineage.is_some() && !is_restored && before > 0;
     // Leased keys are meant to disappear.
     let permanent =
         newest.permanent_keys().zip(placement.lineage.state.map(|state| state.permanent_keys));
     let (counted_before, counted_now) = permanent.unwrap_or((before, n_keys));
     if has_lost_most_keys(counted_before, counted_now)
-        || (is_unrelated && (is_replaced || n_keys * 2 < before))
+        || (is_unrelated && (may_be_wiped || n_keys * 2 < before))
     {
         placement.lineage.keys_before_loss = Some(before);
         placement.to_pin = backups.into_iter().take(KEY_LOSS_PINS).cloned().collect();

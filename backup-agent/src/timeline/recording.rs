@@ -67,6 +67,7 @@ pub struct Recording {
     /// The fingerprints of the timeline's last revisions, which each new connection has to replay. They can be ahead of
     /// the stored deltas.
     known: Tail,
+    /// The newest revision that the timeline is known to have reached.
     known_revision: i64,
     /// The changes that are not stored yet.
     pending: Delta,
@@ -77,16 +78,16 @@ pub struct Recording {
     cursor: i64,
     /// This connection has shown that the cluster continues the timeline.
     is_proved: bool,
-    /// Changes up to here happened before this connection, so their arrival time is unreliable.
+    /// Changes up to this revision happened before this connection, so their arrival time is unreliable.
     late_until: i64,
-    /// When the watch was last known to be up to date.
+    /// When a linearizable read last showed that the watch had caught up.
     current_at: Option<Timestamp>,
     /// The last linearizable read whose revision the store is known to hold.
     confirmed: Option<Confirmed>,
-    /// What the previous connection, or another agent, had confirmed.
+    /// The read that the store's checkpoint had confirmed when this recording resumed, possibly by another agent.
     inherited: Option<Confirmed>,
-    /// Becomes `confirmed` once `pending` is stored.
-    received: Option<Confirmed>,
+    /// A linearizable read whose revision is still in `pending`. It becomes `confirmed` once that is stored.
+    unstored_read: Option<Confirmed>,
     auth_revision_at_backup: Option<u64>,
     /// Excludes leased keys, while `keys_now` includes them: a deletion event does not say whether the key had a lease.
     keys_at_backup: u64,
@@ -118,7 +119,7 @@ impl Recording {
             current_at: None,
             confirmed: None,
             inherited: catalogue.checkpoint(timeline).and_then(|checkpoint| checkpoint.confirmed),
-            received: None,
+            unstored_read: None,
             auth_revision_at_backup: lineage.and_then(|lineage| lineage.auth_revision),
             keys_at_backup: plan.base.permanent_keys().unwrap_or(plan.base.snapshot.total_keys),
             keys_now: plan.base.snapshot.total_keys,
@@ -166,7 +167,7 @@ impl Recording {
         let older = self.known.as_slice().iter().filter(|known| known.revision <= stored);
         self.tail = older.copied().collect();
         self.start_delta(stored);
-        (self.is_proved, self.received) = (false, None);
+        (self.is_proved, self.unstored_read) = (false, None);
         if cluster.revision < recorded {
             return Err(NeedsBackup::WentBack { now: cluster.revision, recorded });
         }
@@ -221,7 +222,7 @@ impl Recording {
     /// Takes the events of one watch response, which always holds whole revisions.
     pub fn receive(&mut self, mut events: Vec<Event>, at: Timestamp) -> Result<(), NeedsBackup> {
         let mut fingerprints = Vec::new();
-        let mut n_old = 0;
+        let mut n_replayed = 0;
         for events in by_revision(&events) {
             let fingerprint = Fingerprint::of(events);
             let revision = fingerprint.revision;
@@ -233,13 +234,13 @@ impl Recording {
             }
             match revision > self.cursor.max(self.stored_revision()) {
                 true => fingerprints.push(fingerprint),
-                false => n_old += events.len(),
+                false => n_replayed += events.len(),
             }
             self.cursor = self.cursor.max(revision);
         }
         let last_known = self.known.as_slice().last();
         self.is_proved |= last_known.is_some_and(|last| last.revision <= self.cursor);
-        events.drain(..n_old);
+        events.drain(..n_replayed);
         let Some(first) = fingerprints.first() else { return Ok(()) };
         let was_stalled = self.current_at.is_some_and(|earlier| at.duration_since(earlier) > STALL);
         let is_late = first.revision <= self.late_until || was_stalled;
@@ -270,7 +271,7 @@ impl Recording {
         self.current_at = Some(read.at);
         match read.revision <= self.stored_revision() {
             true => self.confirmed = Some(read),
-            false => self.received = Some(read),
+            false => self.unstored_read = Some(read),
         }
     }
 
@@ -282,7 +283,7 @@ impl Recording {
     /// Records that the [pending](Self::pending) delta is in the store.
     pub fn stored(&mut self) {
         (self.known, self.known_revision) = (self.tail.clone(), self.pending.last());
-        self.confirmed = self.received.take().or(self.confirmed);
+        self.confirmed = self.unstored_read.take().or(self.confirmed);
         self.start_delta(self.known_revision);
     }
 

@@ -78,7 +78,7 @@ pub async fn run(args: Args, session: &Session) -> Outcome {
 
 /// Picks the preset that `--load` names, from s, m, l and xl. A preset is the number of clients,
 /// and the writes per second (`perf`) or the key count (`datascale`).
-fn load(name: &str, presets: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
+fn preset(name: &str, presets: [(u64, u64); 4]) -> Outcome<(u64, u64)> {
     match name.to_lowercase().as_str() {
         "s" | "small" => Ok(presets[0]),
         "m" | "medium" => Ok(presets[1]),
@@ -107,7 +107,8 @@ async fn require_empty_prefix(prefix: &str, session: &Session) -> Outcome {
 }
 
 async fn perf(common: &Common, prefix: &str, session: &Session) -> Outcome {
-    let (clients, rate) = load(&common.load, [(50, 150), (200, 1000), (500, 8000), (1000, 15000)])?;
+    let presets = [(50, 150), (200, 1000), (500, 8000), (1000, 15000)];
+    let (clients, rate) = preset(&common.load, presets)?;
     require_empty_prefix(prefix, session).await?;
     let work = Work::new(rate * PERF_TIME.as_secs(), Some(rate));
     let stats = work.run(clients, prefix, session, Some(PERF_TIME)).await?;
@@ -200,7 +201,7 @@ fn deviation(latencies: &[f64]) -> f64 {
 
 async fn data_scale(common: &Common, prefix: &str, session: &Session) -> Outcome {
     let presets = [(50, 10_000), (200, 100_000), (500, 1_000_000), (1000, 3_000_000)];
-    let (clients, keys) = load(&common.load, presets)?;
+    let (clients, keys) = preset(&common.load, presets)?;
     require_empty_prefix(prefix, session).await?;
     let before = resident_bytes(session).await?;
     if !session.printer.is_structured() {

@@ -80,17 +80,17 @@ fn unescape<'a>(text: &'a str, out: &mut Vec<u8>) -> Option<&'a str> {
         'v' => 0x0b,
         '\\' => b'\\',
         '"' => b'"',
-        'x' => return code(rest, 2, 16, |value| push_byte(value, out)),
-        'u' => return code(rest, 4, 16, |value| push_scalar(value, out)),
-        'U' => return code(rest, 8, 16, |value| push_scalar(value, out)),
-        '0'..='7' => return code(text, 3, 8, |value| push_byte(value, out)),
+        'x' => return numeric(rest, 2, 16, |value| push_byte(value, out)),
+        'u' => return numeric(rest, 4, 16, |value| push_scalar(value, out)),
+        'U' => return numeric(rest, 8, 16, |value| push_scalar(value, out)),
+        '0'..='7' => return numeric(text, 3, 8, |value| push_byte(value, out)),
         _ => return None,
     };
     out.push(simple);
     Some(rest)
 }
 
-fn code(
+fn numeric(
     text: &str,
     digits: usize,
     radix: u32,

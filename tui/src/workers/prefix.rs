@@ -32,7 +32,8 @@ pub enum KeySource<'a> {
     Index(&'a [quorate_keyspace::Entry]),
 }
 
-/// The direct children of `prefix` in the range from `from` to `to`.
+/// The direct children of `prefix` in the range from `from` to `to`: the first page of them or, with `is_from_end`, the
+/// last page. A gap stands for the rest.
 pub async fn folder(
     source: KeySource<'_>,
     prefix: &[u8],
@@ -153,7 +154,7 @@ impl Reader<'_> {
                 entries.extend(keys.into_iter().map(Entry::Key));
                 if rest.is_empty() && n_left > 0 {
                     limit = PAGE_LARGE;
-                    (n_left, rest) = self.read(after(last), limit).await?;
+                    (n_left, rest) = self.read(key_after(last), limit).await?;
                 }
                 rest
             };
@@ -191,17 +192,17 @@ impl Reader<'_> {
                 base.push(next);
                 continue;
             }
-            // `last` is the highest next byte of any candidate. If more than a page of keys start there, descend into
-            // it. Otherwise find `page_byte`, the lowest byte from which at most a page of keys remain.
-            let last =
+            // Find the highest next byte of any candidate. If more than a page of keys start there, descend into it.
+            // Otherwise find `page_byte`, the lowest byte from which at most a page of keys remain.
+            let highest =
                 self.last_byte_where(&base, (lowest, 256), |n_keys| n_keys > n_after).await?;
-            let n_last = self.count_from(&base, last).await?;
-            let next_byte = if n_last > wanted {
-                last
+            let n_highest = self.count_from(&base, highest).await?;
+            let next_byte = if n_highest > wanted {
+                highest
             } else {
                 let is_more = |n_keys| n_keys > wanted;
                 let page_byte = match is_more(n_lowest) {
-                    true => self.last_byte_where(&base, (lowest, last), is_more).await? + 1,
+                    true => self.last_byte_where(&base, (lowest, highest), is_more).await? + 1,
                     false => lowest,
                 };
                 let n_page = self.count_from(&base, page_byte).await?;
@@ -273,7 +274,7 @@ fn joined(base: &[u8], byte: u16) -> Vec<u8> {
 }
 
 /// The smallest key after this one.
-fn after(mut key: Vec<u8>) -> Vec<u8> {
+fn key_after(mut key: Vec<u8>) -> Vec<u8> {
     key.push(0);
     key
 }

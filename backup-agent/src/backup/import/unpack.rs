@@ -115,7 +115,7 @@ mod tests {
 
     use super::*;
 
-    /// Reads an archive in which each entry holds `content`, after changing that to `found`.
+    /// Zips entries that each hold "content", overwrites the first one's bytes with `found`, and unzips the archive.
     fn read(names: &[&str], found: &[u8; 7]) -> io::Result<String> {
         let mut archive = zip::ZipWriter::new(io::Cursor::new(Vec::new()));
         let stored =

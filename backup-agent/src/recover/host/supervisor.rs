@@ -10,7 +10,7 @@ use crate::recover::member::ContainerSpec;
 
 /// Every method that changes the host must be safe to repeat.
 pub trait Supervisor {
-    /// Completes "stop ...".
+    /// What runs the member, as the plan names it after the word "stop".
     fn label(&self) -> String;
     fn commands(&self) -> Commands;
     fn observe(&self) -> Result<Observed>;
@@ -24,7 +24,7 @@ pub trait Supervisor {
     fn edit(&self, _changes: &[Change], _draft: &mut Draft) -> Result<(), String> {
         Err("its settings are not in a known file".to_owned())
     }
-    /// Applies the container of an edited draft.
+    /// Replaces the member's container with `new`, which comes from an edited draft.
     fn recreate(&self, _id: &str, _new: &ContainerSpec) -> Result<()> {
         Ok(())
     }
@@ -57,10 +57,11 @@ pub struct Commands {
 /// The supervisor's state before the recovery.
 #[derive(Default)]
 pub struct Observed {
-    /// It was running the member, or trying to.
+    /// Whether the supervisor was running the member, or trying to.
     pub was_started: bool,
     /// A file that [`Supervisor::edit`] may change, although it may hold no setting yet.
     pub file: Option<PathBuf>,
     pub container: Option<Box<ContainerSpec>>,
+    /// For a member that was started by hand, the shell command that precedes its flags.
     pub launcher: Option<String>,
 }

@@ -27,7 +27,7 @@ pub struct PodSurvey {
     pub source: Option<Source>,
     /// The pods that vote, according to this volume. Damaged data may not list them.
     pub voters: Vec<String>,
-    /// Why the volume's data is no source.
+    /// Why the volume's data cannot be recovered from.
     pub damage: Option<String>,
 }
 

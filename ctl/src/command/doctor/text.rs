@@ -140,7 +140,7 @@ impl Page {
     /// Lists the skipped checks that could change the verdict, and the titles of the notes. For a
     /// healthy cluster, the list is cut to `HEALTHY_LINES_MAX`.
     fn remarks(&mut self, report: &Report, is_healthy: bool) {
-        // An open gap is a group of rules that could not run, for a cause that no warning explains.
+        // A gap is a group of rules that could not run for the same cause. Those that a warning explains are left out.
         let gaps = report.unexplained_gaps().into_iter().map(|(rules, cause)| match rules.len() {
             ..=RULES_NAMED_MAX => format!("{}: {}", rules.join(", "), cause.reason),
             n_rules => format!("{}: {}", counted(n_rules, "check"), cause.reason),

@@ -94,9 +94,10 @@ impl Point<'_> {
         let age = |at| number(world.age(Some(at)).as_secs(), world.short_age(at));
         let revision = |revision: i64| count(revision.unsigned_abs());
         let cells = match self {
-            Self::Window(Window { from, to, since, until, .. }) => {
+            Self::Window(Window { from: first_rev, to: last_rev, since, until, .. }) => {
                 let [start, end] =
                     [since, until].map(|at| world.format_time(*at, "%b %d %H:%M:%S"));
+                let revisions = format!("{} to {}", revision(*first_rev), revision(*last_rev));
                 vec![
                     Cell::text(format!("{start} to {end}"), theme.text),
                     Cell::text("window", theme.good),
@@ -104,7 +105,7 @@ impl Point<'_> {
                     Cell::text("", theme.quiet),
                     Cell::text("", theme.quiet),
                     Cell::text("any time", theme.good),
-                    number(to.unsigned_abs(), format!("{} to {}", revision(*from), revision(*to))),
+                    number(last_rev.unsigned_abs(), revisions),
                     Cell::text("", theme.quiet),
                 ]
             }
