@@ -40,12 +40,12 @@ pub async fn pack_snapshot(
 pub async fn upload(
     store: &dyn SnapshotStore,
     snapshot: &SnapshotFacts,
-    object: &Path,
+    file: &Path,
     read_back: ReadBack,
 ) -> Result<()> {
     let facts =
         ObjectFacts { size: snapshot.object_bytes(), sha256: snapshot.object_sha256().to_owned() };
-    store.put_file(&snapshot.object, object, &facts).await?;
+    store.put_file(&snapshot.object, file, &facts).await?;
     check_stored(store, snapshot).await?;
     if read_back == ReadBack::Full {
         // The packed file was made from a verified one, so comparing its hash is enough and needs no key.
@@ -67,11 +67,11 @@ pub async fn copy_backup(
     to: &dyn SnapshotStore,
     spool: &Path,
 ) -> Result<()> {
-    let (snapshot, object) = (&manifest.snapshot, spool.join("copied"));
-    from.get_file(&snapshot.object, &object).await?;
+    let (snapshot, file) = (&manifest.snapshot, spool.join("copied"));
+    from.get_file(&snapshot.object, &file).await?;
     let (size, sha256) = (snapshot.object_bytes(), snapshot.object_sha256());
-    check_file(&snapshot.object, &object, size, sha256).await?;
-    upload(to, snapshot, &object, ReadBack::Full).await?;
+    check_file(&snapshot.object, &file, size, sha256).await?;
+    upload(to, snapshot, &file, ReadBack::Full).await?;
     included::copy(manifest, from, to, spool).await?;
     write_manifest(to, manifest).await
 }

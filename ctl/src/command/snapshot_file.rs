@@ -116,36 +116,36 @@ pub struct HashArgs {
     rev: i64,
 }
 
-pub fn run(action: Action, files: &OfflineContext) -> Outcome {
+pub fn run(action: Action, context: &OfflineContext) -> Outcome {
     match action {
         Action::Status { file } => {
             let [file] = file.as_slice() else {
                 return Err(Failure::bad_args("snapshot status requires exactly one argument"));
             };
-            let opened = Opened::open(Path::new(file), files)?;
+            let opened = Opened::open(Path::new(file), context)?;
             let status = opened.file.status().map_err(files_failure)?;
-            files.printer.print(&Output::SnapshotStatus(status))
+            context.printer.print(&Output::SnapshotStatus(status))
         }
         Action::Restore(args) => run_restore(args),
-        Action::Export(args) => run_export(&args, files),
+        Action::Export(args) => run_export(&args, context),
     }
 }
 
 /// Prints the HashKV of a file, which is comparable with the output of `endpoint hashkv`.
-pub fn run_hash(args: HashArgs, files: &OfflineContext) -> Outcome {
+pub fn run_hash(args: HashArgs, context: &OfflineContext) -> Outcome {
     let [file] = args.file.as_slice() else {
         let text = format!("accepts 1 arg(s), received {}", args.file.len());
         return Err(Failure::new(exit::ERROR, text));
     };
-    let opened = Opened::open(Path::new(file), files)?;
+    let opened = Opened::open(Path::new(file), context)?;
     let hash = opened.file.hash_kv(args.rev).map_err(files_failure)?;
-    files.printer.print(&Output::FileHash(hash))
+    context.printer.print(&Output::FileHash(hash))
 }
 
-fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
-    let stopped = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), files.lock_timeout);
+fn run_export(args: &ExportArgs, context: &OfflineContext) -> Outcome {
+    let member = StoppedMember::new(&args.data_dir, args.wal_dir.as_deref(), context.lock_timeout);
     let policy = if args.with_tail { TailPolicy::KeepTail } else { TailPolicy::CommittedOnly };
-    let exported = export_or_salvage(&stopped, policy, args)?;
+    let exported = export_or_salvage(&member, policy, args)?;
     warn_of_lost_entries(&exported);
     warn_of_damage(&exported.findings);
     let written = &exported.rescued;
@@ -156,7 +156,7 @@ fn run_export(args: &ExportArgs, files: &OfflineContext) -> Outcome {
         log("warn", text, &[("entries", &count)]);
     }
     let path = args.file.display().to_string();
-    files.printer.print(&Output::Plain {
+    context.printer.print(&Output::Plain {
         lines: vec![format!("Snapshot saved at {path}"), format!("Revision {}", written.revision)],
         fields: vec![
             ("path", path.into()),
@@ -275,18 +275,18 @@ struct Opened {
 }
 
 impl Opened {
-    fn open(path: &Path, files: &OfflineContext) -> Outcome<Opened> {
+    fn open(path: &Path, context: &OfflineContext) -> Outcome<Opened> {
         if path.is_dir() {
             let dir = tempfile::Builder::new().prefix("quorate-export-").tempdir();
             let dir = dir.map_err(|error| Failure::new(exit::IO, error.to_string()))?;
             let state = dir.path().join("state.db");
-            let stopped = StoppedMember::new(path, None, files.lock_timeout);
+            let stopped = StoppedMember::new(path, None, context.lock_timeout);
             let exported = stopped.export(TailPolicy::CommittedOnly, &state);
             warn_of_lost_entries(&exported.map_err(stopped_failure)?);
-            let opened = Opened::open_file(&state, files.lock_timeout)?;
+            let opened = Opened::open_file(&state, context.lock_timeout)?;
             return Ok(Opened { _export: Some(dir), ..opened });
         }
-        Opened::open_file(path, files.lock_timeout)
+        Opened::open_file(path, context.lock_timeout)
     }
 
     fn open_file(path: &Path, lock_timeout: Option<Duration>) -> Outcome<Opened> {

@@ -73,12 +73,12 @@ impl Help {
         lines.extend([Line::default(), heading("SYMBOLS")]);
         lines.extend(signs(look));
         lines.extend([Line::default(), heading("COLUMNS")]);
-        lines.extend(HEADINGS.map(|(word, meaning)| entry(word, theme.quiet, meaning, look)));
+        lines.extend(COLUMNS.map(|(word, meaning)| entry(word, theme.quiet, meaning, look)));
         lines
     }
 }
 
-const HEADINGS: [(&str, &str); 5] = [
+const COLUMNS: [(&str, &str); 5] = [
     ("LAG", "entries not yet applied, compared to the leader; a few is normal"),
     ("FSYNC", "p99 WAL fsync latency, over at most the last minute"),
     ("COMMIT", "p99 backend commit latency, over at most the last minute"),

@@ -195,8 +195,8 @@ async fn compare_remaining(
     Ok(())
 }
 
-/// The writes in the member's old data that the cluster may lack. Their revisions cannot be compared,
-/// because a recovery bumps the cluster's.
+/// The writes in the member's old data that the cluster may lack. The two revisions cannot be compared,
+/// because a recovery bumps the cluster's revision.
 fn losses(member: &MemberSurvey, cluster: &LiveCluster, has_quorum: bool) -> Vec<String> {
     let is_foreign = |facts: &&SurvivorFacts| {
         // A member that was started without its data may bootstrap a cluster with the old ID.
@@ -209,10 +209,10 @@ fn losses(member: &MemberSurvey, cluster: &LiveCluster, has_quorum: bool) -> Vec
         "this host's data of cluster {old}, up to revision {revision}. If the recovery's report lists \
          that revision as lost, `restore-keys --from-data-dir` can copy keys from the old data."
     )];
-    let active = format!(
+    let warning = format!(
         "cluster {old} has a quorum and accepts writes. Its clients lose what they have written."
     );
-    lines.extend(has_quorum.then_some(active));
+    lines.extend(has_quorum.then_some(warning));
     lines
 }
 

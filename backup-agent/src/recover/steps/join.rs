@@ -111,7 +111,7 @@ async fn add(
     .await?;
     let first = client.maintenance().status().await.map_err(cannot("read the cluster's status"))?;
     let (applied, revision) = (first.raft_applied_index, first.header.unwrap_or_default().revision);
-    // A member that has the log but not the restored state reports the same applied index.
+    // Compare the revision too: a member with the log but without the restored state has the same applied index.
     wait_for(workspace, member, &goal, |status| {
         let header = status.header.unwrap_or_default();
         status.raft_applied_index >= applied
@@ -201,10 +201,10 @@ pub fn wait_for_pods<'a>(workspace: &'a Workspace, pods: &'a [MemberTarget]) -> 
         loop {
             let condition = match member_list(&client).await {
                 Ok((_, members)) => {
-                    let votes = |name: &mut &str| {
+                    let is_voter = |name: &mut &str| {
                         members.iter().any(|member| member.name == *name && !member.is_learner)
                     };
-                    for name in missing.extract_if(.., votes) {
+                    for name in missing.extract_if(.., is_voter) {
                         print_line(&format!("  ✓ {name} joined"));
                     }
                     format!("{} not joined yet", list(&missing))
@@ -223,11 +223,12 @@ async fn compare_hashes(workspace: &Workspace) -> Result<String> {
     let request = &workspace.request;
     let first = wait_for(workspace, request.first(), "serve", |status| status.leader != 0).await?;
     let revision = first.header.unwrap_or_default().revision;
-    let has_it = |status: &StatusResponse| status.header.unwrap_or_default().revision >= revision;
+    let is_current =
+        |status: &StatusResponse| status.header.unwrap_or_default().revision >= revision;
     let mut hashes = Vec::new();
     for member in request.final_members() {
         let name = &member.name;
-        wait_for(workspace, member, "catch up", has_it).await?;
+        wait_for(workspace, member, "catch up", is_current).await?;
         match workspace.client(member).await?.maintenance().hash_kv(revision).await {
             Ok(response) => hashes.push((name, response.hash, response.compact_revision)),
             // A bumped revision is marked as compacted, and etcd up to 3.5 cannot hash it.
@@ -252,6 +253,7 @@ async fn compare_hashes(workspace: &Workspace) -> Result<String> {
     let Some(&(first, hash, compacted)) = hashes.first() else {
         return Err(AgentError::Cluster { what: "no member accepts its own auth token".into() });
     };
+    // Hashes are comparable only at the same compaction revision.
     match hashes.iter().find(|(_, other, at)| *at == compacted && *other != hash) {
         None => Ok(format!("HashKV {hash} at revision {revision} on {}", hashes.len())),
         Some((name, other, _)) => Err(AgentError::damaged(format!(

@@ -41,7 +41,7 @@ pub(super) async fn inspect(
     });
     let listeners = listeners.filter(|(_, _, url)| url.starts_with("https://"));
     let handshakes = listeners.map(|(member, role, url)| async move {
-        let read = presented(config, member, role, &url, timeout);
+        let read = read_presented(config, member, role, &url, timeout);
         match state_dir.filter(|_| role == Role::Peer) {
             Some(dir) => cached_or_read(dir, member, &url, read).await,
             None => read.await,
@@ -63,11 +63,11 @@ pub(super) async fn inspect(
     }
     let mut authorities: Vec<Parsed> = Vec::new();
     for chain in chains {
-        let gap = chain.and_then(|chain| {
+        let traced = chain.and_then(|chain| {
             result.found.extend(chain.first().map(|leaf| leaf.facts.clone()));
             add_issuers(&chain, &trusted, &mut authorities)
         });
-        result.gaps.extend(gap.err().filter(|gap| !result.gaps.contains(gap)));
+        result.gaps.extend(traced.err().filter(|gap| !result.gaps.contains(gap)));
     }
     result.found.extend(authorities.into_iter().map(|ca| ca.facts));
     result
@@ -144,7 +144,7 @@ fn balancer_gap(config: &Config, cluster: &ClusterSnapshot) -> Option<Gap> {
 }
 
 /// The chain that the member presents at `url`, leaf first.
-async fn presented(
+async fn read_presented(
     config: &Config,
     member: &MemberSnapshot,
     role: Role,

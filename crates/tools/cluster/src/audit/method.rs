@@ -82,7 +82,7 @@ impl Method {
         }
     }
 
-    /// Whether `found` lacks voters only because they have no stored hash yet. Repeating it then pauses no member.
+    /// Whether `found` lacks voters only because they have no stored hash yet. Comparing again then pauses no member.
     pub(super) fn awaits_stored_hashes(&self, found: &Comparison) -> bool {
         matches!(self, Self::Stored(stored) if !stored.left_out.is_empty() && found.hashes.len() == stored.holders.len())
     }

@@ -119,8 +119,8 @@ impl Ports {
             ports.peer_ports = results.filter_map(|(url, port)| Some((url, port?))).collect();
         } else if !ports.question.is_empty() {
             let endpoints = &ports.question;
-            let is_asked = |local: &&LocalMember| endpoints.iter().any(|url| local.serves(url));
-            let local: Vec<_> = ports.local.iter().filter(is_asked).collect();
+            let is_probed = |local: &&LocalMember| endpoints.iter().any(|url| local.serves(url));
+            let local: Vec<_> = ports.local.iter().filter(is_probed).collect();
             let own = local.iter().flat_map(|local| &local.metrics_urls);
             let metrics_urls = metrics_urls.iter().chain(own).chain(endpoints).collect();
             (ports.has_leader, ports.members) =

@@ -92,7 +92,7 @@ fn affected(version: &str, members: &[&MemberSnapshot]) -> Option<Finding> {
         bug.fixed_in.iter().find(|fixed| fixed.0 == minor && fixed.1 > patch).map(|fixed| fixed.1)
     };
     let bugs: Vec<(&Bug, u32)> = BUGS.iter().filter_map(|bug| Some((bug, fix(bug)?))).collect();
-    // A release that only fixes these bugs could leave the operator with a second round of restarts.
+    // Recommend a release that also allows the next minor upgrade, to avoid a second round of restarts.
     let safe = bugs.iter().map(|(_, fix)| *fix).max()?.max(patch_for_next_minor(minor));
     let each = bugs.iter().map(|(bug, fix)| {
         format!("{} (etcd-io/etcd#{}, fixed in 3.{minor}.{fix})", bug.effect, bug.pull_request)

@@ -1,8 +1,8 @@
 //! Counts how many of an etcd member's peer connections still deliver data.
 //!
 //! etcd reports a peer as active for minutes after it has hung, or after the network has begun to drop its packets.
-//! Two followers exchange only link heartbeats, and etcd counts those of all peers together, as received from the
-//! member 0. Their rate shows how many peers are sending, but not which.
+//! Two followers exchange only link heartbeats, and etcd counts those of all peers together, as received from
+//! member ID 0. Their rate shows how many peers are sending, but not which.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -45,7 +45,7 @@ impl Heartbeats {
     pub(super) fn note_scrape(&mut self, at: Duration, scrape: &Scrape) {
         let counter = scrape.peers.iter().find(|peer| peer.id == MemberId(0));
         let bytes = counter.and_then(|peer| peer.received).unwrap_or_default();
-        // Quorate pings its peers, so its reports need no proof.
+        // Quorate pings its peers, so a peer that it reports as active needs no check.
         let active = scrape.peers.iter().filter(|peer| peer.is_active == Some(true));
         let n_active = if scrape.runs_quorate { 0 } else { active.count() };
         if n_active != self.n_active || self.samples.back().is_some_and(|last| bytes < last.bytes) {
@@ -66,8 +66,8 @@ impl Heartbeats {
         let n_senders = |first: &Sample| {
             let window = last.at.checked_sub(first.at).filter(|window| *window >= PERIOD)?;
             let periods = (window + first.slack).div_duration_f64(PERIOD).ceil();
-            let most_of_one_peer = periods * STREAMS * heartbeat_bytes(status);
-            Some(((last.bytes - first.bytes) / most_of_one_peer).ceil() as usize)
+            let max_per_peer = periods * STREAMS * heartbeat_bytes(status);
+            Some(((last.bytes - first.bytes) / max_per_peer).ceil() as usize)
         };
         // Each window gives a lower bound. It is tightest just below a multiple of the period.
         self.n_active.saturating_sub(self.samples.iter().filter_map(n_senders).max().unwrap_or(0))

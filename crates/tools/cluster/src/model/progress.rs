@@ -92,7 +92,7 @@ impl ProgressTracker {
     pub(super) fn note_status(&mut self, at: Duration, status: &StatusReply) {
         let committed = status.commit_index;
         let applied = status.applied_index.unwrap_or(committed);
-        let now = Position { committed, applied, revision: status.revision };
+        let position = Position { committed, applied, revision: status.revision };
         if self.last.is_none_or(|last| last.applied != applied) {
             self.applied_since = at;
         }
@@ -105,9 +105,9 @@ impl ProgressTracker {
         if self.commits.len() > COMMITS_MAX {
             self.commits.pop_front();
         }
-        self.is_at_rest = self.last == Some(now) && applied == committed;
+        self.is_at_rest = self.last == Some(position) && applied == committed;
         self.is_disk_stalled = status.is_disk_stalled;
-        (self.last, self.polled_at) = (Some(now), at);
+        (self.last, self.polled_at) = (Some(position), at);
     }
 
     pub(super) fn note_scrape(&mut self, at: Duration, pending: Option<f64>, fsyncs: Option<f64>) {

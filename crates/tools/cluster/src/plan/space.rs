@@ -9,17 +9,17 @@ use crate::model::{Alarm, AlarmKind, ClusterSnapshot, MemberId, MemberSnapshot, 
 
 /// Compacts up to `revision`, or up to the current revision if it is `None`.
 pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan {
-    let now = cluster.revision.last().copied();
-    let to = revision.or(now).unwrap_or_default();
-    let before = cluster.members.iter().filter_map(|m| m.compact_revision.last().copied()).max();
-    let exists = now.is_some_and(|now| (1..=now).contains(&to));
-    let found = match now {
+    let current = cluster.revision.last().copied();
+    let to = revision.or(current).unwrap_or_default();
+    let compacted = cluster.members.iter().filter_map(|m| m.compact_revision.last().copied()).max();
+    let exists = current.is_some_and(|current| (1..=current).contains(&to));
+    let found = match current {
         Some(now) if exists => format!("revision {to} exists (current revision: {now})"),
         Some(now) => format!("revision {to} does not exist (current revision: {now})"),
         None => "the current revision is unknown".into(),
     };
-    let is_new = before.is_none_or(|before| to > before);
-    let done = match before {
+    let is_new = compacted.is_none_or(|compacted| to > compacted);
+    let history = match compacted {
         Some(before) if !is_new => format!("already compacted up to revision {before}"),
         Some(before) => format!("{} revisions will be discarded", to - before.max(1)),
         None => "an unknown number of revisions will be discarded".into(),
@@ -27,7 +27,7 @@ pub(super) fn compact(cluster: &ClusterSnapshot, revision: Option<i64>) -> Plan 
     let checks = vec![
         serving(cluster),
         Check::new("revision exists", found, exists, Verdict::Blocks),
-        Check::new("there is history to compact", done, is_new, Verdict::Blocks),
+        Check::new("there is history to compact", history, is_new, Verdict::Blocks),
     ];
     let effect = "Every key keeps its current value. Older revisions are discarded, and watches that start from one of them fail.";
     let undo = "Compacted history can only be restored from a backup.";
@@ -155,26 +155,26 @@ pub(super) fn hash_pause(cluster: &ClusterSnapshot) -> Option<String> {
     (!cluster.members.iter().any(runs_quorate)).then(|| pause.to_owned())
 }
 
-/// The step that compares the voters' data. If `except` is set, that member must differ. `gone` is a member that an
+/// The step that compares the voters' data. A `suspect` must differ from the others. `gone` is a member that an
 /// earlier step removes.
 pub(super) fn compare_step(
     cluster: &ClusterSnapshot,
-    except: Option<MemberId>,
+    suspect: Option<MemberId>,
     gone: Option<MemberId>,
 ) -> Step {
-    let what = match except {
+    let what = match suspect {
         Some(suspect) => format!(
             "compare hashes: verify that {} differs from a majority that agrees",
             cluster.label_of(suspect)
         ),
         None => "compare hashes: verify that all voters agree".to_owned(),
     };
-    let etcdctl = Etcdctl::without(cluster, gone.or(except));
+    let etcdctl = Etcdctl::without(cluster, gone.or(suspect));
     let staying = voters(cluster).filter(|voter| Some(voter.id) != gone);
     let mut targets: Vec<Target> = staying.map(|voter| Target::of(cluster, voter)).collect();
     // The replacement's URL is only known once it has started.
     targets.extend(gone.map(|_| Target::new_member()));
     let revision = format!("--rev={}", cluster.revision.last().copied().unwrap_or_default());
     let command = etcdctl.slow_at(&targets, &["endpoint", "hashkv", &revision]);
-    Step { what, command, action: Action::CompareContents { except } }
+    Step { what, command, action: Action::CompareContents { except: suspect } }
 }

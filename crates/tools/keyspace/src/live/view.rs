@@ -177,7 +177,7 @@ impl LiveView {
                 ranges[0] = pager.rest().clone();
                 *done += page.kvs.len() as u64;
                 progress.report(Unit::Keys, *done, total);
-                tokio::time::sleep_until(started + self.time_for(&page.kvs)).await;
+                tokio::time::sleep_until(started + self.min_time(&page.kvs)).await;
             }
             ranges.remove(0);
         }
@@ -185,7 +185,7 @@ impl LiveView {
     }
 
     /// How long reading `page` must take to stay within the rate limit.
-    fn time_for(&self, page: &[KeyValue]) -> Duration {
+    fn min_time(&self, page: &[KeyValue]) -> Duration {
         let cost = page.iter().map(|kv| KEY_COST + (kv.key.len() + kv.value.len()) as u64);
         Duration::from_micros((cost.sum::<u64>() * 1_000_000).checked_div(self.rate).unwrap_or(0))
     }
