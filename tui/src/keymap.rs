@@ -240,7 +240,7 @@ impl Keymap {
         for (name, keys) in changes {
             let found = keymap.bindings.iter_mut().find(|binding| binding.name == name);
             let binding = found.ok_or_else(|| KeymapError::UnknownAction(name.clone()))?;
-            binding.keys = keys.split_whitespace().map(read_key).collect::<Result<_, _>>()?;
+            binding.keys = keys.split_whitespace().map(parse_key).collect::<Result<_, _>>()?;
             if binding.action == Action::Quit && !binding.keys.contains(&control('c')) {
                 binding.keys.push(control('c'));
             }
@@ -297,7 +297,7 @@ fn key_name((code, is_control): &Key) -> String {
     if *is_control { format!("Ctrl-{name}") } else { name }
 }
 
-fn read_key(text: &str) -> Result<Key, KeymapError> {
+fn parse_key(text: &str) -> Result<Key, KeymapError> {
     let lower = text.to_lowercase();
     let (is_control, name) = match lower.strip_prefix("ctrl-") {
         Some(name) => (true, name),

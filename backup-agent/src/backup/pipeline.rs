@@ -81,7 +81,7 @@ pub async fn take_with_watch(
     let mut last_error = AgentError::Cluster {
         what: format!("no member is eligible as a snapshot source: {:?}", selection.excluded),
     };
-    let mut disputed = None;
+    let mut last_disputed = None;
     for (number, state) in selection.ranked.iter().enumerate() {
         let file = spool.path().join(format!("snapshot-{number}.db"));
         match context.take_from(state, &file, started_at).await {
@@ -89,7 +89,7 @@ pub async fn take_with_watch(
                 let manifest = Manifest { included, ..manifest };
                 return finish(manifest, placement, store, &file, options, spool.path()).await;
             }
-            Ok(taken) => disputed = Some((taken, file)),
+            Ok(taken) => last_disputed = Some((taken, file)),
             // Trying another member cannot fix a local disk error.
             Err(error @ (AgentError::Io { .. } | AgentError::Refused { .. })) => return Err(error),
             Err(error) => {
@@ -98,7 +98,7 @@ pub async fn take_with_watch(
             }
         }
     }
-    let Some(((manifest, placement), file)) = disputed else { return Err(last_error) };
+    let Some(((manifest, placement), file)) = last_disputed else { return Err(last_error) };
     finish(manifest, placement, store, &file, options, spool.path()).await
 }
 
@@ -150,9 +150,9 @@ impl Context<'_> {
         let (streamed, content) = stream_and_verify(&source, state, at_least, file).await?;
         let provenance = Provenance::of_stream(survey, state, file, &content)?;
         let mut manifest = seal(provenance, &content, (streamed.size, streamed.sha256), started_at);
-        let after = |at| hash_after_compaction(file, content.revision, at).map_err(file_error);
+        let rehash = |at| hash_after_compaction(file, content.revision, at).map_err(file_error);
         manifest.proof =
-            cross_check_hash(client, survey, state.member_id, &manifest.snapshot, &after).await;
+            cross_check_hash(client, survey, state.member_id, &manifest.snapshot, &rehash).await;
         report_proof(&manifest);
 
         let previous = Capture::previous_timeline(catalogue, &manifest);

@@ -58,7 +58,7 @@ pub(super) struct Timeline {
     pub(super) unreadable: Vec<BackupId>,
     pub(super) notes: Notes,
     pub(super) checkpoint: Option<Checkpoint>,
-    /// How many manifests the index, which caches them, lacks.
+    /// The number of manifests that are missing from the index, which caches them.
     pub(super) n_unindexed: usize,
 }
 

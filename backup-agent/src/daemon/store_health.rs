@@ -51,7 +51,7 @@ impl Daemon {
         }
     }
 
-    /// The states of recording and pruning. When one changes, the verdict has probably changed too.
+    /// Flags for the state of recording and pruning, only ever compared. When one changes, so may the verdict.
     fn activity(&self) -> [bool; 4] {
         let status = self.status.status();
         [
@@ -81,7 +81,7 @@ impl Daemon {
         std::mem::replace(&mut self.store_watch.n_lacking, n_lacking) != n_lacking
     }
 
-    /// Runs before each backup. Afterwards, the loss of the previous backup would look like pruning.
+    /// Runs before each backup, because once the new one is stored, the loss of the previous one would look like pruning.
     pub(super) async fn report_lost_backups(&mut self) {
         let Some(newest) = &self.store_watch.newest else { return };
         let mut is_missing = false;
@@ -162,7 +162,7 @@ impl Daemon {
         }
         let empty = stores.iter().filter(|summary| summary.n_backups == 0);
         let empty: Vec<_> = empty.map(|summary| summary.store.as_str()).collect();
-        let is_emptied = empty.len() > watch.n_empty;
+        let more_empty = empty.len() > watch.n_empty;
         let is_gone =
             |old: &Manifest| catalogue.valid_backups(None).all(|backup| backup.id != old.id);
         // The store was emptied, and has received a new backup since.
@@ -183,7 +183,7 @@ impl Daemon {
                     _ => format!("the backups in {} have disappeared", self.store.describe()),
                 }
             }
-            None if is_emptied => format!("{} no longer has a current backup", empty.join(", ")),
+            None if more_empty => format!("{} no longer has a current backup", empty.join(", ")),
             None => return,
         };
         tracing::error!("{message}; taking a new backup");
@@ -210,7 +210,8 @@ impl Daemon {
         let (watch, now) = (&mut self.store_watch, Instant::now());
         watch.read_at = Some(now);
         watch.failing_since = problems.first().map(|_| watch.failing_since.unwrap_or(now));
-        // A good verdict survives a short outage and the backfill after it. A starting agent has no verdict to keep.
+        // A good verdict survives a short outage and the backfill after it, but not missing backups or failed pruning.
+        // A starting agent (`is_reading_store`) has no verdict to keep.
         let is_tolerated = status.store_problem.is_none()
             && !status.is_reading_store
             && watch.failing_since.is_some_and(|since| now - since < outage_max);

@@ -39,6 +39,7 @@ pub struct World {
     pub n_notifications: usize,
     /// The data of a member that is cut off.
     cut_off: Option<Data>,
+    /// The states that `Op::Rollback` can return to.
     saved: Vec<Data>,
     policy: RetentionPolicy,
     now: Timestamp,
@@ -120,7 +121,7 @@ impl World {
             Op::Rollback { pick } => {
                 self.roll_back(pick).await?;
             }
-            Op::Wipe => self.restart(None, ORIGINAL_CLUSTER).await?,
+            Op::Wipe => self.replace_cluster(None, ORIGINAL_CLUSTER).await?,
             Op::Recover => self.recover().await?,
             Op::Outage { after } => self.store.contents().outage_after = Some(after),
             Op::Heal => (self.cut_off, self.store.contents().outage_after) = (None, None),
@@ -174,15 +175,15 @@ impl World {
     }
 
     /// Replaces the cluster with restored data, or with an empty one.
-    async fn restart(&mut self, data: Option<Data>, cluster_id: &str) -> Verdict {
+    async fn replace_cluster(&mut self, data: Option<Data>, cluster_id: &str) -> Verdict {
         for agent in 0..self.agents.len() {
             if !self.agents[agent].is_paused {
                 self.flush(agent).await.ok();
             }
-            let is_late = self.has_pending(agent);
+            let has_unflushed = self.has_pending(agent);
             let Some(session) = &mut self.agents[agent].session else { continue };
             session.link = Link::Broken;
-            if is_late {
+            if has_unflushed {
                 self.oracle.contest(session.recording.timeline());
             }
         }
@@ -201,7 +202,7 @@ impl World {
     async fn roll_back(&mut self, pick: usize) -> Verdict {
         let index = self.saved.len() - 1 - pick % self.saved.len();
         self.oracle.rolling_back_to(index);
-        self.restart(Some(self.saved[index].clone()), ORIGINAL_CLUSTER).await
+        self.replace_cluster(Some(self.saved[index].clone()), ORIGINAL_CLUSTER).await
     }
 
     async fn recover(&mut self) -> Verdict {
@@ -212,13 +213,13 @@ impl World {
         let mut notes = catalogue.notes(&timeline).clone();
         notes.add_successor(cluster_id.clone());
         notes.write(&self.store, &timeline).await.ok();
-        self.restart(Some(data), &cluster_id).await
+        self.replace_cluster(Some(data), &cluster_id).await
     }
 
     pub async fn backup(&mut self, agent: usize) -> Verdict {
         let (has_quorum, is_healthy) = (self.cut_off.is_none(), self.is_healthy());
         let data = self.cut_off.take().unwrap_or_else(|| self.data.clone());
-        let manifest = match self.take(agent, &data, has_quorum).await {
+        let manifest = match self.run_backup(agent, &data, has_quorum).await {
             Ok(manifest) => manifest,
             Err(error) if is_healthy => return Err(format!("the backup failed: {error}")),
             Err(_) => return Ok(()),
@@ -231,7 +232,7 @@ impl World {
     }
 
     /// Follows `backup::pipeline`.
-    async fn take(&mut self, agent: usize, data: &Data, has_quorum: bool) -> Result<Manifest> {
+    async fn run_backup(&mut self, agent: usize, data: &Data, has_quorum: bool) -> Result<Manifest> {
         let started_at = self.clock(agent);
         let catalogue = self.catalogue(agent).await?;
         let id = BackupId::new(started_at, data.revision(), self.now.as_millisecond() as u32);

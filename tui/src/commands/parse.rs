@@ -191,7 +191,7 @@ fn run_text_command(
         "defrag" | "compact" | "disarm" | "move-leader" | "snapshot" => {
             return Ok(vec![PlanDialog::open(maintenance_action(name, arguments, world)?, world)]);
         }
-        name if name.starts_with("member-") && COMMANDS.iter().any(|word| word.name == name) => {
+        name if name.starts_with("member-") && COMMANDS.iter().any(|known| known.name == name) => {
             return Ok(vec![PlanDialog::open(member_action(name, arguments, world)?, world)]);
         }
         "login" => {
@@ -445,6 +445,6 @@ fn toggle_write_mode(world: &mut World) -> Vec<Request> {
 
 fn help(word: Option<&str>) -> Result<Vec<Request>, String> {
     let Some(name) = word else { return Ok(vec![Request::Press(Action::Help)]) };
-    let word = COMMANDS.iter().find(|word| word.name == name).ok_or_else(|| unknown(name))?;
-    Ok(vec![Request::ShowMessage(format!("{} {}: {}", word.name, word.arguments, word.help))])
+    let found = COMMANDS.iter().find(|known| known.name == name).ok_or_else(|| unknown(name))?;
+    Ok(vec![Request::ShowMessage(format!("{} {}: {}", found.name, found.arguments, found.help))])
 }

@@ -52,7 +52,8 @@ pub struct KeyChangeDialog {
     change: KeyChange,
     /// The latest query. Replies with any other ID are ignored.
     query_id: u64,
-    /// Whether the key's old lease is still active. Only queried when restoring a deleted key.
+    /// Whether the key's old lease is still active. Only queried when restoring a deleted key, and
+    /// `Some(false)` until the reply shows otherwise.
     is_lease_alive: Option<bool>,
     error: Option<String>,
 }
@@ -60,7 +61,7 @@ pub struct KeyChangeDialog {
 impl KeyChangeDialog {
     /// Starts the read. The plan opens when the reply arrives.
     pub fn ask(change: KeyChange, world: &mut World) -> Vec<Request> {
-        let question = match &change {
+        let query = match &change {
             KeyChange::Put { key, .. }
             | KeyChange::Edit { key }
             | KeyChange::Delete { key, is_prefix: false } => {
@@ -72,7 +73,7 @@ impl KeyChangeDialog {
             KeyChange::Delete { key, .. } => Query::Count { prefix: key.clone() },
             KeyChange::Revoke { lease } => Query::Lease { id: *lease },
         };
-        let (query_id, request) = world.ask(question);
+        let (query_id, request) = world.ask(query);
         let dialog = Self { change, query_id, is_lease_alive: None, error: None };
         vec![Request::open(dialog), request]
     }
@@ -207,14 +208,14 @@ impl Overlay for KeyChangeDialog {
         if let Some(request) = self.query_lease(reply, world) {
             return vec![request];
         }
-        let nothing = Ok(Reply::Value(Found::Nothing));
+        let absent = Ok(Reply::Value(Found::Nothing));
         // The last query was for the lease, and the key is already known to be absent.
         let reply = match (&self.change, reply) {
             (KeyChange::PutBack { .. }, Ok(Reply::Lease { .. })) => {
                 self.is_lease_alive = Some(true);
-                &nothing
+                &absent
             }
-            (KeyChange::PutBack { .. }, Ok(Reply::LeaseExpired)) => &nothing,
+            (KeyChange::PutBack { .. }, Ok(Reply::LeaseExpired)) => &absent,
             _ => reply,
         };
         let next = match (&self.change, reply) {

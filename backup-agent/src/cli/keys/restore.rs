@@ -133,7 +133,7 @@ impl RestoreKeysCommand {
                 print_plan(&plan, source.as_ref(), &client.current_endpoint(), self.dry_run)
             }
         }
-        enforce(review, &mut document, output)?;
+        enforce_review(review, &mut document, output)?;
         let n_unreverted =
             if self.undo.is_some() && !self.dry_run { plan.skipped.len() } else { 0 };
         if plan.steps.is_empty() {
@@ -172,7 +172,7 @@ impl RestoreKeysCommand {
             let remaining = count_keys(journal.remaining());
             println!("{remaining} of the plan in {} remain.", path.display());
         }
-        enforce(review, &mut document, output)?;
+        enforce_review(review, &mut document, output)?;
         match self.is_confirmed(output, &document)? {
             true => self.execute(journal, client, safeguards, document, output).await,
             false => Ok(()),
@@ -321,8 +321,8 @@ impl RestoreKeysCommand {
         advice::cluster_command(words)
     }
 
-    /// Asks for confirmation unless `--yes` is set, and fails without it. For a dry run, prints the closing output and
-    /// returns false.
+    /// Asks for confirmation unless `--yes` is set, and fails if it is not given. For a dry run, prints the closing
+    /// output and returns false.
     fn is_confirmed(&self, output: Output, document: &Value) -> Result<bool> {
         if self.dry_run {
             finish_unchanged(output, document, "This was a dry run. Nothing was changed.");
@@ -339,7 +339,7 @@ impl RestoreKeysCommand {
 }
 
 /// Prints the review's warnings, and fails with its first blocker.
-fn enforce(review: Review, document: &mut Value, output: Output) -> Result<()> {
+fn enforce_review(review: Review, document: &mut Value, output: Output) -> Result<()> {
     for warning in &review.warnings {
         tracing::warn!("{warning}");
     }

@@ -71,7 +71,7 @@ impl MemberSetup {
         Reconfiguration::plan(self, &changes, |draft| self.supervisor().edit(&changes, draft))
     }
 
-    /// The same member, which `Operation::Release` leaves stopped. A static pod's manifest stays parked.
+    /// The same member, which `Action::Release` leaves stopped. A static pod's manifest stays parked.
     pub fn kept_stopped(&self) -> Self {
         let mut member = Self { was_started: false, ..self.clone() };
         if let Control::StaticPod { manifest } = &self.installation.control {

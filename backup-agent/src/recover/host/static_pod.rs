@@ -49,7 +49,7 @@ impl Supervisor for StaticPod<'_> {
 
     /// Also makes the kubelet forget the pod. A kubelet that is busy, or has never reached an API
     /// server, can restart the container seconds after its manifest is gone. If the member's data
-    /// has been moved by then, it founds a new cluster.
+    /// has been moved by then, that container bootstraps a new cluster.
     fn stop(&self, _id: &str) -> Result<()> {
         let current = self.location(self.manifest);
         if current != location(self.manifest) {
@@ -64,7 +64,7 @@ impl Supervisor for StaticPod<'_> {
     }
 
     fn release(&self, should_start: bool) -> Result<()> {
-        // If the operator had stopped the member by moving its manifest, it returns to that place.
+        // If the operator had stopped the member by moving its manifest, the manifest returns there.
         let moved = self.member.installation.parked_manifest.as_deref().filter(|_| !should_start);
         unpark(self.manifest, moved.unwrap_or(self.manifest))?;
         // A kubelet that has not reached an API server since it started never finishes deleting the
@@ -79,6 +79,7 @@ impl Supervisor for StaticPod<'_> {
         draft.edit(self.manifest, |text| edit_manifest(text, changes))
     }
 
+    /// Unlike the free function `location`, this also finds a manifest that the operator has moved.
     fn location(&self, file: &Path) -> PathBuf {
         if file != self.manifest {
             return file.to_owned();
@@ -118,7 +119,7 @@ pub fn read(manifest: &Path) -> Result<PodManifest> {
 /// Returns when the pods' processes are gone.
 pub fn stop(manifests: &[PathBuf]) -> Result<()> {
     let active: Vec<_> = manifests.iter().filter(|manifest| manifest.exists()).collect();
-    if active.is_empty() && processes(&commands(manifests)?).is_empty() {
+    if active.is_empty() && processes(&command_lines(manifests)?).is_empty() {
         return Ok(());
     }
     active.iter().try_for_each(|manifest| config_file::move_file(manifest, &parked(manifest)))?;
@@ -141,7 +142,7 @@ fn unpark(manifest: &Path, target: &Path) -> Result<()> {
 
 /// Waits for the pods' processes to exit, and kills them after a grace period. That also works if the kubelet is down.
 pub fn end_processes(manifests: &[PathBuf]) -> Result<()> {
-    let commands = commands(manifests)?;
+    let commands = command_lines(manifests)?;
     let began = Instant::now();
     let mut last_seen = began;
     loop {
@@ -166,7 +167,7 @@ pub fn end_processes(manifests: &[PathBuf]) -> Result<()> {
 }
 
 /// The command line of each manifest's main container.
-fn commands(manifests: &[PathBuf]) -> Result<Vec<Vec<String>>> {
+fn command_lines(manifests: &[PathBuf]) -> Result<Vec<Vec<String>>> {
     manifests.iter().map(|manifest| Ok(read(manifest)?.command())).collect()
 }
 

@@ -40,8 +40,8 @@ pub struct History<'a> {
 }
 
 impl History<'_> {
-    /// Fails if an export contradicts a timeline. `has_tail` says whether the export includes entries
-    /// that are not known to be committed.
+    /// Fails if `file`, the survivor's exported data, contradicts a timeline. `has_tail` says whether
+    /// the export includes entries that are not known to be committed.
     pub async fn compare(
         self,
         timeline: &str,
@@ -120,8 +120,8 @@ impl History<'_> {
         Ok(())
     }
 
-    /// Rejects a survivor of unknown timeline if the store has several histories and its revision,
-    /// `stored`, is higher. A higher revision means newer data only within one history.
+    /// Rejects a survivor of unknown timeline if the store has several histories and reaches a
+    /// higher revision, `stored`. A higher revision means newer data only within one history.
     pub fn reject_unknown_timeline(self, stored: i64, survivor: &Source) -> Result<()> {
         let timelines = self.catalogue.timelines_of(&survivor.cluster_id).into_iter();
         let histories: BTreeSet<_> = timelines.map(|name| self.catalogue.series(name)).collect();

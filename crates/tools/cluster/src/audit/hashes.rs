@@ -52,7 +52,7 @@ pub async fn compare_hashes(
     snapshots: &watch::Receiver<Arc<ClusterSnapshot>>,
     limit: Duration,
 ) -> Comparison {
-    let mut unconfirmed: Option<Comparison> = None;
+    let mut mismatch: Option<Comparison> = None;
     for _ in 0..ATTEMPTS {
         let cluster = snapshots.borrow().clone();
         let applied_by_all = voters(&cluster).filter_map(|member| member.revision.known()).min();
@@ -60,19 +60,19 @@ pub async fn compare_hashes(
         let asked = voters(&cluster).collect();
         match attempt(client, &cluster, asked, Source::Data(revision), limit).await {
             // If a hash is missing, that member may still be hashing, so the comparison is not repeated.
-            Some(found) if differs(&found) && found.gaps.is_empty() && unconfirmed.is_none() => {
-                unconfirmed = Some(found);
+            Some(found) if differs(&found) && found.gaps.is_empty() && mismatch.is_none() => {
+                mismatch = Some(found);
             }
             // An attempt in which some members did not respond cannot disprove an earlier mismatch.
             Some(found) => {
                 let is_fuller = |first: &Comparison| first.hashes.len() > found.hashes.len();
-                return unconfirmed.filter(is_fuller).unwrap_or(found);
+                return mismatch.filter(is_fuller).unwrap_or(found);
             }
             None => {}
         }
         sleep(RETRY_PAUSE).await;
     }
-    unconfirmed.unwrap_or_else(|| {
+    mismatch.unwrap_or_else(|| {
         Comparison::from(Gap::new(
             "the hashes are not comparable, because the members have compacted to different revisions",
             "Check again after the next compaction. If this persists, the members' data may differ.",
