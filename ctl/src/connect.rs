@@ -60,8 +60,8 @@ pub async fn connect(config: Config) -> Outcome<Client> {
     Ok(Client::connect(config).await?)
 }
 
-/// Selects this host's member with `--local`, or may do so for a command that detects it (`doctor`,
-/// `du`). The default `Target` leaves the connection flags as they are.
+/// With `--local`, selects this host's member. Without endpoints, `doctor` and `du` may select it
+/// too. The default `Target` leaves the connection flags as they are.
 async fn target(flags: &Global, config: &Config) -> Outcome<Target> {
     let chosen = match (flags.local, flags.has_endpoints) {
         (true, true) => {

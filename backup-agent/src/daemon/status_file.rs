@@ -38,7 +38,7 @@ pub enum Role {
     Active,
     /// Another agent holds the lease.
     Standby,
-    /// The agent is active without a lease, because of `--runs`, or because of `lease_error`.
+    /// It works without a lease, because of `--runs` or a `lease_error`.
     Uncoordinated,
 }
 

@@ -89,15 +89,15 @@ impl Pod {
         read_volume(&self.data_dir()).unwrap_or_else(|error| Volume::Unreadable(error.to_string()))
     }
 
-    /// Returns where the data is now.
+    /// Renames the data directory, and returns its new path.
     pub(super) fn set_data_aside(&self) -> Result<PathBuf> {
         let suffix = jiff::Timestamp::now().strftime(".before-%Y%m%dT%H%M%SZ").to_string();
         let kept = with_suffix(self.data_dir().root(), &suffix);
         rename(self.data_dir().root(), &kept).map(|()| kept)
     }
 
-    /// The state is never `new`, so the server cannot found a cluster. Without data, it can start
-    /// only by joining `members`.
+    /// `initial-cluster-state` is never `new`, so the server cannot bootstrap a cluster. Without
+    /// data, it can start only by joining `members`.
     pub fn server_config(&self, members: &[Member]) -> Map<String, Value> {
         let own = self.peer_url();
         let mut initial_cluster = vec![format!("{}={own}", self.name())];

@@ -34,9 +34,9 @@ pub struct MigrateArgs {
 }
 
 /// Defragments a stopped member's database.
-pub fn run_defrag(args: &DefragArgs, files: &OfflineContext) -> Outcome {
+pub fn run_defrag(args: &DefragArgs, offline: &OfflineContext) -> Outcome {
     let Some(data_dir) = &args.data_dir else { return Err(missing(&["data-dir"])) };
-    let stopped = StoppedMember::new(data_dir, None, files.lock_timeout);
+    let stopped = StoppedMember::new(data_dir, None, offline.lock_timeout);
     let in_context = |failure: Failure| {
         failure.within(&format!("Failed to defragment etcd data[{}] (", data_dir.display()), ")")
     };
@@ -53,7 +53,7 @@ pub fn run_defrag(args: &DefragArgs, files: &OfflineContext) -> Outcome {
 }
 
 /// Changes the schema of a stopped etcd member's database.
-pub fn run_migrate(args: &MigrateArgs, files: &OfflineContext) -> Outcome {
+pub fn run_migrate(args: &MigrateArgs, offline: &OfflineContext) -> Outcome {
     let (data_dir, target) = match (&args.data_dir, &args.target_version) {
         (Some(data_dir), Some(target)) => (data_dir, target),
         (None, None) => return Err(missing(&["data-dir", "target-version"])),
@@ -61,14 +61,14 @@ pub fn run_migrate(args: &MigrateArgs, files: &OfflineContext) -> Outcome {
         (_, None) => return Err(missing(&["target-version"])),
     };
     let target = target_schema(target)?;
-    let stopped = StoppedMember::new(data_dir, None, files.lock_timeout);
+    let stopped = StoppedMember::new(data_dir, None, offline.lock_timeout);
     require_database(&stopped)?;
     if let Owner::Quorate(_) = stopped.owner().map_err(stopped_failure)? {
         let text = "this is a Quorate data directory and needs no migration. To move its data to \
                     etcd, use `snapshot export` and then `snapshot restore`.";
         return Err(Failure::new(exit::ERROR, text));
     }
-    let migrated = migrate(stopped.data_dir(), target, args.force, files.lock_timeout)
+    let migrated = migrate(stopped.data_dir(), target, args.force, offline.lock_timeout)
         .map_err(crate::offline::files_failure)?;
     let shown = target.to_string();
     match migrated {

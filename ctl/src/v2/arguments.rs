@@ -159,7 +159,7 @@ fn number(text: &str) -> Result<i64, &'static str> {
     })
 }
 
-/// A flag may be repeated, but not under two different aliases.
+/// A flag may be repeated, but not under two different aliases. `used` has each flag as it was spelled.
 fn check_aliases(used: &[(&'static Flag, String)]) -> Result<(), String> {
     for (flag, _) in used {
         let is_used = |name: &&&str| used.iter().any(|(_, used)| used == **name);

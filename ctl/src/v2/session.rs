@@ -75,24 +75,24 @@ impl Session {
     pub async fn client_as_given(&self) -> Outcome<Client> {
         let global = &self.global;
         let domain = self.setting("discovery-srv");
-        let takes_insecure =
+        let is_insecure =
             global.is_on("insecure-discovery") || variable("insecure-discovery").is_some();
         let tls = Tls::new(Files {
             ca: self.setting("ca-file"),
             cert: self.setting("cert-file"),
             key: self.setting("key-file"),
         })?;
-        let mut texts = Vec::new();
+        let mut urls = Vec::new();
         if !domain.is_empty() {
             let service = variable("discovery-srv-name").unwrap_or_default();
-            texts = crate::discovery::look_up(&domain, &service, takes_insecure)
+            urls = crate::discovery::look_up(&domain, &service, is_insecure)
                 .await
                 .map_err(|failure| Failure::general(failure.text))?;
         }
-        if texts.is_empty() {
-            texts = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();
+        if urls.is_empty() {
+            urls = quorate_input::split_list(&self.endpoints()).map(str::to_owned).collect();
         }
-        let endpoints = texts.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
+        let endpoints = urls.iter().map(|text| Endpoint::parse(text, tls.is_enabled()));
         let endpoints = endpoints.collect::<Result<Vec<_>, _>>();
         let endpoints = endpoints.map_err(Failure::general)?;
         if endpoints.is_empty() {
@@ -100,7 +100,7 @@ impl Session {
         }
         // With secure discovery, the certificate must name the domain, not the host in the SRV
         // record.
-        let server_name = Some(domain).filter(|domain| !domain.is_empty() && !takes_insecure);
+        let server_name = Some(domain).filter(|domain| !domain.is_empty() && !is_insecure);
         let total = global.duration("total-timeout");
         let dial = if total.is_zero() { DIAL_TIMEOUT } else { total.min(DIAL_TIMEOUT) };
         let limits = Limits { member: global.duration("timeout"), total };

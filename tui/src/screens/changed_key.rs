@@ -112,7 +112,7 @@ impl Screen for ChangedKey {
         self.pane.on_reply(query_id, reply);
         for side in &mut self.sides {
             match reply {
-                _ if !matches!(side, Side::Reading(own) if *own == query_id) => {}
+                _ if !matches!(side, Side::Reading(id) if *id == query_id) => {}
                 Ok(Reply::Value(Found::Value(value))) => {
                     *side = Side::Read(Some(Arc::new(value.clone())))
                 }

@@ -41,7 +41,7 @@ pub struct KeyScreen {
     /// Why there are no older versions, such as creation or compaction.
     history_end: Option<&'static str>,
     /// The index of the displayed version in `versions`.
-    at: usize,
+    row: usize,
     shows_diff: bool,
     pane: ValuePane,
     /// The query in flight. Replies with any other ID are ignored.
@@ -91,8 +91,8 @@ impl KeyScreen {
     /// Moves to the next older version, reading it if it is not loaded yet.
     fn earlier(&mut self, world: &mut World) -> Vec<Request> {
         self.pane.scroll = Scroll::default();
-        if self.at + 1 < self.versions.len() {
-            self.at += 1;
+        if self.row + 1 < self.versions.len() {
+            self.row += 1;
             return Vec::new();
         }
         match self.versions.last() {
@@ -107,7 +107,7 @@ impl KeyScreen {
     /// A revision at which the key had the displayed version. `None` if the newest version of an existing key is
     /// displayed.
     fn revision_shown(&self) -> Option<i64> {
-        let replaced_at = match self.at.checked_sub(1) {
+        let replaced_at = match self.row.checked_sub(1) {
             Some(newer) => self.versions.get(newer)?.mod_revision,
             None => self.deleted?.0,
         };
@@ -116,21 +116,23 @@ impl KeyScreen {
 
     /// The line below the key: the displayed version's type, size, lease and view, and whether it may be outdated.
     fn summary(&self, world: &World) -> String {
-        let Some(value) = self.versions.get(self.at) else { return String::new() };
+        let Some(value) = self.versions.get(self.row) else { return String::new() };
         let dot = world.look.symbols.dot;
         let kind = self.pane.visible(world).ok().and_then(|rendered| rendered.kind.as_ref());
         let kind = kind.map(|kind| format!("{}, {} {dot} ", kind.kind, kind.version));
         let kind = kind.or_else(|| Some(format!("{} {dot} ", Encrypted::of(&value.value)?)));
         let lease = value.lease_text();
         let age = world.age(self.read_at);
+        // Why the value may be outdated, if it may.
         let local = match (value.is_local, self.opened_revision) {
             (true, _) => ", local read, may be stale".to_owned(),
-            (false, 0) if self.origin == Origin::Live && self.at == 0 && age >= SHOW_AGE_AFTER => {
+            (false, 0) if self.origin == Origin::Live && self.row == 0 && age >= SHOW_AGE_AFTER => {
                 format!(", read {} ago", short_age(age))
             }
             (false, 0) => String::new(),
             (false, revision) => format!(", as of revision {}", count(revision.unsigned_abs())),
         };
+        // When the key was created or deleted.
         let since = match self.deleted {
             Some((at, is_last)) => {
                 let doubt = if is_last { "" } else { " or later" };
@@ -151,9 +153,9 @@ impl KeyScreen {
     fn draw_history(&self, world: &World, area: &mut Area<'_>) {
         let (symbols, theme) = (&world.look.symbols, &world.look.theme);
         let room = area.lines_left().saturating_sub(1).max(1);
-        let first = (self.at + 1).saturating_sub(room);
+        let first = (self.row + 1).saturating_sub(room);
         for (at, value) in self.versions.iter().enumerate().skip(first).take(room) {
-            let is_selected = at == self.at;
+            let is_selected = at == self.row;
             if is_selected {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
@@ -228,7 +230,7 @@ impl Screen for KeyScreen {
         match action {
             Action::Earlier => return self.earlier(world),
             Action::Later => {
-                self.at = self.at.saturating_sub(1);
+                self.row = self.row.saturating_sub(1);
                 self.pane.scroll = Scroll::default();
             }
             Action::NextPart | Action::PreviousPart => {
@@ -236,14 +238,14 @@ impl Screen for KeyScreen {
                 self.pane.scroll = Scroll::default();
                 // The diff needs the previous version.
                 if self.shows_diff
-                    && self.at + 1 == self.versions.len()
+                    && self.row + 1 == self.versions.len()
                     && self.history_end.is_none()
                 {
                     return self.earlier(world);
                 }
             }
             Action::Refresh => {
-                (self.versions, self.at, self.history_end, self.is_gone) =
+                (self.versions, self.row, self.history_end, self.is_gone) =
                     (Vec::new(), 0, None, false);
                 (self.opened_revision, self.deleted) = (0, None);
                 return self.read(0, world);
@@ -280,7 +282,7 @@ impl Screen for KeyScreen {
                     self.history_end = Some("version limit reached");
                 }
                 if !is_first && !self.shows_diff {
-                    self.at = self.versions.len() - 1;
+                    self.row = self.versions.len() - 1;
                 }
             }
             Ok(Reply::Value(Found::Nothing)) if self.versions.is_empty() => {
@@ -310,8 +312,8 @@ impl Screen for KeyScreen {
     }
 
     fn prepare(&mut self, world: &mut World) -> Vec<Request> {
-        let old = self.versions.get(self.at + 1).filter(|_| self.shows_diff);
-        let content = self.versions.get(self.at).map(|new| match old {
+        let old = self.versions.get(self.row + 1).filter(|_| self.shows_diff);
+        let content = self.versions.get(self.row).map(|new| match old {
             Some(_) => Content::Diff { old, new: Some(new) },
             None => Content::Value(new),
         });
@@ -348,8 +350,8 @@ impl Screen for KeyScreen {
             MenuEntry::new("delete the key", confirmation, format!("del {word}")).unless(gone()),
         ];
         // The current version has nothing to restore.
-        let can_restore = self.at > 0 || self.opened_revision != 0 || !is_present;
-        if let Some(shown) = self.versions.get(self.at).filter(|_| can_restore) {
+        let can_restore = self.row > 0 || self.opened_revision != 0 || !is_present;
+        if let Some(shown) = self.versions.get(self.row).filter(|_| can_restore) {
             let revision = count(shown.mod_revision.unsigned_abs());
             let text = format!("restore this value (revision {revision})");
             let line = format!("put-back {word} {}", shown.mod_revision);
@@ -364,7 +366,7 @@ impl Screen for KeyScreen {
             Ok(rendered) => rendered.view,
             Err(reason) => return Some(vec![Request::ShowMessage(reason)]),
         };
-        let value = self.versions.get(self.at)?;
+        let value = self.versions.get(self.row)?;
         let kind = match view {
             View::Json => "json",
             View::Text => "txt",
@@ -380,7 +382,7 @@ impl Screen for KeyScreen {
         let mut area = Area::new(buffer, rect, symbols);
         let key = clip(&printable(&self.key), 2 * area.width(), symbols.cut);
         area.message(1, &Line::styled(key, theme.strong));
-        let state = match (&self.error, self.is_gone, self.versions.is_empty()) {
+        let notice = match (&self.error, self.is_gone, self.versions.is_empty()) {
             (Some(error), ..) => {
                 Some((format!("{} read failed: {error}", symbols.warning), theme.warning))
             }
@@ -391,7 +393,7 @@ impl Screen for KeyScreen {
             (None, false, true) => Some(("loading".to_owned(), theme.quiet)),
             _ => None,
         };
-        if let Some((text, style)) = state {
+        if let Some((text, style)) = notice {
             area.message(1, &Line::styled(text, style));
             if self.versions.is_empty() {
                 return;
@@ -408,19 +410,19 @@ impl Screen for KeyScreen {
             let value = self.versions.get(at);
             value.map_or_else(String::new, |value| count(value.mod_revision.unsigned_abs()))
         };
-        let heading = match (self.shows_diff, self.versions.get(self.at + 1)) {
+        let heading = match (self.shows_diff, self.versions.get(self.row + 1)) {
             (true, Some(_)) => {
                 format!(
                     "DIFF  {} {} {}",
-                    revision_of(self.at + 1),
+                    revision_of(self.row + 1),
                     symbols.advice,
-                    revision_of(self.at)
+                    revision_of(self.row)
                 )
             }
             (true, None) => {
                 format!("NO EARLIER VERSION: {}", self.history_end.unwrap_or("loading"))
             }
-            (false, _) => format!("VALUE at revision {}", revision_of(self.at)),
+            (false, _) => format!("VALUE at revision {}", revision_of(self.row)),
         };
         Panel::new(heading, &world.look).draw(&world.look, buffer, right);
         self.pane.draw(world, &mut Area::new(buffer, Panel::inner(right), symbols));

@@ -54,11 +54,11 @@ impl ClusterSnapshot {
 
 /// Whether two endpoints are the same address, ignoring spelling differences.
 pub(crate) fn is_same(one: &str, other: &str) -> bool {
-    bare(one) == bare(other)
+    normalise(one) == normalise(other)
 }
 
 /// Reduces a URL to host and port, and normalises the three spellings of loopback.
-fn bare(url: &str) -> String {
+fn normalise(url: &str) -> String {
     match MemberUrl::new(url) {
         MemberUrl { host: "localhost" | "[::1]", port: Some(port), path, .. } => {
             format!("127.0.0.1:{port}{}", path.trim_end_matches('/'))
@@ -81,11 +81,11 @@ pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool 
 pub(super) fn evidence(
     endpoint: &EndpointCache,
     member: &ListedMember,
-    moment: PollTime,
+    time: PollTime,
 ) -> Address {
     let known = of(&member.client_urls, &member.peer_urls);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
-    let contact = match endpoint.status.failure(moment.now) {
+    let contact = match endpoint.status.failure(time.now) {
         Some((error, since)) => {
             Contact::Fails { failure: error.failure, reason: error.reason.clone(), since }
         }

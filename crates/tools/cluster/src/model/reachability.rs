@@ -116,7 +116,7 @@ impl ClusterSnapshot {
         self.reachability().can_lose.map(|tolerance| tolerance.at_least)
     }
 
-    /// Whether the cluster does not serve, and no quorum is known to be possible.
+    /// Whether no linearizable read succeeded, and either a quorum is ruled out or too few voters are known to work.
     pub fn is_quorum_lost(&self) -> bool {
         let model = self.reachability();
         model.quorum != Reach::Working && !model.members.is_empty() && !model.has_majority()
