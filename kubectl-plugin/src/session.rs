@@ -96,7 +96,7 @@ fn listen() -> std::io::Result<(TempDir, PathBuf, UnixListener, Group)> {
     Ok((dir, socket, listener, group))
 }
 
-/// The arguments of the commands that also connect to something other than the cluster.
+/// The tool's arguments if it also connects to an address outside the cluster, and otherwise none.
 fn outside(arguments: &Arguments) -> Vec<String> {
     let dials_outside =
         arguments.command() == Some("make-mirror") || arguments.has("--backup-status");

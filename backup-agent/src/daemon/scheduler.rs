@@ -99,7 +99,7 @@ impl Daemon {
             if self.adopt_reload(term).await && retry == Retry::AfterPause {
                 break WakeReason::Due;
             }
-            let quorum = async {
+            let has_quorum = async {
                 tokio::time::sleep_until(quorum_retry_at).await;
                 let _ = decisions.wait_for(|decision| decision.reach == Reachability::Quorum).await;
             };
@@ -112,7 +112,7 @@ impl Daemon {
                     Box::pin(self.defragment_if_due(term)).await;
                     self.expect_backup_at(due_at);
                 }
-                () = quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
+                () = has_quorum, if retry == Retry::WithQuorum => break WakeReason::Due,
                 () = &mut outage_ends, if retry != Retry::OnSchedule => break WakeReason::Due,
                 () = requests.requested() => {
                     self.partial_upload = None;
@@ -219,18 +219,19 @@ impl Daemon {
         })
     }
 
-    /// A store outage makes every standby start working. That is no failure unless the outage lasts.
+    /// Reads the catalogue. A healthy agent retries for up to `outage_max`, because a store outage makes every standby
+    /// start working, and that is no failure unless the outage lasts.
     async fn read_through_outage(&self) -> Result<Catalogue> {
-        let mut patience = Duration::ZERO;
+        let mut retry_for = Duration::ZERO;
         if self.status.status().healthy {
-            patience = self.outage_max();
-            let until = Timestamp::now().checked_add(patience).unwrap_or(Timestamp::MAX);
+            retry_for = self.outage_max();
+            let until = Timestamp::now().checked_add(retry_for).unwrap_or(Timestamp::MAX);
             self.set_watchdog_deadline(until, STILL_READING.to_owned());
         }
         let started = tokio::time::Instant::now();
         loop {
             match Catalogue::read(self.store.as_ref()).await {
-                Err(_) if started.elapsed() < patience => tokio::time::sleep(OUTAGE_PAUSE).await,
+                Err(_) if started.elapsed() < retry_for => tokio::time::sleep(OUTAGE_PAUSE).await,
                 result => return result,
             }
         }
@@ -244,6 +245,7 @@ impl Daemon {
             match Survey::make(&self.connections.client).await {
                 Ok(survey) => {
                     let id = survey.states.first().map(|state| state.cluster_id.to_string());
+                    // `cluster_id` holds the current timeline, if the store has one.
                     self.cluster_id =
                         id.map(|id| catalogue.current_timeline(&id).unwrap_or(&id).to_owned());
                 }

@@ -26,19 +26,19 @@ const SETTINGS: &str = "Save each member's new flags, above all --data-dir, in w
 pub fn next_steps(workspace: &Workspace) -> Result<Vec<String>> {
     Ok(match workspace.request.mode() {
         Mode::Manual => after_manual(workspace),
-        Mode::InPlace(hosts) if hosts.first().is_pod() => Vec::new(),
-        Mode::InPlace(hosts) => after_in_place(workspace, hosts)?,
-        Mode::Embedded(hosts) => {
-            reset_procedure(&hosts.first().installation, &prepared_snapshot(hosts), &hosts.id)
+        Mode::InPlace(plan) if plan.first().is_pod() => Vec::new(),
+        Mode::InPlace(plan) => after_in_place(workspace, plan)?,
+        Mode::Embedded(plan) => {
+            reset_procedure(&plan.first().installation, &prepared_snapshot(plan), &plan.id)
         }
     })
 }
 
-fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>> {
-    let (first, lost) = (hosts.first(), hosts.unreached());
+fn after_in_place(workspace: &Workspace, plan: &InPlace) -> Result<Vec<String>> {
+    let (first, lost) = (plan.first(), plan.unreached());
     let is_lost = |url: &&String| lost.iter().any(|old| old.client_urls.contains(url));
     let mut lines = Vec::new();
-    for host in &hosts.hosts {
+    for host in &plan.hosts {
         for LocalClient { name, unit, endpoints, file } in &host.clients {
             let stale: Vec<_> = endpoints.iter().filter(is_lost).map(String::as_str).collect();
             let task = match stale[..] {
@@ -50,11 +50,11 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
             lines.push(format!("{task}:\n{}", host.command(&restart)));
         }
     }
-    lines.extend(hosts.control_planes().next().map(|_| KUBERNETES.to_owned()));
-    if !hosts.hosts.iter().any(|host| host.has_backup_service) {
+    lines.extend(plan.control_planes().next().map(|_| KUBERNETES.to_owned()));
+    if !plan.hosts.iter().any(|host| host.has_backup_service) {
         lines.push(format!("Schedule backups on this host:\nsudo {}", advice::command(["setup"])));
     }
-    let edits = workspace.edits(hosts, 0)?;
+    let edits = workspace.edits(plan, 0)?;
     lines.extend(edits.container.as_ref().map(|_| RECREATED.to_owned()));
     if !edits.by_hand.is_empty() {
         lines.push(format!(
@@ -64,8 +64,8 @@ fn after_in_place(workspace: &Workspace, hosts: &InPlace) -> Result<Vec<String>>
             edits.instructions(first).join("\n")
         ));
     }
-    lines.extend(hosts.is_majority(lost).then(|| RETURNING.to_owned()));
-    if hosts.members().count() < hosts.old_members.len() {
+    lines.extend(plan.is_majority(lost).then(|| RETURNING.to_owned()));
+    if plan.members().count() < plan.old_members.len() {
         let url = first.client_url().map_or("URL", String::as_str);
         lines.push(match first.is_managed() {
             true => format!("On each replacement host:\n{REJOIN} --endpoints {url}"),
@@ -110,8 +110,8 @@ fn after_manual(workspace: &Workspace) -> Vec<String> {
 pub fn leftovers(workspace: &Workspace) -> Vec<String> {
     match workspace.request.mode() {
         Mode::Manual => vec!["Keep the old data until a fresh backup has passed a drill.".into()],
-        Mode::InPlace(hosts) if !hosts.first().is_pod() => {
-            hosts.members().map(|(_, member)| leftovers_of(&hosts.id, member)).collect()
+        Mode::InPlace(plan) if !plan.first().is_pod() => {
+            plan.members().map(|(_, member)| leftovers_of(&plan.id, member)).collect()
         }
         Mode::InPlace(_) | Mode::Embedded(_) => Vec::new(),
     }

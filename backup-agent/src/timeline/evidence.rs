@@ -163,7 +163,7 @@ impl Evidence {
     /// Whether the newest backup has the same revision but a different number of keys. The key count reveals a deletion
     /// even after compaction has removed its tombstone.
     pub fn contradicts_key_count(&self, revision: i64, n_keys: u64) -> bool {
-        self.n_keys.is_some_and(|known| known.0 == revision && known.1 != n_keys)
+        self.n_keys.is_some_and(|(at_revision, count)| at_revision == revision && count != n_keys)
     }
 
     /// Compares the timeline's fingerprints with the snapshot, oldest first, up to the first contradiction.
@@ -212,12 +212,12 @@ impl Evidence {
         let compacted = history.compact_revision();
         let is_needed = !overlap.is_contradicted && lacks_tail(compacted, self.tip);
         let readable = compacted..=history.revision();
-        let Some((at, known)) = self.state.filter(|(at, _)| is_needed && readable.contains(at))
+        let Some((rev, known)) = self.state.filter(|(rev, _)| is_needed && readable.contains(rev))
         else {
             return Ok(overlap);
         };
-        Ok(match history.state_at(at)? == known {
-            true => Overlap { shared: overlap.shared.max(Some(at)), ..overlap },
+        Ok(match history.state_at(rev)? == known {
+            true => Overlap { shared: overlap.shared.max(Some(rev)), ..overlap },
             false => Overlap { shared: None, is_contradicted: true },
         })
     }
@@ -247,9 +247,10 @@ impl Evidence {
         // Two histories may differ only in revisions that a recent compaction erased, and deltas would then mix them.
         // That includes deltas that a paused agent has yet to upload. So a timeline with deltas needs either a complete
         // tail of fingerprints or an equal hash.
+        // The revision from which deltas would continue.
         let joins_at = if compacted > self.tip { revision } else { self.tip };
         let has_hash = self.kv_hashes.iter().any(|known| known.compact_revision == compacted)
-            || self.state.is_some_and(|(at, _)| at >= compacted);
+            || self.state.is_some_and(|(rev, _)| rev >= compacted);
         let is_weak = self.is_recorded && lacks_tail(compacted, joins_at) && !has_hash;
         match self.watched.is_some() || ((has_tip || has_ancestor) && !is_weak) {
             true => Continuity::Continued,

@@ -198,14 +198,14 @@ impl Client {
         request: &HttpRequest,
     ) -> Result<HttpResponse, RequestError> {
         let response = self.exchange(endpoint, request).await?;
-        let text = response.endpoint.clone();
+        let url = response.endpoint.clone();
         match response.status {
             StatusCode::INTERNAL_SERVER_ERROR | StatusCode::SERVICE_UNAVAILABLE => {
-                Err(RequestError::NoLeader(text))
+                Err(RequestError::NoLeader(url))
             }
             status if status.is_server_error() => {
                 let reason = status.canonical_reason().unwrap_or_default();
-                Err(RequestError::Failed(text, reason.to_owned()))
+                Err(RequestError::Failed(url, reason.to_owned()))
             }
             _ => Ok(response),
         }
@@ -219,7 +219,7 @@ impl Client {
     ) -> Result<HttpResponse, RequestError> {
         let url = endpoint.url(&request.path, &request.query);
         if self.is_debug {
-            show(request, &url);
+            print_curl(request, &url);
         }
         let message = self.build(request, &url)?;
         let head = self.transport.send(endpoint, message);
@@ -248,13 +248,13 @@ impl Client {
         if let Some(value) = &self.authorization {
             builder = builder.header(AUTHORIZATION, value);
         }
-        let (kind, body) = match &request.body {
+        let (content_type, body) = match &request.body {
             Some(Body::Form(text)) => ("application/x-www-form-urlencoded", text.clone()),
             Some(Body::Json(text)) => ("application/json", text.clone()),
             None => ("", String::new()),
         };
-        if !kind.is_empty() {
-            builder = builder.header(CONTENT_TYPE, kind);
+        if !content_type.is_empty() {
+            builder = builder.header(CONTENT_TYPE, content_type);
         }
         let message = builder.body(Full::new(Bytes::from(body)));
         message.map_err(|error| RequestError::Refused(error.to_string()))
@@ -263,7 +263,7 @@ impl Client {
 
 /// For `--debug`, prints the request as a curl command. Omits headers and any body that contains a
 /// password.
-fn show(request: &HttpRequest, url: &Url) {
+fn print_curl(request: &HttpRequest, url: &Url) {
     let body = match &request.body {
         Some(Body::Json(text)) if text.contains("\"password\"") => " -d <password>".to_owned(),
         Some(Body::Form(text) | Body::Json(text)) => format!(" -d {}", quote(text.as_bytes())),

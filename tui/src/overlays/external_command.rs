@@ -53,7 +53,7 @@ impl RunExternal {
         Self { title, text, program, needs_name, input: Input::default() }
     }
 
-    fn line(&self) -> String {
+    fn command_line(&self) -> String {
         self.program.iter().map(|word| quoted(word)).collect::<Vec<_>>().join(" ")
     }
 
@@ -91,7 +91,7 @@ impl Overlay for RunExternal {
             _ => {}
         }
         match world.keymap.action(key)? {
-            Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.line())),
+            Action::Copy | Action::CopyRow => Some(crate::export::copy_text(self.command_line())),
             // Lets the operator type `:write`, as the footer suggests. The dialog stays open underneath.
             Action::Palette => Some(vec![Request::open(Palette::new(""))]),
             _ => Some(Vec::new()),
@@ -110,7 +110,7 @@ impl Overlay for RunExternal {
             lines.extend(paragraph(&last_backup(world), width, theme.text, &world.look.symbols));
         }
         lines.push(Line::default());
-        lines.extend(paragraph(&self.line(), width, theme.quiet, &world.look.symbols));
+        lines.extend(paragraph(&self.command_line(), width, theme.quiet, &world.look.symbols));
         let footer = if self.needs_name && world.mode == Mode::ReadOnly {
             let reason = Span::styled("read-only: type :write to enable actions", theme.warning);
             vec![Span::styled(CANCEL, theme.button), reason]

@@ -127,11 +127,11 @@ impl Overlay for Palette {
         let mut area = Area::new(buffer, rect, symbols);
         area.line(&Line::styled(symbols.rule.repeat(area.width()), theme.quiet));
         for (at, completion) in completions.iter().enumerate().skip(first).take(n_shown) {
-            let is_chosen = at == self.at && self.history_depth == 0;
-            if is_chosen {
+            let is_current = at == self.at && self.history_depth == 0;
+            if is_current {
                 area.cell(1, 1, Align::Left, symbols.selected, theme.title);
             }
-            row(completion, is_chosen, world, &mut area);
+            draw_row(completion, is_current, world, &mut area);
         }
         area.line(&Line::from(vec![
             Span::styled(" :", theme.key),
@@ -141,7 +141,7 @@ impl Overlay for Palette {
     }
 }
 
-fn row(completion: &Completion, is_chosen: bool, world: &World, area: &mut Area<'_>) {
+fn draw_row(completion: &Completion, is_current: bool, world: &World, area: &mut Area<'_>) {
     let theme = &world.look.theme;
     let width = area.width();
     // `asks`, `name` and `arguments` are column widths. The `asks` column shows the confirmation that a command needs.
@@ -152,7 +152,7 @@ fn row(completion: &Completion, is_chosen: bool, world: &World, area: &mut Area<
     let x = 3 + name + 1 + arguments + 1;
     area.cell(x, width.saturating_sub(x + asks + 2), Align::Left, &completion.help, theme.quiet);
     area.cell(width.saturating_sub(asks + 1), asks, Align::Right, completion.asks, theme.quiet);
-    if is_chosen {
+    if is_current {
         area.highlight(theme);
     }
     area.skip();

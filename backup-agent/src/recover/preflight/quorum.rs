@@ -96,7 +96,7 @@ pub async fn check_lost(access: &Access, in_place: &InPlace, is_fenced: bool) ->
         return Err(not_lost(name));
     }
     if let Some((member, probe)) = returned.iter().find(|(_, probe)| probe.has_quorum) {
-        return Err(match is_alone(access, member).await {
+        return Err(match is_only_member(access, member).await {
             true => {
                 separate_cluster(&member.name, probe.revision, in_place.inventory.revision_max())
             }
@@ -125,7 +125,7 @@ pub fn not_lost(name: &str) -> AgentError {
     )
 }
 
-async fn is_alone(access: &Access, member: &MemberFacts) -> bool {
+async fn is_only_member(access: &Access, member: &MemberFacts) -> bool {
     let urls: Vec<_> = member.client_urls.iter().filter(|url| !is_loopback(url)).cloned().collect();
     let Ok(client) = access.connect(urls).await else { return false };
     client.cluster().member_list_local().await.is_ok_and(|list| list.members.len() == 1)

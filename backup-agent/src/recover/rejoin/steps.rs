@@ -86,6 +86,7 @@ impl Rejoin {
         Ok(lines)
     }
 
+    /// The edits as lines for the operator: a diff, and then the manual changes.
     pub fn edits(&self) -> Result<Vec<String>> {
         let edits = self.reconfiguration(&self.remaining)?;
         Ok([edits.diff(&self.member), edits.instructions(&self.member)].concat())
@@ -100,7 +101,7 @@ impl Rejoin {
         vec![leftovers_of(&self.id, &self.member)]
     }
 
-    /// Returns the number of voters.
+    /// Runs the steps, and returns the resulting number of voters.
     pub async fn run(&self, access: &Access, wait: Duration, is_verbose: bool) -> Result<usize> {
         write_atomic(&plan_file(), &serde_json::to_vec(self).expect("a plan is plain data"))?;
         let run = Run { rejoin: self, access, wait };
@@ -130,11 +131,11 @@ impl Rejoin {
             let what = format!("{} is a voter already", self.member.name());
             return Err(AgentError::refused(what, "Run `quorate-backup-agent rejoin` to finish."));
         }
-        print_line(&self.change(Action::Revert(self.reconfiguration(&self.remaining)?)).await?);
+        print_line(&self.apply(Action::Revert(self.reconfiguration(&self.remaining)?)).await?);
         if let Some(learner) = &added {
             print_line(&Run { rejoin: self, access, wait }.remove(learner).await?);
         }
-        print_line(&self.change(Action::Release).await?);
+        print_line(&self.apply(Action::Release).await?);
         if let Some(control_plane) = &self.control_plane {
             control_plane.start(&Host::Local, None).await?;
         }
@@ -145,7 +146,7 @@ impl Rejoin {
         Managed { host: Host::Local, id: &self.id, member: &self.member }
     }
 
-    async fn change(&self, action: Action) -> Result<String> {
+    async fn apply(&self, action: Action) -> Result<String> {
         self.managed().change(action).await
     }
 
@@ -171,7 +172,7 @@ impl Rejoin {
         }
     }
 
-    /// The member that this rejoin has added.
+    /// Finds the member that this rejoin has added in the member list.
     async fn added(&self, access: &Access) -> Result<Option<MemberFacts>> {
         let own = MemberTarget::of(&self.member);
         let is_new = |listed: &MemberFacts| {
@@ -192,7 +193,7 @@ impl<'a> Run<'a> {
             Step::new(StepId::StopKubernetes, title, "", control_plane.stop(&Host::Local))
         }));
         let (title, stop) =
-            (format!("stop {name}: {}", commands.stop), self.rejoin.change(Action::Stop));
+            (format!("stop {name}: {}", commands.stop), self.rejoin.apply(Action::Stop));
         steps.push(Step::new(StepId::Stop, title, "", stop).brief(format!("stopped {name}")));
         let edit = async move { self.edits(remaining).await.map(|_| "they are ready".to_owned()) };
         steps.push(Step::new(StepId::Edit, "wait for any edits that only you can make", "", edit));
@@ -202,7 +203,7 @@ impl<'a> Run<'a> {
                 .brief("{}")
         }));
         let title = format!("move the old data to {}", kept_path(id, member).display());
-        let set_aside = self.rejoin.change(Action::SetAside(None));
+        let set_aside = self.rejoin.apply(Action::SetAside(None));
         steps.push(Step::new(StepId::SetAside, title, "", set_aside));
         steps
     }
@@ -261,8 +262,8 @@ impl<'a> Run<'a> {
         let own = MemberTarget::of(&self.rejoin.member);
         let mut others = self.rejoin.members(self.access).await?;
         others.retain(|other| !own.shares_peer_url(&other.peer_urls));
-        self.rejoin.change(Action::Configure(self.edits(&others).await?)).await?;
-        self.rejoin.change(Action::Start).await
+        self.rejoin.apply(Action::Configure(self.edits(&others).await?)).await?;
+        self.rejoin.apply(Action::Start).await
     }
 
     async fn promote(self) -> Result<String> {

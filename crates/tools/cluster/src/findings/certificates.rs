@@ -27,7 +27,7 @@ pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     };
     let (found, gaps) = (&audit.result.found, &audit.result.gaps);
     let findings = findings(cluster, found, thresholds);
-    let Some(first) = found.iter().map(|certificate| certificate.not_after).min() else {
+    let Some(earliest) = found.iter().map(|certificate| certificate.not_after).min() else {
         return match gaps.is_empty() {
             true => Verdict::NotApplicable("the cluster does not use TLS".into()),
             false => Verdict::Partly(findings, gaps.clone()),
@@ -44,7 +44,7 @@ pub(super) fn certificates(cluster: &ClusterSnapshot, thresholds: &Thresholds) -
     Verdict::Passed(format!(
         "the {} certificates are valid until {} or later (read {}){caveat}",
         roles.into_iter().map(Role::label).collect::<Vec<_>>().join(", "),
-        first.strftime("%Y-%m-%d"),
+        earliest.strftime("%Y-%m-%d"),
         ago(audit.at, cluster.at)
     ))
 }
@@ -94,7 +94,7 @@ fn findings(
             groups.entry((defect, certificate.role, severity)).or_default().push(certificate);
         }
     }
-    let each = groups.into_iter().map(|((defect, role, severity), alike)| {
+    let findings = groups.into_iter().map(|((defect, role, severity), alike)| {
         let has_one =
             |member: &&MemberSnapshot| alike.iter().any(|cert| cert.member == Some(member.id));
         let owners: Vec<_> = cluster.members.iter().filter(has_one).collect();
@@ -119,7 +119,7 @@ fn findings(
             .evidence(evidence.join("; "))
             .advice(advice(defect, role))
     });
-    each.collect()
+    findings.collect()
 }
 
 /// The defects of one certificate, each with its severity.
@@ -182,9 +182,9 @@ fn time_left(until: Timestamp, now: Timestamp) -> Duration {
 
 /// The end of the title for a group of certificates with the same defect. The earliest expiry counts.
 fn title_suffix(defect: Defect, alike: &[&Certificate], now: Timestamp) -> String {
-    let first = alike.iter().map(|cert| cert.not_after).min().unwrap_or(now);
-    match (defect, time_left(first, now).as_secs() / 3600) {
-        (Defect::Expiry, _) if first <= now => "has expired".into(),
+    let earliest = alike.iter().map(|cert| cert.not_after).min().unwrap_or(now);
+    match (defect, time_left(earliest, now).as_secs() / 3600) {
+        (Defect::Expiry, _) if earliest <= now => "has expired".into(),
         (Defect::Expiry, hours @ 0..48) => format!("expires in {hours}h"),
         (Defect::Expiry, hours) => format!("expires in {}d", hours / 24),
         (Defect::NotYetValid, _) => "is not valid yet".into(),
