@@ -27,16 +27,16 @@ pub(super) fn encode(output: &Output, hex: bool) -> String {
             object.list("members", members(&response.members, hex)).finish()
         }
         Output::MemberRemove { response, .. } => {
-            member_change(response.header.as_ref(), &response.members, hex)
+            member_list(response.header.as_ref(), &response.members, hex)
         }
         Output::MemberUpdate { response, .. } => {
-            member_change(response.header.as_ref(), &response.members, hex)
+            member_list(response.header.as_ref(), &response.members, hex)
         }
         Output::MemberPromote { response, .. } => {
-            member_change(response.header.as_ref(), &response.members, hex)
+            member_list(response.header.as_ref(), &response.members, hex)
         }
         Output::MemberList(response) => {
-            member_change(response.header.as_ref(), &response.members, hex)
+            member_list(response.header.as_ref(), &response.members, hex)
         }
         Output::Health(items) => list_or_null(items.iter().map(health)),
         Output::Status(items) => list_or_null(items.iter().map(status)),
@@ -244,7 +244,7 @@ fn members(members: &[pb::Member], hex: bool) -> Vec<String> {
     members.iter().map(|item| member(item, hex)).collect()
 }
 
-fn member_change(header: Option<&pb::ResponseHeader>, list: &[pb::Member], hex: bool) -> String {
+fn member_list(header: Option<&pb::ResponseHeader>, list: &[pb::Member], hex: bool) -> String {
     headed(header, hex).list("members", members(list, hex)).finish()
 }
 

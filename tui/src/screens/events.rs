@@ -110,7 +110,7 @@ impl Screen for Events {
         }
         // The selected event is repeated below the table if its row cannot hold it.
         let column_width =
-            place_columns(&COLUMNS, area.width()).last().map_or(0, |placed| placed.2);
+            place_columns(&COLUMNS, area.width()).last().map_or(0, |&(_, _, width)| width);
         let selected = self.list.row(&rows).and_then(|row| row.cells.last());
         let text = selected.map(|cell| Line::styled(&*cell.text, theme.text));
         let text = text.filter(|text| text.width() > column_width);

@@ -25,17 +25,17 @@ impl PodManifest {
     }
 
     /// The position of the server's container. A sidecar does not have the server's name or flags.
-    fn main(&self) -> usize {
+    fn server_index(&self) -> usize {
         let mut containers = self.0["spec"]["containers"].as_sequence().into_iter().flatten();
-        let is_main = |container: &Value| {
+        let is_server = |container: &Value| {
             container["name"] == self.0["metadata"]["name"]
                 || flags::find(&command(container), "data-dir").is_some()
         };
-        containers.position(is_main).unwrap_or(0)
+        containers.position(is_server).unwrap_or(0)
     }
 
     pub fn command(&self) -> Vec<String> {
-        command(&self.0["spec"]["containers"][self.main()])
+        command(&self.0["spec"]["containers"][self.server_index()])
     }
 
     pub fn flag(&self, name: &str) -> Option<String> {
@@ -55,9 +55,9 @@ fn command(container: &Value) -> Vec<String> {
 pub fn edit_manifest(text: &str, changes: &[Change]) -> Result<String, String> {
     let mut pod = PodManifest(yaml::parse(text)?);
     flags::reject_script(&pod.command())?;
-    let main = pod.main();
+    let index = pod.server_index();
     let container =
-        pod.0.get_mut("spec").and_then(|spec| spec.get_mut("containers")?.get_mut(main));
+        pod.0.get_mut("spec").and_then(|spec| spec.get_mut("containers")?.get_mut(index));
     let container =
         container.filter(|container| container.is_mapping()).ok_or("it has no container")?;
     let mut edited = text.to_owned();

@@ -1,5 +1,5 @@
 //! Asks the operator to stop and start a member that has no known supervisor. Killing it would be
-//! unsafe, because an unknown one could restart it after its data has been moved.
+//! unsafe, because an unknown supervisor could restart it after its data has been moved.
 
 use std::path::Path;
 use std::time::Duration;
@@ -37,7 +37,7 @@ impl Supervisor for ByHand<'_> {
     }
 
     fn observe(&self) -> Result<Observed> {
-        // Its flags may have relative paths, and its binary need not be on the PATH.
+        // The member's flags may have relative paths, and its binary need not be on the PATH.
         let link = |name| {
             let target = std::fs::read_link(format!("/proc/{}/{name}", self.0.installation.pid?));
             Some(quote(target.ok()?.to_string_lossy().trim_end_matches(" (deleted)")))

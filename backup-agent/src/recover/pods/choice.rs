@@ -27,27 +27,27 @@ pub struct Findings {
 impl Findings {
     /// Returns the pod's name, and warnings for the operator.
     pub fn choose(&self) -> Result<(String, Vec<String>)> {
-        // The pod with the most advanced unfinished recovery. Ties go to the first pod, as when no
-        // recovery is unfinished.
-        let Some(first) = self.surveys.iter().rev().max_by_key(|survey| survey.recovery) else {
+        // The pod with the most advanced unfinished recovery. On a tie, or if there is no such
+        // recovery, it is the first pod.
+        let Some(furthest) = self.surveys.iter().rev().max_by_key(|pod| pod.recovery) else {
             return Err(AgentError::refused("no pod is running", "Start one of the pods."));
         };
-        let is_resumed = first.recovery >= Some(Unfinished::Holding);
+        let is_resumed = furthest.recovery >= Some(Unfinished::Holding);
         if !is_resumed && self.surveys.iter().any(|survey| survey.has_quorum) {
             return Err(pods_not_lost());
         }
-        if first.recovery.is_some() {
-            return Ok((first.pod.clone(), Vec::new()));
+        if furthest.recovery.is_some() {
+            return Ok((furthest.pod.clone(), Vec::new()));
         }
         self.reject_unsurveyed()?;
-        let scope = self.cluster_id.as_deref().or(first.recorded.as_deref());
+        let scope = self.cluster_id.as_deref().or(furthest.recorded.as_deref());
         let sources = self.surveys.iter().filter_map(|survey| survey.source.clone());
         let (own, foreign): (Vec<_>, Vec<_>) =
             sources.partition(|source| is_wanted(&source.cluster_id, scope));
         reject_mixed(&own)?;
         let ranked = Comparison::of(own, Vec::new()).sources;
         let is_best = |survey: &&PodSurvey| survey.source.as_ref() == ranked.first();
-        let chosen = self.surveys.iter().find(is_best).unwrap_or(first);
+        let chosen = self.surveys.iter().find(is_best).unwrap_or(furthest);
         self.reject_scaled_away(chosen)?;
         Ok((chosen.pod.clone(), self.warnings(chosen, &ranked, &foreign)))
     }

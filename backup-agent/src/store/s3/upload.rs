@@ -57,11 +57,11 @@ impl S3Store {
         key: &str,
         bytes: Bytes,
         sha256: Option<&str>,
-        is_locked: bool,
+        should_lock: bool,
         precondition: Precondition<'_>,
     ) -> Result<(), WriteError> {
         let config = self.body_config(bytes.len() as u64);
-        let (lock_mode, lock_until) = self.lock_headers(is_locked);
+        let (lock_mode, lock_until) = self.lock_headers(should_lock);
         let mut request = self.client.put_object().bucket(&self.bucket).key(key);
         if let Some(sha256) = sha256 {
             request = request.metadata(SHA256_METADATA, sha256);
@@ -133,8 +133,8 @@ impl S3Store {
         }
     }
 
-    fn lock_headers(&self, is_locked: bool) -> (Option<ObjectLockMode>, Option<DateTime>) {
-        self.options.lock.filter(|_| is_locked).map(ObjectLock::header).unzip()
+    fn lock_headers(&self, should_lock: bool) -> (Option<ObjectLockMode>, Option<DateTime>) {
+        self.options.lock.filter(|_| should_lock).map(ObjectLock::header).unzip()
     }
 
     /// Object Lock requires a checksum, so fall back to Content-MD5.

@@ -23,6 +23,7 @@ pub(crate) fn keep_known_settings(host: &Host, candidate: &mut Candidate) -> boo
     if !has_known_flags || is_unknown(&configured.to_string_lossy()) {
         let Some((dir, owner)) = locate(host, candidate, &configured) else { return false };
         let source = SettingSource::Flag { file: None };
+        // An unknown flag could override any setting, so keep either all of them or none.
         candidate.settings.retain(|_, _| has_known_flags);
         let value = dir.display().to_string();
         candidate.settings.insert("data-dir".to_owned(), Setting { value, source });
@@ -40,8 +41,8 @@ pub(crate) fn keep_known_settings(host: &Host, candidate: &mut Candidate) -> boo
 fn locate(host: &Host, candidate: &Candidate, configured: &Path) -> Option<(PathBuf, Owner)> {
     let known_part = configured.iter().take_while(|part| !is_unknown(&part.to_string_lossy()));
     // A tentative candidate has no settings, so `configured` is only etcd's default.
-    let hint = Vec::from_iter((!candidate.is_tentative).then(|| known_part.collect()));
-    [hint, candidate.data_roots.clone()].iter().find_map(|roots| {
+    let known_root = Vec::from_iter((!candidate.is_tentative).then(|| known_part.collect()));
+    [known_root, candidate.data_roots.clone()].iter().find_map(|roots| {
         let mut found: Vec<_> = roots.iter().flat_map(|dir| search(host, candidate, dir)).collect();
         found.sort_by(|first, second| first.0.cmp(&second.0));
         found.dedup();
@@ -55,7 +56,8 @@ fn search(host: &Host, candidate: &Candidate, root: &Path) -> Vec<(PathBuf, Owne
     let Some(top) = top.filter(|top| *top != host.path("/")).map(|top| host.resolve(&top)) else {
         return Vec::new();
     };
-    // Any user could create a data directory below a mount such as /home, but not in a named volume.
+    // Any user could create a data directory below a mount such as /home, but not in a named volume, which the
+    // container runtime keeps in a directory `_data`.
     let is_volume =
         candidate.kind == Kind::Container && top.ancestors().any(|dir| dir.ends_with("_data"));
     let is_trusted = |owner: &Owner| is_volume || host.trusts(owner.uid, candidate.launch.owner);

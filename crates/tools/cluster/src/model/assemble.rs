@@ -189,7 +189,7 @@ fn leader_commit_index(
 }
 
 /// The union of the reported alarms. Each member reports the alarms of the whole cluster. A member without a leader
-/// may have missed a disarm, so it counts only if no member has one.
+/// may have missed a disarm, so it counts only if no member has a leader.
 fn alarms(statuses: &[Value<&StatusReply>]) -> Value<Vec<Alarm>> {
     let fresh: Vec<_> = statuses.iter().filter_map(|value| value.known()).collect();
     if fresh.is_empty() {
@@ -239,8 +239,8 @@ fn is_serving(ours: &[&EndpointCache], moment: PollTime) -> Value<bool> {
         return Value::Known(true);
     }
     // An auth failure or a learner's rejection says nothing about quorum.
-    let votes = |e: &EndpointCache| e.last_status().is_none_or(|status| !status.is_learner);
-    let failures = ours.iter().filter(|e| votes(e)).filter_map(|e| e.read.failure(moment.now));
+    let is_voter = |e: &EndpointCache| e.last_status().is_none_or(|status| !status.is_learner);
+    let failures = ours.iter().filter(|e| is_voter(e)).filter_map(|e| e.read.failure(moment.now));
     let mut reason = None;
     for (error, _) in failures {
         if !error.is_denial() {

@@ -32,7 +32,7 @@ pub(super) fn member_liveness(
     let is_searching = endpoints
         .clone()
         .any(|endpoint| endpoint.is_speculative() && !endpoint.status.was_polled());
-    // A search that failed is worth mentioning only if nothing else could be tried.
+    // Report a failed search only if the member has no other endpoint.
     let has_others = endpoints.clone().any(|endpoint| !endpoint.is_speculative());
     let endpoints = endpoints.filter(|endpoint| !(has_others && endpoint.is_speculative()));
     let addresses = addresses(entry, endpoints.clone(), frame);
@@ -93,7 +93,8 @@ fn addresses<'a>(
 ) -> Vec<Address> {
     let mut addresses: Vec<Address> =
         endpoints.map(|endpoint| address::evidence(endpoint, entry, frame.moment)).collect();
-    // If a balancer refuses connections, that says nothing about a member, even if the member advertises it.
+    // If a balancer refuses connections, that says nothing about a member, even if the member advertises it. So
+    // treat its address like one that the user gave, which is not known to be the member's own.
     let pinned = frame.endpoints.iter().filter(|endpoint| endpoint.pinned_to.is_some());
     let balancers = pinned.filter(|endpoint| !endpoint.is_speculative());
     for address in &mut addresses {

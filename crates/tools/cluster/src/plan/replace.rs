@@ -58,17 +58,18 @@ pub(super) fn replace(
     peer_urls: &[String],
 ) -> Plan {
     let mut plan = replace_even_if_running(cluster, id, name, peer_urls);
-    let lives = cluster.member(id).is_some_and(|member| member.state.is_running());
-    // A running member that differs is replaced by a repair, which first proves that it is the wrong one.
-    plan.checks.extend(same_data(cluster, Some(id).filter(|_| !lives).as_slice()));
-    let found = match lives {
+    let is_running = cluster.member(id).is_some_and(|member| member.state.is_running());
+    // Only a stopped member is exempt from the data comparison. If a running member's data differs, `repair` replaces
+    // it, after proving that this member is the one with the wrong data.
+    plan.checks.extend(same_data(cluster, Some(id).filter(|_| !is_running).as_slice()));
+    let found = match is_running {
         false => "the old member is not running",
         true => {
             "the old member is still running: it is safer to add the new one first (member-add), then remove the old one"
         }
     };
     let wanted = "replacement stops no running member";
-    plan.checks.push(Check::new(wanted, found, !lives, Verdict::Warns));
+    plan.checks.push(Check::new(wanted, found, !is_running, Verdict::Warns));
     plan
 }
 
@@ -96,8 +97,8 @@ pub(super) fn replace_even_if_running(
     checks.extend(learner.map(|learner| {
         // A running member is replaced because its data is in doubt, and the learner may have copied that data.
         let is_down = member.is_some_and(|member| member.state.is_removable());
-        let is_fit = is_down && !promote(cluster, learner.id).is_blocked();
-        let fix = if is_fit { "promote or remove" } else { "remove" };
+        let can_promote = is_down && !promote(cluster, learner.id).is_blocked();
+        let fix = if can_promote { "promote or remove" } else { "remove" };
         let found = format!("{} is a learner: {fix} it first", learner.label());
         Check::new("there is no other learner", found, false, Verdict::Blocks)
     }));

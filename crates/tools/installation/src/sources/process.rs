@@ -33,9 +33,9 @@ pub(crate) struct Process {
     pub launch: Launch,
     /// Whether the environment and the executable could be read. If not, the settings are unknown.
     pub is_readable: bool,
-    /// It has its own root file system.
+    /// Whether the process has its own root file system.
     pub is_contained: bool,
-    /// It has its own network namespace.
+    /// Whether the process has its own network namespace.
     pub is_isolated: bool,
     /// Real, effective, saved and file system IDs. A setuid program that a user started keeps that user's real ID.
     uids: Vec<u32>,
