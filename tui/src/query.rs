@@ -70,7 +70,10 @@ pub enum Reply {
     Deleted(Option<Deleted>),
     Usage(Box<Usage>),
     /// Progress of [`Query::Usage`], sent any number of times before the result. The unit is keys, or bytes for a file.
-    Scanning { done: u64, total: u64 },
+    Scanning {
+        done: u64,
+        total: u64,
+    },
     /// The reply to [`Query::Watch`], which gets many replies.
     Watch(WatchUpdate),
     Count {
@@ -80,7 +83,9 @@ pub enum Reply {
     },
     WriteSample(WriteSample),
     Leases(Leases),
-    Lease { n_keys: u64 },
+    Lease {
+        n_keys: u64,
+    },
     /// The reply to [`Query::Lease`] for a lease that no longer exists.
     LeaseExpired,
     Auth(Auth),

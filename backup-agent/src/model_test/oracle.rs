@@ -229,7 +229,8 @@ impl Oracle {
 impl Oracle {
     /// Also records a key loss, if a wipe has cost the cluster most of the keys of its previous backup.
     pub fn backed_up(&mut self, id: &str, timeline: &str, state: &State, at: Timestamp) -> Verdict {
-        let position = self.locate(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
+        let position =
+            self.locate(state, if self.has_clock_jumped { Timestamp::MAX } else { at })?;
         let timeline = full_name(timeline);
         let backups = self.promises.iter().filter(|promise| promise.backup.is_some());
         let last = backups.filter(|promise| cluster(&promise.timeline) == cluster(&timeline));

@@ -232,7 +232,12 @@ impl World {
     }
 
     /// Follows `backup::pipeline`.
-    async fn run_backup(&mut self, agent: usize, data: &Data, has_quorum: bool) -> Result<Manifest> {
+    async fn run_backup(
+        &mut self,
+        agent: usize,
+        data: &Data,
+        has_quorum: bool,
+    ) -> Result<Manifest> {
         let started_at = self.clock(agent);
         let catalogue = self.catalogue(agent).await?;
         let id = BackupId::new(started_at, data.revision(), self.now.as_millisecond() as u32);

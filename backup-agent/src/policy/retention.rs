@@ -251,8 +251,7 @@ struct CalendarRule {
 
 impl Slots {
     fn new(policy: &RetentionPolicy, keep_from: Option<Timestamp>) -> Self {
-        let rule =
-            |left, format, reason| CalendarRule { left, last_period: None, format, reason };
+        let rule = |left, format, reason| CalendarRule { left, last_period: None, format, reason };
         let calendar = [
             rule(policy.keep_hourly, "%Y-%m-%dT%H", Reason::Hourly as fn(String) -> Reason),
             rule(policy.keep_daily, "%Y-%m-%d", Reason::Daily),

@@ -93,7 +93,8 @@ pub async fn choose(
     }
 
     let chosen = survivors.extract_if(.., |survivor| survivor.source(&corrupt) == source).next();
-    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined)) {
+    for (name, other) in survivors.into_iter().filter_map(|each| Some(each.name).zip(each.examined))
+    {
         warnings.extend(other.exported.damage.iter().map(|damage| format!("{name}: {damage}")));
         let advice = format!("To use {name} anyway, add --no-store.");
         warnings.extend(other.objection.iter().map(|found| format!("{found}. {advice}")));
@@ -120,7 +121,8 @@ fn identify_cluster(survivors: &mut [Survivor], history: Option<History<'_>>) ->
             "Specify data directories of a single cluster.",
         ));
     }
-    for Survivor { facts, .. } in survivors.iter_mut().filter(|each| each.facts.cluster_id.is_empty())
+    for Survivor { facts, .. } in
+        survivors.iter_mut().filter(|each| each.facts.cluster_id.is_empty())
     {
         let ids: Vec<_> = facts.members.iter().map(|member| &member.id).collect();
         let mut backups = history.iter().flat_map(|history| history.catalogue.of_timeline(None));
@@ -159,7 +161,8 @@ async fn examine_best(
         is_done |= matches!(survivor.source(corrupt).trust, Trust::Read | Trust::Cut);
         survivors.push(survivor);
     }
-    let known = survivors.iter().filter_map(Survivor::timeline).filter(|(_, is_matched)| *is_matched);
+    let known =
+        survivors.iter().filter_map(Survivor::timeline).filter(|(_, is_matched)| *is_matched);
     let names = Vec::from_iter(known.map(|(name, _)| selector(name)).collect::<BTreeSet<_>>());
     if names.len() > 1 {
         return Err(AgentError::refused(

@@ -44,7 +44,8 @@ async fn on_all(
     in_place: &InPlace,
     action: impl AsyncFn(&HostPlan, &ControlPlane) -> Result<String>,
 ) -> Result<String> {
-    let results = join_all(in_place.control_planes().map(|(host, plane)| action(host, plane))).await;
+    let results =
+        join_all(in_place.control_planes().map(|(host, plane)| action(host, plane))).await;
     results.into_iter().try_fold(String::new(), |_, result| result)
 }
 

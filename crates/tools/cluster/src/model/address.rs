@@ -78,11 +78,7 @@ pub(super) fn leads_to(endpoint: &EndpointCache, member: &ListedMember) -> bool 
 }
 
 /// Summarises the last contact with an endpoint as evidence about its member.
-pub(super) fn evidence(
-    endpoint: &EndpointCache,
-    member: &ListedMember,
-    time: PollTime,
-) -> Address {
+pub(super) fn evidence(endpoint: &EndpointCache, member: &ListedMember, time: PollTime) -> Address {
     let known = of(&member.client_urls, &member.peer_urls);
     let own = known.iter().find(|(url, _)| is_same(url, &endpoint.endpoint));
     let contact = match endpoint.status.failure(time.now) {
