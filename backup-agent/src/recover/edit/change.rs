@@ -68,9 +68,7 @@ impl Change {
         let mut lines = lines.filter(|line| !line.trim_start().starts_with(['#', ';']));
         match &self.value {
             Some(value) => lines.any(|line| line.contains(value)),
-            None => !lines
-                .map(|line| line.to_lowercase().replace('_', "-"))
-                .any(|line| line.contains(&self.name) && !line.contains("false")),
+            None => !lines.any(|line| enables(line, &self.name)),
         }
     }
 
@@ -79,11 +77,32 @@ impl Change {
     }
 }
 
+/// Whether a line has this setting, as a flag, variable or YAML key, with any value but `false`.
+fn enables(line: &str, name: &str) -> bool {
+    let line = line.to_lowercase().replace('_', "-");
+    let mut values = line.split(name).skip(1).filter(|rest| !rest.starts_with('-'));
+    values.any(|value| !value.trim_start_matches(['=', ':', ' ', '"', '\'']).starts_with("false"))
+}
+
 impl fmt::Display for Change {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.value {
             Some(value) => write!(f, "--{}={value}", self.name),
             None => write!(f, "remove --{}", self.name),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_its_own_value_turns_a_setting_off() {
+        assert!(enables("etcd --force-new-cluster --enable-v2=false", FORCE_NEW_CLUSTER));
+        assert!(!enables("etcd --discovery-insecure-transport=false", "discovery"));
+        for line in ["ETCD_FORCE_NEW_CLUSTER='false'", "force-new-cluster: false", "etcd"] {
+            assert!(!enables(line, FORCE_NEW_CLUSTER), "{line}");
         }
     }
 }
