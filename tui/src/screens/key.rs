@@ -390,7 +390,9 @@ impl Screen for KeyScreen {
                 let text = "key not found, and no deleted version was found in the history";
                 Some((text.to_owned(), theme.text))
             }
-            (None, false, true) => Some(("loading".to_owned(), theme.quiet)),
+            (None, false, true) => {
+                Some((self.history_end.unwrap_or("loading").to_owned(), theme.quiet))
+            }
             _ => None,
         };
         if let Some((text, style)) = notice {
