@@ -1,4 +1,4 @@
-//! Synchronisation primitives for waits that can be long.
+//! A mutex and a condition variable for long waits. In the simulator, a waiting thread parks through its scheduler.
 //!
 //! A mutex that only guards memory needs no wrapper. The simulator switches threads only when one parks, and no thread
 //! parks while it holds such a mutex, so a simulated thread never finds it locked.

@@ -60,14 +60,14 @@ struct FollowerResponse {
     from: MemberId,
     round: u64,
     /// The stream, for reuse. `None` if the request failed.
-    exchange: Option<RequestStream>,
+    stream: Option<RequestStream>,
     /// The follower's current vote, if it is not for the requesting leader.
     other_vote: Option<Vote>,
 }
 
 impl FollowerResponse {
     fn follows(&self) -> bool {
-        self.exchange.is_some() && self.other_vote.is_none()
+        self.stream.is_some() && self.other_vote.is_none()
     }
 }
 
@@ -83,7 +83,7 @@ pub(crate) struct QuorumChecker {
     idle: Vec<(MemberId, RequestStream)>,
     /// Followers with a request in flight. Each has at most one.
     in_flight: HashSet<MemberId>,
-    answers: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
+    pending: FuturesUnordered<BoxFuture<'static, FollowerResponse>>,
 }
 
 impl QuorumChecker {
@@ -93,8 +93,8 @@ impl QuorumChecker {
         transport: SharedTransport,
         time_limit: Duration,
     ) -> QuorumChecker {
-        let (idle, in_flight, answers) = Default::default();
-        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, in_flight, answers }
+        let (idle, in_flight, pending) = Default::default();
+        QuorumChecker { core, member_id, transport, time_limit, round: 0, idle, in_flight, pending }
     }
 
     /// Runs until all senders are dropped.
@@ -118,16 +118,17 @@ impl QuorumChecker {
         self.round += 1;
         let voters: Vec<MemberId> =
             self.core.server_metrics().borrow_watched().membership_config.voter_ids().collect();
-        while let Some(Some(late)) = self.answers.next().now_or_never() {
-            self.mark_idle(late.from, late.exchange);
+        while let Some(Some(late)) = self.pending.next().now_or_never() {
+            self.mark_idle(late.from, late.stream);
         }
         self.idle.retain(|(id, _)| voters.contains(id));
         let mut following = HashSet::from([self.member_id]);
         // A removed leader remains leader briefly, but does not count towards the majority.
         let needed = voters.len() / 2 + usize::from(!voters.contains(&self.member_id));
         if self.idle.len() >= needed {
-            let prompt: Vec<_> = self.idle.iter().rev().take(needed).map(|(id, _)| *id).collect();
-            for id in prompt {
+            let most_recent: Vec<_> =
+                self.idle.iter().rev().take(needed).map(|(id, _)| *id).collect();
+            for id in most_recent {
                 self.send_check(id, leader);
             }
             if let Ok(is_confirmed) =
@@ -148,13 +149,13 @@ impl QuorumChecker {
     /// round, is asked again.
     async fn await_quorum(&mut self, leader: LeaderId, following: &mut HashSet<MemberId>) -> bool {
         while !is_majority(&self.core, leader, |id| following.contains(&id)) {
-            let Some(answered) = self.answers.next().await else { return false };
-            let (from, follows) = (answered.from, answered.follows());
-            self.mark_idle(from, answered.exchange);
-            if answered.other_vote.is_some_and(|vote| vote.leader_id > leader) {
+            let Some(response) = self.pending.next().await else { return false };
+            let (from, follows) = (response.from, response.follows());
+            self.mark_idle(from, response.stream);
+            if response.other_vote.is_some_and(|vote| vote.leader_id > leader) {
                 return false;
             }
-            if follows && answered.round == self.round {
+            if follows && response.round == self.round {
                 following.insert(from);
             } else {
                 self.send_check(from, leader);
@@ -164,9 +165,9 @@ impl QuorumChecker {
     }
 
     /// Makes a follower available for the next request, on the same stream unless that broke.
-    fn mark_idle(&mut self, from: MemberId, exchange: Option<RequestStream>) {
+    fn mark_idle(&mut self, from: MemberId, stream: Option<RequestStream>) {
         self.in_flight.remove(&from);
-        self.idle.extend(exchange.map(|exchange| (from, exchange)));
+        self.idle.extend(stream.map(|stream| (from, stream)));
     }
 
     fn send_check(&mut self, from: MemberId, leader: LeaderId) {
@@ -179,25 +180,25 @@ impl QuorumChecker {
         let ballot = Some(wire::ballot_to(&vote));
         let request = pb::AppendRequest { ballot, only_asks: true, ..Default::default() };
         let check_rpc = async move {
-            let exchange = match idle {
-                Some(exchange) => exchange,
+            let stream = match idle {
+                Some(stream) => stream,
                 None => RequestStream::open(&transport, from).await?,
             };
-            exchange.round_trip(request).await
+            stream.round_trip(request).await
         };
-        let answered = async move {
+        let response = async move {
             let answer =
                 timeout(time_limit, check_rpc).await.unwrap_or(Err(PeerError::Timeout)).ok();
-            let (exchange, answer) = answer.unzip();
+            let (stream, answer) = answer.unzip();
             let other_vote = answer.and_then(|answer| answer.higher);
             let other_vote = other_vote.map(|vote| wire::ballot_from(Some(vote)));
-            let answered = FollowerResponse { from, round, exchange, other_vote };
-            if !answered.follows() {
+            let response = FollowerResponse { from, round, stream, other_vote };
+            if !response.follows() {
                 sleep(PAUSE).await;
             }
-            answered
+            response
         };
-        self.answers.push(answered.boxed());
+        self.pending.push(response.boxed());
     }
 }
 

@@ -39,7 +39,7 @@ impl Collector {
         Self::start(CollectorOptions { metrics_urls: metrics_urls.to_vec(), ..options })
     }
 
-    /// Waits as [`Collector::poll_once`] does, and keeps polling afterwards.
+    /// Waits until every member's state is known, and returns that snapshot. The collector keeps polling.
     pub async fn settle(&self) -> Arc<ClusterSnapshot> {
         self.settle_except(None).await
     }
@@ -73,7 +73,10 @@ impl Collector {
         let has_data = |cluster: &ClusterSnapshot| match cluster.members.is_empty() {
             true => cluster.unmatched_endpoints.len() >= options.config.endpoints.len(),
             false => {
-                cluster.members.iter().all(|m| is_classified(m) && !is_unclear(m) && is_measured(m))
+                cluster
+                    .members
+                    .iter()
+                    .all(|m| is_classified(m) && !needs_more_time(m) && is_measured(m))
                     && cluster.leader_changes.window >= options.interval
                     && !needs_longer_observation(cluster, &Thresholds::default())
                     && (options.audit.is_none() || cluster.audit.is_complete())
@@ -118,7 +121,7 @@ impl Collector {
 
 /// Whether further polling would reveal nothing new about the member's state.
 fn is_classified(member: &MemberSnapshot) -> bool {
-    // Only its read shows whether a voter that responds also keeps up with the log.
+    // A responding voter may still lag. Only its linearizable read shows that it keeps up with the log.
     let is_reading = !member.is_learner && member.linearizable_read.is_pending();
     let is_incomplete = member.state.is_reached() && (member.memory.is_pending() || is_reading);
     !member.state.is_undecided() && !is_incomplete
@@ -136,12 +139,12 @@ fn is_measured(member: &MemberSnapshot) -> bool {
 }
 
 /// Whether the member may be stalled, distant or cut off from a peer, but has not been watched for long enough to tell.
-fn is_unclear(member: &MemberSnapshot) -> bool {
+fn needs_more_time(member: &MemberSnapshot) -> bool {
     let Some(progress) = member.progress.known() else { return false };
     let stalled = progress.apply_stalled.max(progress.proposals_stalled);
-    let is_undecided = (POLL_SKEW..STALL_AFTER).contains(&stalled);
+    let may_be_stalled = (POLL_SKEW..STALL_AFTER).contains(&stalled);
     let is_just_lost = |report: &PeerReport| matches!(report.contact, PeerContact::HasLost { since } if since < STALL_AFTER);
-    is_undecided
+    may_be_stalled
         || member.consensus_delay.is_pending()
         || member.peer_reports.iter().any(is_just_lost)
 }

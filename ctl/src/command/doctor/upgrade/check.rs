@@ -59,7 +59,7 @@ pub async fn run(target: Target, mut diagnosis: Diagnosis<'_>, session: &Session
     if !check.pending.is_empty() {
         let health = cluster::health(&diagnosis.report);
         check.add(cluster::HEALTH, "the cluster is healthy", health);
-        match cluster::wrong_step(target, &check.pending) {
+        match cluster::unsupported_path(target, &check.pending) {
             Some(finding) => check.add(cluster::VERSION, "", [finding]),
             None => {
                 check.read_files(&installations);

@@ -61,7 +61,7 @@ fn version_finding(title: String, members: &[&MemberSnapshot], advice: String) -
 
 /// Reports a target that the members cannot upgrade to directly. No other check then applies.
 /// `pending` holds the members that do not run the target yet.
-pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
+pub(super) fn unsupported_path(target: Target, pending: &[&MemberSnapshot]) -> Option<Finding> {
     if pending.iter().any(|member| runs_quorate(member)) {
         let advice = format!(
             "Save a snapshot, and restore it with `quoratectl snapshot restore --for-etcd 3.{}`.",
@@ -77,8 +77,9 @@ pub(super) fn wrong_step(target: Target, pending: &[&MemberSnapshot]) -> Option<
         return Some(version_finding(title, &newer, advice.to_owned()));
     }
     let older = with_release(pending, |minor, _| minor < target.oldest_source());
-    let next = older.iter().filter_map(|member| release(member)).min()?.0 + 1;
-    let title = format!("a direct upgrade from etcd 3.{} to {target} is not supported", next - 1);
+    let (oldest, _) = older.iter().filter_map(|member| release(member)).min()?;
+    let title = format!("a direct upgrade from etcd 3.{oldest} to {target} is not supported");
+    let next = oldest + 1;
     let advice = match next {
         ..5 => format!("Upgrade to 3.{next} first."),
         _ => format!("Upgrade to 3.{next} first. Check that step with --upgrade-to 3.{next}."),
