@@ -62,7 +62,7 @@ pub async fn run(cli: Cli, program: &'static str, arguments: &[OsString]) -> Out
         Command::Migrate(args) => data_dir::run_migrate(&args, &files(printer?)),
         // `doctor` has its own exit codes, also for invalid connection flags.
         Command::Doctor(args) => doctor::run(&args, global, program).await,
-        command => connect_and_run(command, global, program, arguments).await,
+        command => Box::pin(connect_and_run(command, global, program, arguments)).await,
     }
 }
 
