@@ -16,8 +16,8 @@ const KUBERNETES: &str = "Restart the kubelet on every worker, and the control p
     that was not reached. Remove the nodes that are gone with `kubectl delete node`.";
 const RETURNING: &str = "If the lost hosts return, boot one at a time and run `rejoin` on each.";
 const REJOIN: &str = "sudo quorate-backup-agent rejoin";
-pub const BY_HAND: &str = "To add a member that you start by hand, run `quoratectl member add \
-    --learner --guarded`, start it with no data, and run `quoratectl member promote`.";
+pub const BY_HAND: &str = "To add a member that you start by hand, run `quoratectl member add NAME \
+    --peer-urls URL --learner --guarded`, start it with no data, and run `quoratectl member promote ID`.";
 const RECREATED: &str =
     "Make the report's edits in the script or Compose file of the container too.";
 const SETTINGS: &str = "Save each member's new flags, above all --data-dir, in whatever starts it. \
