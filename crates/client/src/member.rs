@@ -116,7 +116,17 @@ impl Client {
             (0..SEARCH_BATCH).map(|_| self.attempt(id, endpoint)).collect();
         let (mut seen, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
         loop {
-            let Some(attempt) = attempts.next().await else { unreachable!("the last one returns") };
+            let Ok(next) = tokio::time::timeout(HEAD_START, attempts.next()).await else {
+                // If some connections hang and others lead to a member, this is a balancer with a
+                // hung member. Waiting for those connections would use up the caller's timeout.
+                if seen.iter().any(Option::is_some) {
+                    let n_more = SEARCH_BATCH.min(SEARCH_CONNECTIONS_MAX - n_opened);
+                    attempts.extend((0..n_more).map(|_| self.attempt(id, endpoint)));
+                    n_opened += n_more;
+                }
+                continue;
+            };
+            let Some(attempt) = next else { unreachable!("the last one returns") };
             let Err(error) = attempt else { return attempt };
             seen.insert(match error {
                 MemberError::OtherMember { found, .. } => Some(found),

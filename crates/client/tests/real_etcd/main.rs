@@ -33,6 +33,37 @@ async fn connect<S: Into<String>>(endpoints: impl IntoIterator<Item = S>) -> Cli
     Client::connect(Config::new(endpoints)).await.unwrap()
 }
 
+/// The first dozen connections through the balancer hang or lead to another member.
+#[tokio::test]
+async fn a_search_does_not_wait_for_a_hung_member() {
+    let members = [Member::start(), Member::start()];
+    let [other, wanted] = members.each_ref().map(Member::endpoint);
+    let status = connect([&wanted]).await.maintenance().status().await.unwrap();
+    let balancer = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let endpoint = balancer.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let mut hung = Vec::new();
+        for n in 0..100 {
+            let (mut incoming, _) = balancer.accept().await.unwrap();
+            if n < 12 && n % 2 == 1 {
+                hung.push(incoming);
+                continue;
+            }
+            let address = if n < 12 { &other } else { &wanted };
+            let mut member = tokio::net::TcpStream::connect(address).await.unwrap();
+            tokio::spawn(
+                async move { tokio::io::copy_bidirectional(&mut incoming, &mut member).await },
+            );
+        }
+    });
+    let hour = Duration::from_secs(3600);
+    let config =
+        Config { request_timeout: Some(hour), dial_timeout: hour, ..Config::new([&endpoint]) };
+    let client = Client::connect(config).await.unwrap();
+    let search = client.find_member(status.header.unwrap().member_id, &endpoint);
+    assert!(matches!(tokio::time::timeout(Duration::from_secs(15), search).await, Ok(Ok(_))));
+}
+
 /// Every service client works, and errors keep the server's message.
 #[tokio::test]
 async fn all_services_work() {
