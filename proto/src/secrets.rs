@@ -6,7 +6,7 @@ use std::fmt::{Debug, Formatter, Result};
 
 use crate::{authpb, etcdserverpb as pb};
 
-/// What is printed in place of a secret.
+/// What is printed in place of a secret. The field is true if the secret is not empty.
 struct Secret(bool);
 
 impl Debug for Secret {

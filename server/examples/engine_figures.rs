@@ -42,7 +42,7 @@ fn print_row(what: &str, figure: String) {
     println!("  {what:<44} {figure}");
 }
 
-fn per_item(what: &str, items: u64, elapsed: Duration) {
+fn print_per_item(what: &str, items: u64, elapsed: Duration) {
     let micros = elapsed.as_secs_f64() * 1e6 / items as f64;
     print_row(what, format!("{micros:.2} us each"));
 }
@@ -64,8 +64,8 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
     );
     print_row("longest write of a batch", format!("{:.1} ms", longest.as_secs_f64() * 1e3));
     print_disk_row("disk after load", &backend, path)?;
-    open_after_crash(engine, path)?;
-    reads(&backend, n_rows)?;
+    measure_open_after_crash(engine, path)?;
+    measure_reads(&backend, n_rows)?;
 
     let start = Instant::now();
     let view = backend.view()?;
@@ -76,13 +76,13 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
     })?;
     drop(view);
     anyhow::ensure!(n_seen == n_rows, "the view has {n_seen} rows");
-    per_item("scan of a view", n_rows, start.elapsed());
+    print_per_item("scan of a view", n_rows, start.elapsed());
 
     let start = Instant::now();
     for first in (0..n_rows).step_by(2 * ROWS_PER_BATCH as usize) {
         let mut batch = Batch::housekeeping();
-        let last = (first + 2 * ROWS_PER_BATCH).min(n_rows);
-        (first..last).step_by(2).for_each(|main| batch.delete(Keyspace::Key, key(main)));
+        let end = (first + 2 * ROWS_PER_BATCH).min(n_rows);
+        (first..end).step_by(2).for_each(|main| batch.delete(Keyspace::Key, key(main)));
         backend.write(batch)?;
     }
     backend.flush()?;
@@ -113,7 +113,7 @@ fn measure(engine: EngineKind, path: &Path, n_rows: u64) -> anyhow::Result<()> {
 }
 
 /// Opens a copy of the files taken while the backend is open, which is what a crash would leave.
-fn open_after_crash(engine: EngineKind, path: &Path) -> anyhow::Result<()> {
+fn measure_open_after_crash(engine: EngineKind, path: &Path) -> anyhow::Result<()> {
     let directory = tempfile::tempdir()?;
     let copy = directory.path().join("state");
     let status = std::process::Command::new("cp").arg("-a").arg(path).arg(&copy).status()?;
@@ -129,9 +129,9 @@ fn load(backend: &Backend, first: u64, n_rows: u64) -> anyhow::Result<(Duration,
     let mut longest = Duration::ZERO;
     let start = Instant::now();
     for first in (first..first + n_rows).step_by(ROWS_PER_BATCH as usize) {
-        let last = (first + ROWS_PER_BATCH).min(first + n_rows);
-        let mut batch = Batch::applied(AppliedMark { term: 1, index: last, leader_member_id: 1 });
-        (first..last).for_each(|main| batch.put(Keyspace::Key, key(main), value.clone()));
+        let end = (first + ROWS_PER_BATCH).min(first + n_rows);
+        let mut batch = Batch::applied(AppliedMark { term: 1, index: end, leader_member_id: 1 });
+        (first..end).for_each(|main| batch.put(Keyspace::Key, key(main), value.clone()));
         let start = Instant::now();
         backend.write(batch)?;
         longest = longest.max(start.elapsed());
@@ -140,24 +140,24 @@ fn load(backend: &Backend, first: u64, n_rows: u64) -> anyhow::Result<(Duration,
     Ok((start.elapsed(), longest))
 }
 
-fn reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
+fn measure_reads(backend: &Backend, n_rows: u64) -> anyhow::Result<()> {
     let keys: Vec<_> = (0..GETS).map(|number| key(spread(number, n_rows))).collect();
     let start = Instant::now();
     for key in &keys {
         anyhow::ensure!(backend.get(Keyspace::Key, key)?.is_some(), "a row is missing");
     }
-    per_item("get from the engine, random", GETS, start.elapsed());
+    print_per_item("get from the engine, random", GETS, start.elapsed());
 
     // These are read before the flush interval ends, so they come from the write buffer.
     let start = Instant::now();
     load_without_flush(backend, n_rows)?;
-    per_item("write to the buffer, 5,000 rows in batches", 5_000, start.elapsed());
+    print_per_item("write to the buffer, 5,000 rows in batches", 5_000, start.elapsed());
     let keys: Vec<_> = (0..20_000).map(|number| key(n_rows + spread(number, 5_000))).collect();
     let start = Instant::now();
     for key in &keys {
         anyhow::ensure!(backend.get(Keyspace::Key, key)?.is_some(), "a row is missing");
     }
-    per_item("get from the buffer, random", 20_000, start.elapsed());
+    print_per_item("get from the buffer, random", 20_000, start.elapsed());
     let mut batch = Batch::housekeeping();
     (n_rows..n_rows + 5_000).for_each(|main| batch.delete(Keyspace::Key, key(main)));
     backend.write(batch)?;

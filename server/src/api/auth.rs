@@ -169,7 +169,7 @@ impl Auth for AuthApi {
         let AuthenticateRequest { name, password } = request.into_inner();
         self.context.linearize().await?;
         loop {
-            let checked = self.context.check_password(&name, &password).await?;
+            let checked_revision = self.context.check_password(&name, &password).await?;
             let simple_token = match &self.context.login.tokens {
                 TokenKind::Simple => random_letters(),
                 TokenKind::Jwt(_) => String::new(),
@@ -188,7 +188,7 @@ impl Auth for AuthApi {
                     }
                     other => return Err(status::unexpected_reply(&other)),
                 };
-            if auth_revision != checked {
+            if auth_revision != checked_revision {
                 tracing::info!("revision when password checked became stale; retrying");
                 continue;
             }

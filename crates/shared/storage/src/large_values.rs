@@ -9,18 +9,18 @@ const PAGE: usize = 4096;
 const PAGE_OVERHEAD: usize = 12;
 /// The part of that overhead that each further row in the page adds.
 const ROW_OVERHEAD: usize = 8;
-/// At most `1 / SPARE` of a value's size may be wasted. Some waste is allowed, because each extra piece costs an extra row.
-const SPARE: usize = 16;
+/// At most `1 / WASTE_DIVISOR` of a value's size may be wasted. Some waste is allowed, because each piece costs a row.
+const WASTE_DIVISOR: usize = 16;
 
 /// Length of the next piece when `rest` bytes of the value remain. `key` and `value` are the lengths of the key and of
 /// the whole value. Returns `rest` if splitting would save little.
 pub(super) fn next_piece(key: usize, rest: usize, value: usize) -> usize {
     let pages = (PAGE_OVERHEAD + key + rest).div_ceil(PAGE);
-    let room = pages.next_power_of_two();
-    if pages <= 2 || (room - pages) * PAGE <= value / SPARE {
+    let allocated = pages.next_power_of_two();
+    if pages <= 2 || (allocated - pages) * PAGE <= value / WASTE_DIVISOR {
         return rest;
     }
-    let filled = (room / 2 * PAGE).checked_sub(PAGE_OVERHEAD + key);
+    let filled = (allocated / 2 * PAGE).checked_sub(PAGE_OVERHEAD + key);
     filled.filter(|piece| *piece > 0).unwrap_or(rest)
 }
 

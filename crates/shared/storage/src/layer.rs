@@ -48,7 +48,7 @@ impl Layer {
     pub(super) fn write(&self, rows: Vec<Row>) {
         let mut n_rows = 0;
         let mut bytes = 0;
-        let mut late: [Vec<(Bytes, Option<Bytes>)>; Keyspace::ALL.len()] = Default::default();
+        let mut for_maps: [Vec<(Bytes, Option<Bytes>)>; Keyspace::ALL.len()] = Default::default();
         for row in rows {
             let (keyspace, key, value) = match row {
                 Row::Put(keyspace, key, value) => (keyspace, key, Some(value)),
@@ -56,7 +56,7 @@ impl Layer {
             };
             n_rows += 1;
             bytes += key.len() + value.as_ref().map_or(0, Bytes::len) + ROW_OVERHEAD;
-            let out_of_order = &mut late[position(keyspace)];
+            let out_of_order = &mut for_maps[position(keyspace)];
             let may_append = keyspace == Keyspace::Key && out_of_order.is_empty();
             let appended =
                 may_append && value.as_ref().is_some_and(|value| self.append_in_order(&key, value));
@@ -64,7 +64,7 @@ impl Layer {
                 out_of_order.push((key, value));
             }
         }
-        for (keyspace, rows) in Keyspace::ALL.into_iter().zip(late) {
+        for (keyspace, rows) in Keyspace::ALL.into_iter().zip(for_maps) {
             let map = &self.maps[position(keyspace)];
             let guard = (!rows.is_empty()).then(|| {
                 let mut guard = map.rows.write();
@@ -127,9 +127,9 @@ impl Layer {
                 into.insert(Bytes::copy_from_slice(key), Some(value.clone()));
             }
         }
-        let late =
+        let rows =
             guard.range::<[u8], _>((std::ops::Bound::Included(from), std::ops::Bound::Unbounded));
-        for (key, value) in late.take_while(|(key, _)| to.is_none_or(|to| key.as_ref() < to)) {
+        for (key, value) in rows.take_while(|(key, _)| to.is_none_or(|to| key.as_ref() < to)) {
             into.insert(key.clone(), value.clone());
         }
     }

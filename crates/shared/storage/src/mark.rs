@@ -42,12 +42,12 @@ pub(super) fn read(view: &dyn EngineView) -> Result<Option<AppliedMark>, EngineE
     Ok(Some(AppliedMark { term, index, leader_member_id }))
 }
 
-/// Inserts the mark's rows, and the optional extra row `noted`, into sorted changes.
-pub(super) fn insert(changes: &mut Vec<Change>, mark: &AppliedMark, noted: Option<Change>) {
+/// Inserts the mark's rows, and the optional `extra` meta row, into sorted changes.
+pub(super) fn insert(changes: &mut Vec<Change>, mark: &AppliedMark, extra: Option<Change>) {
     changes.retain(|change| change.keyspace != Keyspace::Meta || !is_mark_key(&change.key));
     let start = changes.partition_point(|change| change.keyspace < Keyspace::Meta);
     changes.extend(self::changes(mark));
-    changes.extend(noted);
+    changes.extend(extra);
     changes[start..].sort_by(|a, b| a.sort_key().cmp(&b.sort_key()));
 }
 

@@ -28,7 +28,7 @@ struct Names {
 }
 
 impl OverlayDisk {
-    fn find(&self, path: &Path) -> io::Result<Arc<OverlayFile>> {
+    fn get_or_open(&self, path: &Path) -> io::Result<Arc<OverlayFile>> {
         let mut names = self.names.lock();
         if let Some(file) = names.files.get(path) {
             return Ok(file.clone());
@@ -36,8 +36,8 @@ impl OverlayDisk {
         if names.removed.contains(path) {
             return Err(io::ErrorKind::NotFound.into());
         }
-        let below = OsDisk.open_read(path)?;
-        let file = Arc::new(OverlayFile::over(Some(below))?);
+        let base = OsDisk.open_read(path)?;
+        let file = Arc::new(OverlayFile::over(Some(base))?);
         names.files.insert(path.to_owned(), file.clone());
         Ok(file)
     }
@@ -45,7 +45,7 @@ impl OverlayDisk {
 
 impl Disk for OverlayDisk {
     fn open(&self, path: &Path) -> io::Result<Arc<dyn File>> {
-        Ok(self.find(path)?)
+        Ok(self.get_or_open(path)?)
     }
 
     fn create(&self, path: &Path) -> io::Result<Arc<dyn File>> {
@@ -58,7 +58,7 @@ impl Disk for OverlayDisk {
     }
 
     fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        let file = self.find(from)?;
+        let file = self.get_or_open(from)?;
         let mut names = self.names.lock();
         names.files.remove(from);
         names.removed.insert(from.to_owned());
@@ -102,8 +102,8 @@ impl Disk for OverlayDisk {
 /// A read-only file, overlaid with the blocks written to it.
 #[derive(Debug)]
 struct OverlayFile {
-    below: Option<Arc<dyn File>>,
-    above: Mutex<OverlayState>,
+    base: Option<Arc<dyn File>>,
+    state: Mutex<OverlayState>,
 }
 
 #[derive(Debug, Default)]
@@ -111,23 +111,23 @@ struct OverlayState {
     blocks: BTreeMap<u64, Vec<u8>>,
     length: u64,
     /// How much of the underlying file is still valid. The overlay may have been truncated and then extended again.
-    below_length: u64,
+    base_length: u64,
 }
 
 impl OverlayFile {
-    fn over(below: Option<Arc<dyn File>>) -> io::Result<OverlayFile> {
-        let length = below.as_ref().map_or(Ok(0), |file| file.len())?;
-        let above = OverlayState { blocks: BTreeMap::new(), length, below_length: length };
-        Ok(OverlayFile { below, above: Mutex::new(above) })
+    fn over(base: Option<Arc<dyn File>>) -> io::Result<OverlayFile> {
+        let length = base.as_ref().map_or(Ok(0), |file| file.len())?;
+        let state = OverlayState { blocks: BTreeMap::new(), length, base_length: length };
+        Ok(OverlayFile { base, state: Mutex::new(state) })
     }
 
     /// Fills `buffer` from the underlying file, with zeros past its valid length.
-    fn read_below(&self, above: &OverlayState, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let n_present = above.below_length.saturating_sub(offset).min(buffer.len() as u64) as usize;
-        let (there, behind) = buffer.split_at_mut(n_present);
-        behind.fill(0);
-        match &self.below {
-            Some(file) if !there.is_empty() => file.read_exact_at(there, offset),
+    fn read_base(&self, state: &OverlayState, buffer: &mut [u8], offset: u64) -> io::Result<()> {
+        let n_present = state.base_length.saturating_sub(offset).min(buffer.len() as u64) as usize;
+        let (present, past_end) = buffer.split_at_mut(n_present);
+        past_end.fill(0);
+        match &self.base {
+            Some(file) if !present.is_empty() => file.read_exact_at(present, offset),
             _ => Ok(()),
         }
     }
@@ -152,13 +152,13 @@ fn parts(offset: u64, length: usize) -> impl Iterator<Item = (u64, usize, usize,
 
 impl File for OverlayFile {
     fn read_exact_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<()> {
-        let above = self.above.lock();
-        if offset + buffer.len() as u64 > above.length {
+        let state = self.state.lock();
+        if offset + buffer.len() as u64 > state.length {
             return Err(io::ErrorKind::UnexpectedEof.into());
         }
-        self.read_below(&above, buffer, offset)?;
+        self.read_base(&state, buffer, offset)?;
         for (number, inside, start, n_bytes) in parts(offset, buffer.len()) {
-            if let Some(block) = above.blocks.get(&number) {
+            if let Some(block) = state.blocks.get(&number) {
                 buffer[start..start + n_bytes].copy_from_slice(&block[inside..inside + n_bytes]);
             }
         }
@@ -166,20 +166,20 @@ impl File for OverlayFile {
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        let mut above = self.above.lock();
+        let mut state = self.state.lock();
         for (number, inside, start, n_bytes) in parts(offset, data.len()) {
-            if !above.blocks.contains_key(&number) {
+            if !state.blocks.contains_key(&number) {
                 let mut block = vec![0; BLOCK_BYTES as usize];
                 if n_bytes < block.len() {
-                    self.read_below(&above, &mut block, number * BLOCK_BYTES)?;
+                    self.read_base(&state, &mut block, number * BLOCK_BYTES)?;
                 }
-                above.blocks.insert(number, block);
+                state.blocks.insert(number, block);
             }
-            if let Some(block) = above.blocks.get_mut(&number) {
+            if let Some(block) = state.blocks.get_mut(&number) {
                 block[inside..inside + n_bytes].copy_from_slice(&data[start..start + n_bytes]);
             }
         }
-        above.length = above.length.max(offset + data.len() as u64);
+        state.length = state.length.max(offset + data.len() as u64);
         Ok(())
     }
 
@@ -188,30 +188,30 @@ impl File for OverlayFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        let mut above = self.above.lock();
-        if length < above.length {
-            above.below_length = above.below_length.min(length);
-            above.blocks.split_off(&length.div_ceil(BLOCK_BYTES));
+        let mut state = self.state.lock();
+        if length < state.length {
+            state.base_length = state.base_length.min(length);
+            state.blocks.split_off(&length.div_ceil(BLOCK_BYTES));
             let inside = (length % BLOCK_BYTES) as usize;
-            if let Some(block) = above.blocks.get_mut(&(length / BLOCK_BYTES)) {
+            if let Some(block) = state.blocks.get_mut(&(length / BLOCK_BYTES)) {
                 block[inside..].fill(0);
             }
         }
-        above.length = length;
+        state.length = length;
         Ok(())
     }
 
     /// Called when the file is opened, at which point it still equals the underlying file.
     fn data_ranges(&self) -> io::Result<Vec<Range<u64>>> {
-        let above = self.above.lock();
-        match &self.below {
-            Some(below) if above.blocks.is_empty() => below.data_ranges(),
-            _ => Ok(std::iter::once(0..above.length).collect()),
+        let state = self.state.lock();
+        match &self.base {
+            Some(base) if state.blocks.is_empty() => base.data_ranges(),
+            _ => Ok(std::iter::once(0..state.length).collect()),
         }
     }
 
     fn len(&self) -> io::Result<u64> {
-        Ok(self.above.lock().length)
+        Ok(self.state.lock().length)
     }
 }
 

@@ -48,7 +48,7 @@ const FORMAT_VERSION_WITH_VALUE_LOG: u64 = 4;
 /// All pieces of split values except the first. The key is the keyspace, then the row's key, then the piece number.
 const PIECES: TableDefinition<'_, &[u8], &[u8]> = TableDefinition::new("pieces");
 
-/// The words of [`WrittenPages`], by number. Earlier releases ignore it.
+/// The bitmap of [`WrittenPages`], one row per 64-bit word. Earlier releases ignore it.
 const WRITTEN: TableDefinition<'_, u64, u64> = TableDefinition::new("written_pages");
 
 /// How many rows `get_many` steps over before searching from the root again. Halved whenever stepping fails to reach
@@ -60,7 +60,7 @@ const STEPS_MAX: usize = 8;
 const NEIGHBOURS_MIN: usize = 16;
 
 type Rows = ReadOnlyTable<&'static [u8], &'static [u8]>;
-type WrittenRows<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
+type RowsMut<'a> = redb::Table<'a, &'static [u8], &'static [u8]>;
 
 const fn table(keyspace: Keyspace) -> TableDefinition<'static, &'static [u8], &'static [u8]> {
     TableDefinition::new(keyspace.name())
@@ -220,15 +220,15 @@ impl Engine for RedbEngine {
         transaction.set_durability(level).map_err(other)?;
         transaction.set_quick_repair(self.written.bytes() >= self.quick_repair_from);
         let usage = *self.usage.lock();
-        let mut pieces =
-            WrittenPieces { transaction: &transaction, table: None, is_any_new: false, usage };
+        let mut writer =
+            RowWriter { transaction: &transaction, table: None, has_split: false, usage };
         for of_keyspace in changes.chunk_by(|a, b| a.keyspace == b.keyspace) {
             let Some(first) = of_keyspace.first() else { continue };
             let mut rows = transaction.open_table(table(first.keyspace)).map_err(table_error)?;
-            pieces.write_all(&mut rows, of_keyspace)?;
+            writer.write_all(&mut rows, of_keyspace)?;
         }
-        let (has_new_pieces, usage) = (pieces.is_any_new, pieces.usage);
-        drop(pieces);
+        let (has_new_pieces, usage) = (writer.has_split, writer.usage);
+        drop(writer);
         let mut metadata = transaction.open_table(METADATA).map_err(table_error)?;
         let needed = match changes.last() {
             Some(last) if last.keyspace.is_optional() => FORMAT_VERSION_WITH_OPTIONAL,
@@ -265,7 +265,7 @@ impl Engine for RedbEngine {
 
     fn sizes(&self) -> EngineSizes {
         let Usage { data, padding } = *self.usage.lock();
-        // Pages of zeros that an earlier release wrote are not known to be written.
+        // At least `data`, because the bitmap misses pages of zeros that an earlier release wrote.
         EngineSizes { total: self.written.bytes().max(data), data, packed: data + padding }
     }
 
@@ -274,21 +274,21 @@ impl Engine for RedbEngine {
     }
 }
 
-/// The pieces of large values in a write transaction.
-struct WrittenPieces<'a> {
+/// Writes the rows of one transaction, splits large values, and keeps the usage up to date.
+struct RowWriter<'a> {
     transaction: &'a redb::WriteTransaction,
-    /// Opened by the first value that needs it.
-    table: Option<WrittenRows<'a>>,
-    is_any_new: bool,
+    /// The `pieces` table, opened by the first value that needs it.
+    table: Option<RowsMut<'a>>,
+    has_split: bool,
     /// Of the whole database, with the changes so far.
     usage: Usage,
 }
 
-impl<'a> WrittenPieces<'a> {
+impl<'a> RowWriter<'a> {
     /// Applies the changes of one keyspace.
     fn write_all(
         &mut self,
-        rows: &mut WrittenRows<'_>,
+        rows: &mut RowsMut<'_>,
         mut changes: &[Change],
     ) -> Result<(), EngineError> {
         while let Some(first) = changes.first() {
@@ -312,7 +312,7 @@ impl<'a> WrittenPieces<'a> {
     }
 
     /// Writes or removes a row with all its pieces.
-    fn write(&mut self, rows: &mut WrittenRows<'_>, change: &Change) -> Result<(), EngineError> {
+    fn write(&mut self, rows: &mut RowsMut<'_>, change: &Change) -> Result<(), EngineError> {
         let Change { keyspace, key, value } = change;
         let whole = value.as_deref().unwrap_or_default();
         let (first, rest) = whole.split_at(next_piece(key.len(), whole.len(), whole.len()));
@@ -338,7 +338,7 @@ impl<'a> WrittenPieces<'a> {
     /// each page once, whereas each insert would search for the page and shift its rows.
     fn fill_gap(
         &mut self,
-        rows: &mut WrittenRows<'_>,
+        rows: &mut RowsMut<'_>,
         changes: &[Change],
     ) -> Result<(), EngineError> {
         let start = Bound::Included(&changes[0].key[..]);
@@ -356,7 +356,7 @@ impl<'a> WrittenPieces<'a> {
         gap.close().map_err(storage_error)
     }
 
-    fn table(&mut self) -> Result<&mut WrittenRows<'a>, EngineError> {
+    fn table(&mut self) -> Result<&mut RowsMut<'a>, EngineError> {
         let table = match self.table.take() {
             Some(table) => table,
             None => self.transaction.open_table(PIECES).map_err(table_error)?,
@@ -372,13 +372,13 @@ impl<'a> WrittenPieces<'a> {
         mut rest: &[u8],
         whole: usize,
     ) -> Result<(), EngineError> {
-        self.is_any_new = true;
+        self.has_split = true;
         let table = self.table()?;
         for number in 0.. {
             let at = piece_key(of, key, number);
-            let (piece, behind) = rest.split_at(next_piece(at.len(), rest.len(), whole));
+            let (piece, later) = rest.split_at(next_piece(at.len(), rest.len(), whole));
             table.insert(at.as_slice(), piece).map_err(storage_error)?;
-            rest = behind;
+            rest = later;
             if rest.is_empty() {
                 break;
             }
@@ -386,7 +386,7 @@ impl<'a> WrittenPieces<'a> {
         Ok(())
     }
 
-    /// Removes all pieces after the first, and returns their total length.
+    /// Removes a value's pieces after the first, and returns their total length.
     fn remove(&mut self, of: Keyspace, key: &[u8]) -> Result<usize, EngineError> {
         let table = self.table()?;
         let mut bytes = 0;
@@ -433,7 +433,7 @@ impl RedbView {
     }
 
     /// Reassembles a row's value from its first piece.
-    fn whole<'a>(
+    fn joined<'a>(
         &self,
         of: Keyspace,
         key: &[u8],
@@ -463,7 +463,7 @@ impl RedbView {
     fn find(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
         let Some(rows) = self.rows(keyspace) else { return Ok(None) };
         let Some(first) = rows.get(key).map_err(storage_error)? else { return Ok(None) };
-        Ok(Some(owned(self.whole(keyspace, key, first.value())?)))
+        Ok(Some(owned(self.joined(keyspace, key, first.value())?)))
     }
 
     fn find_many(
@@ -539,7 +539,7 @@ impl EngineView for RedbView {
         };
         for row in range.map_err(storage_error)? {
             let (key, value) = row.map_err(storage_error)?;
-            let value = self.whole(keyspace, key.value(), value.value())?;
+            let value = self.joined(keyspace, key.value(), value.value())?;
             if visit(key.value(), &value).is_break() {
                 break;
             }
@@ -564,7 +564,7 @@ impl RedbView {
             match at.value().cmp(key) {
                 std::cmp::Ordering::Less => {}
                 std::cmp::Ordering::Equal => {
-                    return Ok(Some(owned(self.whole(keyspace, key, first.value())?)));
+                    return Ok(Some(owned(self.joined(keyspace, key, first.value())?)));
                 }
                 std::cmp::Ordering::Greater => break,
             }

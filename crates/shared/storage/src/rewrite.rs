@@ -52,12 +52,12 @@ impl CatchUp {
         self.bytes > CATCH_UP_BYTES_MAX
     }
 
-    fn add_to(self, fill: &mut BulkLoad) -> Result<(), StorageError> {
+    fn replay_into(self, loader: &mut BulkLoad) -> Result<(), StorageError> {
         if self.commits.is_empty() {
             return Ok(());
         }
-        fill.extend(self.commits.into_iter().flatten())?;
-        fill.sync()
+        loader.extend(self.commits.into_iter().flatten())?;
+        loader.sync()
     }
 }
 
@@ -68,7 +68,7 @@ impl Backend {
         self.defragment_within(u64::MAX)
     }
 
-    /// Like [`Backend::defragment`], for a change of the layout, which can make the database larger.
+    /// Like [`Backend::defragment`], with a size limit, because a change of the value layout can enlarge the database.
     ///
     /// # Errors
     /// [`StorageError::TooLarge`] if the copy's [`Sizes::quota_bytes`] exceeds `bytes_max`. The old database stays in use.
@@ -115,7 +115,7 @@ impl Backend {
         let permit = RewritePermit::wait(&self.shared);
         self.shared.check()?;
         let next = next_generation(&self.shared)?;
-        Ok(Replacement { fill: BulkLoad::new(&self.shared, next), _permit: permit })
+        Ok(Replacement { loader: BulkLoad::new(&self.shared, next), _permit: permit })
     }
 }
 
@@ -142,7 +142,7 @@ impl Drop for RewritePermit {
 
 /// A new state that is being loaded and is not live yet.
 pub struct Replacement {
-    fill: BulkLoad,
+    loader: BulkLoad,
     _permit: RewritePermit,
 }
 
@@ -163,15 +163,15 @@ impl Replacement {
         if keyspace == Keyspace::Meta && mark::is_mark_key(&key) {
             return Ok(());
         }
-        self.fill.put(Change { keyspace, key, value: Some(value.into()) })
+        self.loader.put(Change { keyspace, key, value: Some(value.into()) })
     }
 
     /// Makes the new state live.
     pub fn install(mut self, applied: AppliedMark) -> Result<(), StorageError> {
-        self.fill.extend(mark::changes(&applied))?;
-        self.fill.sync()?;
-        let shared = self.fill.shared.clone();
-        let next = self.fill.finish()?;
+        self.loader.extend(mark::changes(&applied))?;
+        self.loader.sync()?;
+        let shared = self.loader.shared.clone();
+        let next = self.loader.finish()?;
         let mut current = shared.current.lock();
         let mut writer = shared.writer.lock();
         let old = current.exchange(&shared, next)?;
@@ -196,42 +196,42 @@ fn defragment(shared: &Arc<Shared>, bytes_max: u64) -> Result<Duration, StorageE
         current.catch_up = Some(CatchUp::default());
         current.generation.engine.pin().map_err(read_error)?
     };
-    let mut fill = BulkLoad::new(shared, next_generation(shared)?);
+    let mut loader = BulkLoad::new(shared, next_generation(shared)?);
     for keyspace in Keyspace::ALL {
         let mut outcome = Ok(());
         let mut copy = |key: &[u8], value: &[u8]| {
             let (key, value) = (Bytes::copy_from_slice(key), Bytes::copy_from_slice(value));
-            outcome = fill.put(Change { keyspace, key, value: Some(value) });
+            outcome = loader.put(Change { keyspace, key, value: Some(value) });
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         };
         view.scan(keyspace, &[], None, &mut copy).map_err(read_error)?;
         outcome?;
     }
     drop(view);
-    fill.sync()?;
-    let bytes = fill.sizes().quota_bytes();
+    loader.sync()?;
+    let bytes = loader.sizes().quota_bytes();
     if bytes > bytes_max {
         return Err(StorageError::TooLarge { bytes });
     }
     for _ in 0..CATCH_UP_ROUNDS_MAX {
         shared.check()?;
-        let behind = take_catch_up(shared);
-        let is_little = behind.bytes < LAST_CATCH_UP_BYTES;
-        behind.add_to(&mut fill)?;
-        if is_little {
+        let backlog = take_catch_up(shared);
+        let is_small = backlog.bytes < LAST_CATCH_UP_BYTES;
+        backlog.replay_into(&mut loader)?;
+        if is_small {
             break;
         }
     }
     // Stage now, so that only a rename remains to be done under the lock.
-    let number = fill.stage()?;
+    let number = loader.stage()?;
     let start = Instant::now();
     let mut current = shared.current.lock();
     debug_assert_eq!(number, current.generation.number + 1, "one rewrite at a time");
     // Flushes wait for this lock, so a hang from here on stalls the backend.
     let busy = shared.commits.begin();
     let rest = current.catch_up.take().unwrap_or_default();
-    rest.add_to(&mut fill)?;
-    let next = fill.into_staged();
+    rest.replay_into(&mut loader)?;
+    let next = loader.into_staged();
     let old = current.exchange(shared, next)?;
     let writer = shared.writer.lock();
     // The newest layer stays: its rows are in neither database yet.
@@ -245,9 +245,9 @@ fn defragment(shared: &Arc<Shared>, bytes_max: u64) -> Result<Duration, StorageE
 
 fn take_catch_up(shared: &Shared) -> CatchUp {
     let mut current = shared.current.lock();
-    let behind = current.catch_up.replace(CatchUp::default());
+    let backlog = current.catch_up.replace(CatchUp::default());
     shared.caught_up.notify_all();
-    behind.unwrap_or_default()
+    backlog.unwrap_or_default()
 }
 
 fn next_generation(shared: &Shared) -> Result<Generation, StorageError> {

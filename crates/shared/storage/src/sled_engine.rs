@@ -11,7 +11,7 @@
 //! 5. sled's flush thread is disabled. Only the backend triggers flushes.
 //! 6. A view keeps the old value of every row that changes during its lifetime.
 //!
-//! See `sled_item.rs` for how rows are laid out in sled's single tree.
+//! An *item* is the stored form of a row's value. See `sled_item.rs` for the layout of sled's single tree.
 
 use super::engine::{Change, Durability, Engine, EngineSizes, EngineView, RowVisitor};
 use super::sled_item::{CHUNK_BYTES, Item, chunk_key, item_key};
@@ -267,8 +267,8 @@ impl Store {
 
     /// The latest value of a row. Safe to call during a commit.
     fn get(&self, keyspace: Keyspace, key: &[u8]) -> Result<Option<Bytes>, EngineError> {
-        let place = item_key(keyspace, key);
-        let Some(mut item) = self.database.get(&place).map_err(sled_error)? else {
+        let tree_key = item_key(keyspace, key);
+        let Some(mut item) = self.database.get(&tree_key).map_err(sled_error)? else {
             return Ok(None);
         };
         loop {
@@ -276,7 +276,7 @@ impl Store {
                 Ok(value) => return Ok(Some(value)),
                 Err(error) => {
                     // The row may have been replaced after its item was read. Retry if the item has changed.
-                    match self.database.get(&place).map_err(sled_error)? {
+                    match self.database.get(&tree_key).map_err(sled_error)? {
                         None => return Ok(None),
                         Some(now) if now == item => return Err(error),
                         Some(now) => item = now,

@@ -27,7 +27,7 @@ use std::time::{Duration, Instant};
 /// The directory inside `member/snap` that holds Quorate's state.
 pub(super) const STATE: &str = "state";
 /// Retry interval while a member still has the state open.
-const RETRY: Duration = Duration::from_millis(100);
+const LOCK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Which server wrote a data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,7 +93,7 @@ pub enum StoppedError {
     /// An error in Quorate's state.
     #[error(transparent)]
     State(#[from] StorageError),
-    /// The staged state could not be written.
+    /// The temporary copy of the state could not be written.
     #[error("failed to write the state to a temporary file: {0}")]
     Room(#[source] io::Error),
 }
@@ -114,7 +114,7 @@ impl StoppedError {
     }
 }
 
-/// How much of a state is staged.
+/// How much of a state is written to the temporary bbolt file.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Scope {
     /// All rows.
@@ -136,7 +136,7 @@ impl StoppedMember {
         StoppedMember { scratch: scratch.to_owned(), ..self }
     }
 
-    /// Lets a salvage read a running member. One without a quorum applies no entries, so its database does not change.
+    /// Lets a salvage read a running member. A member without a quorum applies no entries, so its database does not change.
     pub fn ignoring_lock(self) -> StoppedMember {
         StoppedMember { ignores_lock: true, ..self }
     }
@@ -146,7 +146,7 @@ impl StoppedMember {
         self.data_dir.database()
     }
 
-    /// The directory in etcd's layout.
+    /// The paths inside the data directory, which has etcd's layout.
     pub fn data_dir(&self) -> &DataDir {
         &self.data_dir
     }
@@ -240,7 +240,7 @@ impl StoppedMember {
             // sled bypasses the `Disk` interface and writes on open, so work on a copy.
             EngineKind::Sled => {
                 let options = BackendOptions::default();
-                let _member =
+                let _lock =
                     self.retry_while_locked(|| super::generation::claim(path, &options))?;
                 copy_tree(path, copy).map_err(StoppedError::Room)?;
                 self.open_state(copy, engine, Arc::new(OsDisk))
@@ -273,7 +273,7 @@ impl StoppedMember {
                     if error.is_in_use()
                         && deadline.is_none_or(|deadline| Instant::now() < deadline) =>
                 {
-                    std::thread::sleep(RETRY);
+                    std::thread::sleep(LOCK_INTERVAL);
                 }
                 outcome => return Ok(outcome?),
             }

@@ -37,7 +37,7 @@ impl History {
         self.events.front().map_or(0, |event| event.index())
     }
 
-    /// The events from `since` on that match a watch on `path`. `index` is the store's current index.
+    /// The events from index `since` on that match a watch on `path`. `index` is the store's current index.
     ///
     /// # Errors
     /// Some of the requested events have been evicted.
@@ -63,9 +63,9 @@ impl History {
 
 /// Whether a past event matches a watch on `path`. Unlike live notifications, this includes hidden keys.
 fn matches_watch(event: &Event, path: &Path, is_recursive: bool) -> bool {
-    let at = event.path();
+    let changed = event.path();
     let is_removal = matches!(event.action, Action::Delete | Action::Expire);
-    at == *path
-        || (is_recursive && at.is_below(path))
-        || (is_removal && event.node.is_directory && path.is_below(&at))
+    changed == *path
+        || (is_recursive && changed.is_below(path))
+        || (is_removal && event.node.is_directory && path.is_below(&changed))
 }

@@ -31,8 +31,8 @@ pub struct Machine {
     history: History,
     /// Expiry times, earliest first.
     expiries: BTreeSet<(i64, Path)>,
+    /// The v2 API has been used in this cluster.
     is_used: bool,
-    /// There are unpublished changes.
     has_unpublished_changes: bool,
     pending_events: Vec<PendingEvent>,
 }
@@ -79,7 +79,7 @@ impl Machine {
             Action::Set => change.set(path),
             Action::Create => change.create(path),
             Action::Update => change.update(path),
-            Action::CompareAndSwap => change.swap(path),
+            Action::CompareAndSwap => change.compare_and_swap(path),
             Action::Delete | Action::CompareAndDelete => change.delete(path, action),
             Action::Get | Action::Expire => return Ok(None),
         };
@@ -92,7 +92,7 @@ impl Machine {
             (self.is_used, self.has_unpublished_changes) = (true, true);
             rows.push(rows::index(self.tree.index()));
         }
-        while let Some((_, path)) = self.expiries.first().filter(|(end, _)| *end <= time).cloned() {
+        while let Some((_, path)) = self.expiries.first().filter(|(at, _)| *at <= time).cloned() {
             let request = &Request { time, ..Request::default() };
             let next = self.tree.index() + 1;
             // Every path in `expiries` exists in the tree.
@@ -104,11 +104,11 @@ impl Machine {
     /// Makes applied changes visible to readers, and notifies watchers.
     pub fn publish(&mut self, store: &Store) {
         if std::mem::take(&mut self.has_unpublished_changes) {
-            let end = self.expiries.first().map(|(end, _)| *end);
+            let next_expiry = self.expiries.first().map(|(at, _)| *at);
             store.publish(
                 self.tree.clone(),
                 self.is_used,
-                end,
+                next_expiry,
                 std::mem::take(&mut self.pending_events),
             );
         }
@@ -116,8 +116,8 @@ impl Machine {
 
     /// Replaces the contents of `store` with this state. The store's watches end, because they have missed events.
     pub fn replace(&self, store: &Store) {
-        let end = self.expiries.first().map(|(end, _)| *end);
-        store.replace(self.tree.clone(), self.history.clone(), self.is_used, end);
+        let next_expiry = self.expiries.first().map(|(at, _)| *at);
+        store.replace(self.tree.clone(), self.history.clone(), self.is_used, next_expiry);
     }
 }
 
@@ -145,7 +145,7 @@ impl Change<'_> {
         }
         let kept = before.as_ref().and_then(|before| before.value.clone());
         let value = kept.filter(|_| self.is_refresh());
-        Ok(self.make(path, value, before, Action::Set))
+        Ok(self.put_new(path, value, before, Action::Set))
     }
 
     /// A POST creates a key inside a directory, named after the index.
@@ -158,7 +158,7 @@ impl Change<'_> {
         if self.machine.tree.get(&path).is_some() {
             return Err(self.machine.tree.refusal(Code::KeyExists, &path));
         }
-        Ok(self.make(path, None, None, Action::Create))
+        Ok(self.put_new(path, None, None, Action::Create))
     }
 
     fn update(&mut self, path: Path) -> EventResult {
@@ -167,24 +167,24 @@ impl Change<'_> {
         if before.is_directory && !self.request.value.is_empty() {
             return Err(self.machine.tree.refusal(Code::NotAFile, &path));
         }
-        Ok(self.rewrite(path, before, Action::Update))
+        Ok(self.put_updated(path, before, Action::Update))
     }
 
-    fn swap(&mut self, path: Path) -> EventResult {
+    fn compare_and_swap(&mut self, path: Path) -> EventResult {
         self.check_writable(&path)?;
         let before = self.machine.tree.find(&path)?;
         self.compare(&path, &before)?;
-        Ok(self.rewrite(path, before, Action::CompareAndSwap))
+        Ok(self.put_updated(path, before, Action::CompareAndSwap))
     }
 
     fn delete(&mut self, path: Path, action: Action) -> EventResult {
-        let is_plain = action == Action::Delete;
-        if is_plain {
+        let is_unconditional = action == Action::Delete;
+        if is_unconditional {
             self.check_writable(&path)?;
         }
         let before = self.machine.tree.find(&path)?;
         let Request { is_directory, recursive, .. } = *self.request;
-        if !is_plain {
+        if !is_unconditional {
             self.compare(&path, &before)?;
         } else if before.is_directory && !is_directory && !recursive {
             return Err(self.machine.tree.refusal(Code::NotAFile, &path));
@@ -233,7 +233,7 @@ impl Change<'_> {
     }
 
     /// Creates or replaces a key, and creates any missing parent directories. `value` defaults to the request's.
-    fn make(
+    fn put_new(
         &mut self,
         path: Path,
         value: Option<Bytes>,
@@ -243,11 +243,11 @@ impl Change<'_> {
         let (index, is_directory) = (self.next, self.request.is_directory);
         let bare = Node { created_index: index, modified_index: index, ..Node::default() };
         let tree = &self.machine.tree;
-        let is_missing = |above: &Path| !above.is_root() && tree.get(above).is_none();
+        let is_missing = |parent: &Path| !parent.is_root() && tree.get(parent).is_none();
         let missing: Vec<Path> =
-            path.lineage().filter(|above| *above != path && is_missing(above)).collect();
-        for above in missing {
-            self.put(above, Node { is_directory: true, ..bare.clone() });
+            path.lineage().filter(|parent| *parent != path && is_missing(parent)).collect();
+        for parent in missing {
+            self.put(parent, Node { is_directory: true, ..bare.clone() });
         }
         // Copy, so that a short value does not retain the whole entry.
         let value = value.unwrap_or_else(|| Bytes::copy_from_slice(&self.request.value));
@@ -258,7 +258,7 @@ impl Change<'_> {
     }
 
     /// Updates an existing key's value and expiry time.
-    fn rewrite(&mut self, path: Path, before: Node, action: Action) -> Arc<Event> {
+    fn put_updated(&mut self, path: Path, before: Node, action: Action) -> Arc<Event> {
         let mut node = Node { expires_at: self.expires_at(), ..before.clone() };
         if !before.is_directory {
             node.modified_index = self.next;
@@ -298,9 +298,9 @@ impl Change<'_> {
     }
 
     fn forget_expiry(&mut self, path: &Path) {
-        let end = self.machine.tree.get(path).and_then(|node| node.expires_at);
-        if let Some(end) = end {
-            self.machine.expiries.remove(&(end, path.clone()));
+        let expiry = self.machine.tree.get(path).and_then(|node| node.expires_at);
+        if let Some(expiry) = expiry {
+            self.machine.expiries.remove(&(expiry, path.clone()));
         }
     }
 
@@ -313,13 +313,13 @@ impl Change<'_> {
         removed: Vec<Path>,
     ) -> Arc<Event> {
         let Request { time, .. } = *self.request;
-        let shown = |node: Node| Node {
+        let for_event = |node: Node| Node {
             path: path.bytes().clone(),
             // Entries written by etcd have no timestamp.
             ttl: if time == 0 { 0 } else { seconds_left(node.expires_at, time) },
             ..node
         };
-        let (node, prev) = (shown(node), prev.map(shown));
+        let (node, prev) = (for_event(node), prev.map(for_event));
         let keeps_value = matches!(action, Action::Set | Action::Update | Action::CompareAndSwap);
         let is_refresh = keeps_value && self.is_refresh();
         let event = Arc::new(Event { action, node, prev, is_refresh });
@@ -327,8 +327,8 @@ impl Change<'_> {
         self.machine.tree.set_index(self.next);
         self.rows.push(rows::index(self.next));
         self.rows.push(rows::event(self.next, Some(&event)));
-        let forgotten = self.machine.history.push(event.clone());
-        self.rows.extend(forgotten.map(|index| rows::event(index, None)));
+        let evicted = self.machine.history.push(event.clone());
+        self.rows.extend(evicted.map(|index| rows::event(index, None)));
         self.machine.pending_events.push(PendingEvent { event: event.clone(), removed });
         event
     }

@@ -1,5 +1,5 @@
 //! Decides which blocks of the value file may be written, and which are worth evacuating (copying their live values
-//! elsewhere, so that the block becomes free). Does no I/O.
+//! elsewhere, so that the block becomes free). `head`, the block being filled, is never chosen. Does no I/O.
 //!
 //! ```text
 //!  free ──allocate──► in use ──no index leaf refers to it──► retired ──no view or restart can need it──► free
@@ -10,7 +10,7 @@ use super::index::{Difference, Index};
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::{Arc, Weak};
 
-/// A fuller block is never evacuated, so at most one byte is copied for each byte that is gained. The file grows only
+/// A block with more live bytes is not evacuated, so at most one byte is copied per byte gained. The file grows only
 /// while all its blocks are fuller than this or held by a view, so it stays below twice the peak size of their values.
 const EVACUATED_BYTES_MAX: u32 = BLOCK_BYTES as u32 / 2;
 
