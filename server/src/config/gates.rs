@@ -6,7 +6,6 @@ use super::reader::Reader;
 struct Gate {
     name: &'static str,
     is_alpha: bool,
-    /// Same as in etcd, except where the comment on `GATES` says otherwise.
     default: bool,
 }
 
@@ -54,7 +53,7 @@ impl FeatureGates {
     /// Fails on an unknown gate, a non-boolean value, or a gate whose prerequisite is not enabled.
     pub(super) fn read(read: &Reader<'_>) -> Result<FeatureGates, ConfigError> {
         let refused = |text: String| read.syntax_error("feature-gates", text);
-        let mut switched = Vec::new();
+        let mut settings = Vec::new();
         for part in read.list("feature-gates") {
             let (name, value) = part.split_once('=').unwrap_or((&part, ""));
             let (name, value) = (name.trim(), value.trim());
@@ -67,10 +66,10 @@ impl FeatureGates {
             if !is_known && name != ALL_ALPHA && name != ALL_BETA {
                 return Err(refused(format!("unrecognized feature gate: {name}")));
             }
-            switched.push((name.to_owned(), is_on));
+            settings.push((name.to_owned(), is_on));
         }
         let last = |requested: &str| {
-            switched.iter().rev().find(|(name, _)| name == requested).map(|(_, on)| *on)
+            settings.iter().rev().find(|(name, _)| name == requested).map(|(_, on)| *on)
         };
         let state = |gate: &Gate| {
             let group = last(if gate.is_alpha { ALL_ALPHA } else { ALL_BETA });

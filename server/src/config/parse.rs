@@ -92,7 +92,7 @@ pub fn parse(
     let mut warnings = Vec::new();
     let values = match config_file(&matches, &environment) {
         Some(path) => from_file(&path, &mut warnings)?,
-        None => collect(&matches, &environment, &mut warnings)?,
+        None => from_flags_and_env(&matches, &environment, &mut warnings)?,
     };
     warn_ignored_flags(&values, &mut warnings);
     Ok(Invocation::Serve(values, warnings))
@@ -196,18 +196,18 @@ fn from_file(path: &Path, warnings: &mut Vec<String>) -> Result<Values, ConfigEr
     Ok(values)
 }
 
-fn variable(name: &str) -> String {
+fn variable_name(name: &str) -> String {
     format!("ETCD_{}", name.to_uppercase().replace('-', "_"))
 }
 
 /// A flag's value from the command line or the environment.
-fn find(
+fn lookup(
     matches: &ArgMatches,
     environment: &BTreeMap<String, String>,
     name: &str,
     warnings: &mut Vec<String>,
 ) -> Result<Option<(String, Source)>, ConfigError> {
-    let variable = variable(name);
+    let variable = variable_name(name);
     // A variable that contains only whitespace counts as unset.
     let from_environment = environment.get(&variable).filter(|value| !value.trim().is_empty());
     let (value, source, label) = match (matches.get_one::<String>(name), from_environment) {
@@ -221,27 +221,27 @@ fn find(
 
 /// Overlays the defaults with flags and environment variables, maps deprecated names to their replacements, and warns
 /// about unknown `ETCD_*` variables.
-fn collect(
+fn from_flags_and_env(
     matches: &ArgMatches,
     environment: &BTreeMap<String, String>,
     warnings: &mut Vec<String>,
 ) -> Result<Values, ConfigError> {
     let mut values = defaults();
     for flag in FLAGS {
-        if let Some((value, source)) = find(matches, environment, flag.name, warnings)? {
+        if let Some((value, source)) = lookup(matches, environment, flag.name, warnings)? {
             check_syntax(flag.name, flag.kind, &value, source)?;
             values.insert(flag.name, (value, source));
         }
     }
     for old in DEPRECATED_FLAGS {
-        let Some((value, source)) = find(matches, environment, old.name, warnings)? else {
+        let Some((value, source)) = lookup(matches, environment, old.name, warnings)? else {
             continue;
         };
         check_syntax(old.name, old.kind, &value, source)?;
         warnings.push(deprecation_warning(old));
         match old.replacement {
             Replacement::Flag(name)
-                if values.get(name).is_some_and(|old| old.1 == Source::Default) =>
+                if values.get(name).is_some_and(|(_, from)| *from == Source::Default) =>
             {
                 values.insert(name, (value, source));
             }
@@ -252,7 +252,7 @@ fn collect(
     }
     let names =
         FLAGS.iter().map(|flag| flag.name).chain(DEPRECATED_FLAGS.iter().map(|old| old.name));
-    let known: HashSet<String> = names.map(variable).collect();
+    let known: HashSet<String> = names.map(variable_name).collect();
     for name in environment.keys().filter(|name| name.starts_with("ETCD_")) {
         if !known.contains(name) && !HARMLESS_VARIABLES.contains(&name.as_str()) {
             warnings.push(format!("unrecognized environment variable {name}"));
@@ -322,7 +322,7 @@ fn check_syntax(
 /// Uses the wording of Go's flag package, including its single dash.
 fn syntax_error(name: &'static str, value: &str, source: Source, reason: &str) -> ConfigError {
     let label = match source {
-        Source::Environment => variable(name),
+        Source::Environment => variable_name(name),
         _ => format!("flag -{name}"),
     };
     let text = format!("invalid value {value:?} for {label}: {reason}");

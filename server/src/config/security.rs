@@ -75,18 +75,18 @@ impl ListenerSecurity {
         };
         let (cert, key) = (shown(&self.cert_file), shown(&self.key_file));
         if cert.is_empty() != key.is_empty() {
-            return refused(format!(
+            return invalid(format!(
                 "KeyFile and CertFile must both be present[key: {key}, cert: {cert}]"
             ));
         }
         let (cert, key) = (shown(&self.client_cert_file), shown(&self.client_key_file));
         if cert.is_empty() != key.is_empty() {
-            return refused(format!(
+            return invalid(format!(
                 "ClientKeyFile and ClientCertFile must both be present or both absent: key: {key}, cert: {cert}]"
             ));
         }
         if !self.allowed_cns.is_empty() && !self.allowed_hostnames.is_empty() {
-            return refused(format!(
+            return invalid(format!(
                 "AllowedCNs and AllowedHostnames are mutually exclusive (cns={:?}, hostnames={:?})",
                 self.allowed_cns, self.allowed_hostnames
             ));
@@ -95,7 +95,7 @@ impl ListenerSecurity {
     }
 }
 
-fn refused<T>(text: String) -> Result<T, ConfigError> {
+fn invalid<T>(text: String) -> Result<T, ConfigError> {
     Err(ConfigError::Invalid(text))
 }
 
@@ -105,7 +105,7 @@ impl Security {
         let min_version = version(&read.text("tls-min-version"))?.unwrap_or(TlsVersion::Tls12);
         let max_version = version(&read.text("tls-max-version"))?.unwrap_or(TlsVersion::Tls13);
         if min_version > max_version {
-            return refused(format!(
+            return invalid(format!(
                 "min version ({}) is greater than max version ({})",
                 read.text("tls-min-version"),
                 read.text("tls-max-version")
@@ -113,13 +113,13 @@ impl Security {
         }
         let suites = read.list("cipher-suites");
         if min_version == TlsVersion::Tls13 && !suites.is_empty() {
-            return refused(
+            return invalid(
                 "cipher suites cannot be configured when only TLS1.3 is enabled".to_owned(),
             );
         }
         let number = |name: &String| match SUITES.iter().find(|(known, _)| known == name) {
             Some((_, number)) => Ok(*number),
-            None => refused(format!("unexpected TLS cipher suite {name:?}")),
+            None => invalid(format!("unexpected TLS cipher suite {name:?}")),
         };
         Ok(Security {
             client: ListenerSecurity {
@@ -170,7 +170,7 @@ impl Security {
             self.peer.check()?;
         }
         if let Some(url) = peer.iter().find(|url| url.is_tls() && self.peer.is_empty()) {
-            return refused(format!(
+            return invalid(format!(
                 "cannot listen on TLS for {}: KeyFile and CertFile are not presented. Set --peer-cert-file and \
                  --peer-key-file.",
                 url.address
@@ -178,12 +178,12 @@ impl Security {
         }
         let mut secure = client.iter().chain(http).filter(|url| url.is_tls());
         if let Some(url) = secure.find(|_| self.client.is_empty()) {
-            return refused(format!(
+            return invalid(format!(
                 "TLS key/cert (--cert-file, --key-file) must be provided for client url {url} with HTTPS scheme"
             ));
         }
         if metrics.iter().any(|url| url.is_tls() && self.client.is_empty()) {
-            return refused(
+            return invalid(
                 "client TLS key/cert (--cert-file, --key-file) must be provided for metrics secure url"
                     .to_owned(),
             );
@@ -193,7 +193,7 @@ impl Security {
         }
         match http.iter().find(|url| client.iter().any(|other| other.address == url.address)) {
             None => Ok(()),
-            Some(url) => refused(format!(
+            Some(url) => invalid(format!(
                 "cannot bind both --listen-client-urls and --listen-client-http-urls on the same url {url}"
             )),
         }
@@ -205,7 +205,7 @@ fn version(text: &str) -> Result<Option<TlsVersion>, ConfigError> {
         "" => Ok(None),
         "TLS1.2" => Ok(Some(TlsVersion::Tls12)),
         "TLS1.3" => Ok(Some(TlsVersion::Tls13)),
-        _ => refused(format!("unexpected TLS version {text:?} (must be one of: TLS1.2, TLS1.3)")),
+        _ => invalid(format!("unexpected TLS version {text:?} (must be one of: TLS1.2, TLS1.3)")),
     }
 }
 

@@ -101,7 +101,7 @@ impl Sink {
 
 impl Write for Sinks {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
-        // A failing output must not affect the others.
+        // Every output is tried, even after one fails. The result is always `Ok`.
         let outcomes: Vec<_> = self.0.iter().map(|sink| sink.write(line)).collect();
         outcomes.into_iter().find(Result::is_ok).unwrap_or(Ok(())).map(|()| line.len())
     }

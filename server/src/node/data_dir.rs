@@ -25,7 +25,7 @@ pub(super) struct DataDir {
     _lock: File,
 }
 
-/// Opens or creates the directory.
+/// Opens or creates the directory. A joining member starts with no members in its WAL, and gets them from the leader.
 ///
 /// # Errors
 /// The directory is in use or unusable, or the flags do not describe a cluster that includes this member. The directory
@@ -55,10 +55,10 @@ pub(super) async fn open(config: &Config, dialer: &TlsDialer) -> Result<DataDir>
         );
     }
     // Validate before writing anything, so that a wrong flag leaves no files behind.
-    let plan = if has_log { None } else { Some(plan_bootstrap(config, dialer).await?) };
+    let bootstrap = if has_log { None } else { Some(plan_bootstrap(config, dialer).await?) };
     make_dirs(root, &snap_dir)?;
     let lock = lock(root)?;
-    if let Some((cluster, member_id, is_joining)) = plan {
+    if let Some((cluster, member_id, is_joining)) = bootstrap {
         let disk: Arc<dyn Disk> = Arc::new(OsDisk);
         let members = if is_joining { Vec::new() } else { cluster.members.clone() };
         let cluster = InitialCluster { members, cluster_id: cluster.cluster_id };
@@ -184,8 +184,8 @@ async fn discover_cluster(config: &Config, advertised: &[String]) -> Result<(Ini
         Some(Discovery::Srv { domain, service_name }) => {
             let dns = Dns::from_system()
                 .context("failed to read /etc/resolv.conf for --discovery-srv")?;
-            let at = (domain.as_str(), service_name.as_str());
-            let cluster = srv::initial_cluster(&dns, at, &config.name, advertised).await?;
+            let query = (domain.as_str(), service_name.as_str());
+            let cluster = srv::initial_cluster(&dns, query, &config.name, advertised).await?;
             Ok((cluster, config.initial_cluster_token.clone()))
         }
         Some(Discovery::V3(service)) => {

@@ -27,12 +27,11 @@ fn refusal(reason: &str, hint: &str) -> super::error::NodeError {
     super::error::NodeError::Refused(format!("discovery: {reason}. {hint}"))
 }
 
-/// The registry of one token.
+/// The registry of one discovery token.
 struct Registry<'a> {
     service: &'a DiscoveryService,
     channel: Channel,
-    /// The auth token, if the service requires authentication.
-    token: Option<MetadataValue<Ascii>>,
+    auth_token: Option<MetadataValue<Ascii>>,
 }
 
 /// Registers this member and waits until the cluster is complete.
@@ -46,9 +45,9 @@ pub(super) async fn initial_cluster(
     name: &str,
     advertised: &[String],
 ) -> Result<InitialUrls> {
-    let mut registry = Registry { service, channel: connect(service)?, token: None };
-    let own: Vec<String> = advertised.iter().map(|url| format!("{name}={url}")).collect();
-    let (key, own) = (registry.key(&format!("members/{member_id:x}")), own.join(","));
+    let mut registry = Registry { service, channel: connect(service)?, auth_token: None };
+    let pairs: Vec<String> = advertised.iter().map(|url| format!("{name}={url}")).collect();
+    let (key, own) = (registry.key(&format!("members/{member_id:x}")), pairs.join(","));
     if !service.user.is_empty() {
         registry
             .with_retries("authenticate", async |registry| registry.authenticate().await)
@@ -129,14 +128,14 @@ fn connect_unverified(service: &DiscoveryService) -> Result<Channel> {
     let connect = tower::service_fn(move |_: Uri| {
         let (dialer, addresses) = (dialer.clone(), Arc::clone(&addresses));
         async move {
-            let mut refused = DialError::Timeout(limit);
+            let mut last_error = DialError::Timeout(limit);
             for address in addresses.iter() {
                 match dialer.dial(address, limit).await {
                     Ok(socket) => return Ok(TokioIo::new(socket)),
-                    Err(error) => refused = error,
+                    Err(error) => last_error = error,
                 }
             }
-            Err(refused)
+            Err(last_error)
         }
     });
     // The scheme is http because the connector adds TLS itself.
@@ -164,7 +163,7 @@ impl Registry<'_> {
 
     fn request<T>(&self, message: T) -> Request<T> {
         let mut request = Request::new(message);
-        if let Some(token) = &self.token {
+        if let Some(token) = &self.auth_token {
             request.metadata_mut().insert("token", token.clone());
         }
         request
@@ -198,10 +197,11 @@ impl Registry<'_> {
         let (name, password) = (self.service.user.clone(), self.service.password.clone());
         let request = AuthenticateRequest { name, password };
         let answer = AuthClient::new(self.channel.clone()).authenticate(request).await?;
-        self.token = answer.into_inner().token.parse().ok();
+        self.auth_token = answer.into_inner().token.parse().ok();
         Ok(())
     }
 
+    /// Returns the create revision, key and value of each match.
     async fn range(
         &mut self,
         key: String,

@@ -44,7 +44,7 @@ impl Tls {
         if serves_tls {
             let hosts = hosts(client_urls());
             let dir = fixtures.join("client");
-            let pair = pair(&security.client, &dir, &hosts, security.self_signed_years)?;
+            let pair = key_pair(&security.client, &dir, &hosts, security.self_signed_years)?;
             client = Some(tls_reloader("client", &security.client, security, pair, metrics)?);
         }
         let mut peer = None;
@@ -52,10 +52,10 @@ impl Tls {
         if !security.peer.is_empty() {
             let hosts = hosts(config.listen_peer_urls.iter());
             let dir = fixtures.join("peer");
-            let pair = pair(&security.peer, &dir, &hosts, security.self_signed_years)?;
+            let pair = key_pair(&security.peer, &dir, &hosts, security.self_signed_years)?;
             peer = Some(tls_reloader("peer", &security.peer, security, pair, metrics)?);
         }
-        Ok(Tls { client, peer, source: source(config) })
+        Ok(Tls { client, peer, source: source_address(config) })
     }
 
     pub(super) fn dialer(&self) -> TlsDialer {
@@ -65,7 +65,7 @@ impl Tls {
 
 /// With the `SetMemberLocalAddr` gate, peer connections originate from the first advertised address that is neither loopback
 /// nor unspecified. A multi-homed member needs this if its certificate names only one address.
-fn source(config: &Config) -> Option<IpAddr> {
+fn source_address(config: &Config) -> Option<IpAddr> {
     if !config.feature_gates.is_on("SetMemberLocalAddr") {
         return None;
     }
@@ -92,7 +92,7 @@ fn hosts<'a>(urls: impl Iterator<Item = &'a ListenUrl>) -> Vec<String> {
 }
 
 /// The configured certificate and key, or else a self-signed pair for `hosts` in `dir`.
-fn pair(listener: &ListenerSecurity, dir: &Path, hosts: &[String], years: u32) -> Result<Pair> {
+fn key_pair(listener: &ListenerSecurity, dir: &Path, hosts: &[String], years: u32) -> Result<Pair> {
     match (&listener.cert_file, &listener.key_file) {
         (Some(cert), Some(key)) => {
             if listener.auto_tls {
@@ -205,13 +205,13 @@ impl ClientPort {
 /// A port is in use.
 pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<ClientPort>> {
     let is_split = !config.listen_client_http_urls.is_empty();
-    let calls = if is_split { Serves::Grpc } else { Serves::All };
-    let calls = config.listen_client_urls.iter().map(|url| (url, calls));
+    let traffic = if is_split { Serves::Grpc } else { Serves::All };
+    let client_urls = config.listen_client_urls.iter().map(|url| (url, traffic));
     let http_urls = config.listen_client_http_urls.iter().map(|url| (url, Serves::Http));
     let metrics = config.listen_metrics_urls.iter().map(|url| (url, Serves::Metrics));
     // One group per address and kind of traffic: (URL, traffic, accepts TLS, accepts plaintext).
     let mut groups: Vec<(&ListenUrl, Serves, bool, bool)> = Vec::new();
-    for (url, serves) in calls.chain(http_urls).chain(metrics) {
+    for (url, serves) in client_urls.chain(http_urls).chain(metrics) {
         // Do not warn about a plaintext metrics port. Having one next to TLS client ports is common, and kubeadm sets it up
         // that way.
         if serves != Serves::Metrics {
@@ -219,12 +219,12 @@ pub(super) fn bind_client_ports(config: &Config, tls: &Tls) -> Result<Vec<Client
         }
         let known =
             groups.iter_mut().find(|group| group.0.address == url.address && group.1 == serves);
-        let group = match known {
+        let (_, _, is_secure, is_plain) = match known {
             Some(group) => group,
             None => groups.push_mut((url, serves, false, false)),
         };
-        group.2 |= url.is_tls();
-        group.3 |= !url.is_tls();
+        *is_secure |= url.is_tls();
+        *is_plain |= !url.is_tls();
     }
     let open = |(url, serves, is_secure, is_plain): (&ListenUrl, _, _, _)| {
         let acceptor = match (&tls.client, is_secure) {

@@ -216,7 +216,7 @@ fn raft_config(config: &Config, platform: &Platform) -> RaftConfig {
 async fn watch_fatal(
     mut raft: watch::Receiver<Option<Fatal>>,
     mut backend: watch::Receiver<Option<StorageError>>,
-    to: watch::Sender<Option<Fatal>>,
+    fatal: watch::Sender<Option<Fatal>>,
 ) {
     let fault = tokio::select! {
         Ok(fault) = raft.wait_for(Option::is_some) => fault.clone(),
@@ -224,7 +224,7 @@ async fn watch_fatal(
         else => None,
     };
     if fault.is_some() {
-        to.send_replace(fault);
+        fatal.send_replace(fault);
     }
 }
 

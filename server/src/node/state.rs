@@ -67,7 +67,7 @@ fn convert_layout(config: &Config, backend: &Backend) -> Result<()> {
         (from, Some(to)) if from != to => {
             let size_bytes = backend.sizes().in_use_bytes;
             tracing::info!(%from, %to, size_bytes, "converting the database's layout");
-            // One member above the quota would make the whole cluster read-only.
+            // Allow 90 % of the quota, or the current size if larger: one member above the quota makes the cluster read-only.
             let size_max =
                 u64::try_from(config.quota_bytes).map_or(u64::MAX, |quota| quota / 10 * 9);
             let report = match backend.defragment_within(size_max.max(backend.sizes().quota_bytes())) {

@@ -9,12 +9,12 @@ use std::time::Duration;
 
 /// How long a member keeps running after applying its own removal, so that the others learn of it. As in etcd, a member
 /// that learns of its removal from a peer exits immediately.
-const REMOVED_TIME: Duration = Duration::from_secs(1);
+const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 /// How long in-flight requests may take once the listeners are closed.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Draining ends after `QUIET_POLLS` consecutive polls, this far apart, find no pending proposals. One poll is not enough,
 /// because a request that has arrived may not have been proposed yet.
-const QUIET_TIME: Duration = Duration::from_millis(10);
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
 const QUIET_POLLS: usize = 3;
 
 /// Why a member stops.
@@ -34,7 +34,7 @@ impl Member {
         let (mut removed, mut fatal) = (self.context.raft.removed(), self.fatal.clone());
         tokio::select! {
             () = async { let _ = removed.wait_for(|removed| *removed).await.map(|_| ()); } => StopReason::Removed(Duration::ZERO),
-            () = wait_for_own_removal(&self.context) => StopReason::Removed(REMOVED_TIME),
+            () = wait_for_own_removal(&self.context) => StopReason::Removed(REMOVAL_DELAY),
             fault = async { fatal.wait_for(Option::is_some).await.ok().and_then(|fault| fault.clone()) } => {
                 StopReason::Fatal(fault.unwrap_or_else(|| Fatal::new("the member stopped unexpectedly")))
             }
@@ -66,7 +66,7 @@ pub(super) async fn drain_requests(raft: &Raft<Outcome>) {
     let finished = async {
         let mut quiet = 0;
         while quiet < QUIET_POLLS {
-            tokio::time::sleep(QUIET_TIME).await;
+            tokio::time::sleep(POLL_INTERVAL).await;
             let is_quiet = raft.status().pending_proposals == 0;
             quiet = if is_quiet { quiet + 1 } else { 0 };
         }

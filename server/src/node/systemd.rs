@@ -17,9 +17,9 @@ pub(super) fn notify_ready() {
 /// Pings the watchdog twice per timeout while `is_alive` returns true. A hung member stops pinging, and systemd restarts it.
 pub(super) async fn ping_watchdog(is_alive: impl AsyncFn() -> bool) {
     let manager = ServiceManager::from_env();
-    let Some(time) = manager.watchdog_timeout() else { return };
+    let Some(timeout) = manager.watchdog_timeout() else { return };
     loop {
-        match tokio::time::timeout(time / 2, is_alive()).await {
+        match tokio::time::timeout(timeout / 2, is_alive()).await {
             Ok(true) => {
                 if let Err(error) = manager.alive() {
                     tracing::warn!(%error, "failed to notify init daemon");
@@ -29,6 +29,6 @@ pub(super) async fn ping_watchdog(is_alive: impl AsyncFn() -> bool) {
                 "skipping watchdog notification to init daemon: this member failed its liveness check"
             ),
         }
-        tokio::time::sleep(time / 2).await;
+        tokio::time::sleep(timeout / 2).await;
     }
 }

@@ -64,15 +64,15 @@ fn run(
     let start = Instant::now();
     let metrics = &options.metrics;
     loop {
-        let step = Instant::now();
-        let (removed, is_walk) = (compaction.n_removed(), compaction.is_walk_next());
+        let step_start = Instant::now();
+        let (removed_before, is_index_step) = (compaction.n_removed(), compaction.is_walk_next());
         let progress = compaction.step(options.batch_limit).map_err(Fatal::new)?;
-        let times = match is_walk {
+        let times = match is_index_step {
             true => &metrics.index_compaction_pause_ms,
             false => &metrics.compaction_pause_ms,
         };
-        times.observe(milliseconds(step.elapsed()));
-        metrics.compacted_rows.inc_by(compaction.n_removed() - removed);
+        times.observe(milliseconds(step_start.elapsed()));
+        metrics.compacted_rows.inc_by(compaction.n_removed() - removed_before);
         if progress != Progress::Working {
             break;
         }

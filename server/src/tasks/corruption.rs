@@ -58,13 +58,13 @@ fn response(state: &State, hash: &KvHash) -> HashKvResponse {
     }
 }
 
+/// Revision 0 means the current one.
 async fn hash(state: &State, revision: i64) -> Result<KvHash, String> {
     let store = state.store();
     let hash = quorate_threads::spawn_blocking(move || store.hash_kv(revision)).await;
     hash.map_err(|error| error.to_string())?.map_err(|error| error.to_string())
 }
 
-/// Compares this member's data with that of the others.
 pub struct CorruptionCheck {
     pub raft: Raft<Outcome>,
     pub state: Arc<State>,
@@ -125,9 +125,9 @@ impl CorruptionCheck {
         let responses = self.fetch_hashes(first.hash_revision).await;
         self.raft.read_index().await.map_err(|error| error.to_string())?;
         let second = hash(&self.state, 0).await?;
-        let is_same = first.hash_revision == second.hash_revision
+        let is_same_range = first.hash_revision == second.hash_revision
             && first.compact_revision == second.compact_revision;
-        if is_same && first.hash != second.hash {
+        if is_same_range && first.hash != second.hash {
             tracing::warn!(
                 revision = first.hash_revision,
                 "found hash mismatch between two local hashes of the same revision"
@@ -143,7 +143,7 @@ impl CorruptionCheck {
                 self.raise(*id).await;
             }
         }
-        self.compare(&first, &responses).await;
+        self.flag_minority(&first, &responses).await;
         Ok(())
     }
 
@@ -167,7 +167,7 @@ impl CorruptionCheck {
         for own in hashes.iter().rev() {
             n_checked += 1;
             let responses = self.fetch_hashes(own.hash_revision).await;
-            let is_same = self.compare(own, &responses).await;
+            let is_same = self.flag_minority(own, &responses).await;
             let n_comparable =
                 responses.iter().filter(|(_, hash)| is_comparable(own, hash)).count();
             if is_same && n_comparable == self.others().len() {
@@ -189,7 +189,7 @@ impl CorruptionCheck {
     }
 
     /// Raises alarms for the members in the minority. Returns false on a mismatch.
-    async fn compare(&self, own: &KvHash, responses: &[(MemberId, HashKvResponse)]) -> bool {
+    async fn flag_minority(&self, own: &KvHash, responses: &[(MemberId, HashKvResponse)]) -> bool {
         let comparable = responses.iter().filter(|(_, hash)| is_comparable(own, hash));
         let mut votes = vec![(self.state.cluster.local_id(), own.hash)];
         votes.extend(comparable.map(|(id, hash)| (*id, hash.hash)));
@@ -214,7 +214,7 @@ impl CorruptionCheck {
     /// Requests hashes from all other members concurrently. Omits those that cannot provide one.
     async fn fetch_hashes(&self, revision: i64) -> Vec<(MemberId, HashKvResponse)> {
         let body: Bytes = HashKvRequest { revision }.encode_to_vec().into();
-        let fetch_hashes = |id: MemberId| {
+        let fetch_one = |id: MemberId| {
             let body = body.clone();
             async move {
                 match self.raft.forward(id, HASH_REQUEST, body, RESPONSE_TIMEOUT).await {
@@ -231,7 +231,7 @@ impl CorruptionCheck {
                 }
             }
         };
-        join_all(self.others().into_iter().map(fetch_hashes)).await.into_iter().flatten().collect()
+        join_all(self.others().into_iter().map(fetch_one)).await.into_iter().flatten().collect()
     }
 
     async fn raise(&self, member_id: MemberId) {

@@ -37,13 +37,13 @@ pub async fn monitor_cluster_version(
 /// The version that the cluster should have, if it differs from the current one.
 fn version_to_set(state: &State) -> Option<String> {
     let downgrade = state.cluster.downgrade();
-    let now = state.cluster.version();
+    let current = state.cluster.version();
     let new_version = match downgrade.enabled {
         // A cluster that has no version yet first gets `CLUSTER_VERSION`, even during a downgrade.
-        true if now.is_some() => downgrade.target_version,
+        true if current.is_some() => downgrade.target_version,
         _ => CLUSTER_VERSION.to_owned(),
     };
-    (now.as_ref() != Some(&new_version)).then_some(new_version)
+    (current.as_ref() != Some(&new_version)).then_some(new_version)
 }
 
 async fn update_cluster_version(raft: &Raft<Outcome>, state: &State) {

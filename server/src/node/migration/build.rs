@@ -21,7 +21,7 @@ const CHUNK: u64 = 1 << 20;
 pub(super) fn build(layout: &Layout, options: &BackendOptions, stamp: String) -> Result<Origin> {
     let data_dir = layout.data_dir();
     let survivor = Survivor::open_locked(&data_dir).context("failed to read etcd's directory")?;
-    let etcd = reject_newer_version(survivor.database())?;
+    let etcd = supported_release(survivor.database())?;
     log_source(&survivor, &etcd, layout);
     reject_truncated_wal(&survivor)?;
     check_v2_keys(&survivor, layout)?;
@@ -57,7 +57,7 @@ fn log_source(survivor: &Survivor, etcd: &str, layout: &Layout) {
 }
 
 /// Returns the etcd release that wrote the database. Rejects releases newer than this server, whose data it may not understand.
-fn reject_newer_version(database: &Database) -> Result<String> {
+fn supported_release(database: &Database) -> Result<String> {
     let row = |name: &str, key: &[u8]| -> Result<Option<String>> {
         let bucket = database.bucket(name).context("failed to read etcd's database")?;
         let value = match bucket {

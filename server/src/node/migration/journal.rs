@@ -72,8 +72,8 @@ impl Origin {
             );
         }
         let member = if member.exists() { member } else { kept };
-        let kept = layout.kept_wal(&self.stamp).filter(|kept| kept.exists());
-        let wal = kept.unwrap_or_else(|| layout.wal_of(&member));
+        let kept_wal = layout.kept_wal(&self.stamp).filter(|kept| kept.exists());
+        let wal = kept_wal.unwrap_or_else(|| layout.wal_of(&member));
         Ok(fingerprint(&member, &wal)? == self.fingerprint)
     }
 }
@@ -109,9 +109,9 @@ pub(super) fn fingerprint(member: &Path, wal: &Path) -> Result<u32> {
             if !is_data {
                 continue;
             }
-            let about = std::fs::metadata(&path).map_err(failed("stat", &path))?;
+            let meta = std::fs::metadata(&path).map_err(failed("stat", &path))?;
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-            let text = format!("{name} {} {} {}\n", about.len(), about.mtime(), about.mtime_nsec());
+            let text = format!("{name} {} {} {}\n", meta.len(), meta.mtime(), meta.mtime_nsec());
             crc = crc32c::crc32c_append(crc, text.as_bytes());
         }
     }

@@ -51,13 +51,13 @@ impl Layout {
     /// The WAL has no dedicated directory, or a directory that must be renamed is a mount point.
     pub(super) fn check(&self) -> Result<()> {
         let (member, wal) = (self.member(), self.wal());
-        let is_separate = match &self.log {
-            WalLocation::Inside(below) => {
-                !below.as_os_str().is_empty() && !below.starts_with("snap")
+        let is_dedicated = match &self.log {
+            WalLocation::Inside(relative) => {
+                !relative.as_os_str().is_empty() && !relative.starts_with("snap")
             }
             WalLocation::Separate(wal) => !resolve(&member).starts_with(resolve(wal)),
         };
-        if !is_separate {
+        if !is_dedicated {
             refuse!(
                 "cannot migrate: etcd's WAL in {} is not in a dedicated directory. Stop etcd, move the *.wal files into a \
                  new directory, and pass it as --wal-dir.",
@@ -91,7 +91,7 @@ impl Layout {
     /// The WAL that belongs to `member`, which may have been renamed.
     pub(super) fn wal_of(&self, member: &Path) -> PathBuf {
         match &self.log {
-            WalLocation::Inside(below) => member.join(below),
+            WalLocation::Inside(relative) => member.join(relative),
             WalLocation::Separate(wal) => wal.clone(),
         }
     }
@@ -110,7 +110,7 @@ impl Layout {
 
     pub(super) fn staged_wal(&self) -> PathBuf {
         match &self.log {
-            WalLocation::Inside(below) => self.staging().join(below),
+            WalLocation::Inside(relative) => self.staging().join(relative),
             WalLocation::Separate(wal) => with_suffix(wal, ".takeover"),
         }
     }

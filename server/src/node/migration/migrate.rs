@@ -21,7 +21,7 @@ pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Res
         return Ok(());
     }
     let disk = options.disk.as_ref();
-    let _only_start = lock_root(&layout.root)?;
+    let _root_lock = lock_root(&layout.root)?;
     if let Some(origin) = Origin::read(layout)? {
         if origin.is_current(layout)? {
             return finish(&origin, layout, options);
@@ -53,8 +53,8 @@ pub(in crate::node) fn migrate(layout: &Layout, options: &BackendOptions) -> Res
         Ok(origin) => origin,
         Err(error) => {
             // Return the original error, not the cleanup's.
-            if let Err(second) = remove_leftovers(disk, layout) {
-                tracing::warn!(error = %second, "failed to remove the partial migration; the next start will retry");
+            if let Err(cleanup) = remove_leftovers(disk, layout) {
+                tracing::warn!(error = %cleanup, "failed to remove the partial migration; the next start will retry");
             }
             return Err(unchanged(error));
         }
