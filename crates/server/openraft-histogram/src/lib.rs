@@ -46,13 +46,13 @@ impl<T> Histogram<T> {
     }
 
     /// The lower bound of the bucket that contains the `permille` quantile, or 0 if the histogram is empty.
-    fn at(&self, permille: u64) -> u64 {
+    fn quantile(&self, permille: u64) -> u64 {
         let wanted = (u128::from(self.total()) * u128::from(permille)).div_ceil(1000).max(1);
         let mut seen = 0;
         for (index, count) in self.counts.iter().enumerate() {
             seen += u128::from(*count);
             if seen >= wanted {
-                return least(index);
+                return lower_bound(index);
             }
         }
         0
@@ -61,14 +61,14 @@ impl<T> Histogram<T> {
     pub fn percentile_stats(&self) -> PercentileStats {
         PercentileStats {
             samples: self.total(),
-            p0_1: self.at(1),
-            p1: self.at(10),
-            p5: self.at(50),
-            p10: self.at(100),
-            p50: self.at(500),
-            p90: self.at(900),
-            p99: self.at(990),
-            p99_9: self.at(999),
+            p0_1: self.quantile(1),
+            p1: self.quantile(10),
+            p5: self.quantile(50),
+            p10: self.quantile(100),
+            p50: self.quantile(500),
+            p90: self.quantile(900),
+            p99: self.quantile(990),
+            p99_9: self.quantile(999),
         }
     }
 }
@@ -82,8 +82,7 @@ fn bucket(value: u64) -> usize {
     4 + (highest as usize - 2) * 4 + quarter as usize
 }
 
-/// The lower bound of a bucket.
-fn least(bucket: usize) -> u64 {
+fn lower_bound(bucket: usize) -> u64 {
     if bucket < 4 {
         return bucket as u64;
     }
@@ -156,9 +155,9 @@ mod tests {
     #[test]
     fn buckets_follow_each_other_and_hold_their_values() {
         for index in 0..BUCKETS {
-            assert_eq!(bucket(least(index)), index);
+            assert_eq!(bucket(lower_bound(index)), index);
             if index > 0 {
-                assert_eq!(bucket(least(index) - 1), index - 1);
+                assert_eq!(bucket(lower_bound(index) - 1), index - 1);
             }
         }
         assert_eq!(bucket(u64::MAX), BUCKETS - 1);

@@ -110,7 +110,7 @@ impl<T: Send + 'static> Caller<T> {
 
     /// Delivers each response on its caller's runtime, so that a connection finds all its responses in one wakeup.
     pub(crate) fn respond_all(mut answers: Vec<(Caller<T>, T)>) {
-        let each = |answers: Vec<(Caller<T>, T)>| {
+        let send_each = |answers: Vec<(Caller<T>, T)>| {
             answers.into_iter().for_each(|(caller, answer)| caller.answer(answer));
         };
         // Spawn one task for each runtime. A single remaining response is sent directly.
@@ -119,9 +119,9 @@ impl<T: Send + 'static> Caller<T> {
             let id = runtime.id();
             let others = answers.extract_if(.., |(caller, _)| caller.runtime.id() != id).collect();
             let own = std::mem::replace(&mut answers, others);
-            runtime.spawn(async move { each(own) });
+            runtime.spawn(async move { send_each(own) });
         }
-        each(answers);
+        send_each(answers);
     }
 }
 

@@ -1,7 +1,7 @@
 //! Tells apart clusters that have the same cluster ID.
 //!
 //! etcd derives its IDs from the flags, so members that lose their data and bootstrap again found a second cluster with
-//! the IDs of the first. Raft cannot tell their logs apart. Each founding therefore has a random ID.
+//! the IDs of the first. Raft cannot tell their logs apart. Each *founding* (bootstrap or restore) gets a random ID.
 //!
 //! Every new member draws an ID, and adopts its leader's before it stores that leader's entries. A committed entry is
 //! on a quorum and on every later leader, so from the first commit on, all leaders have the same ID. A member that knows
@@ -72,9 +72,9 @@ impl OwnFounding {
         // A random ID whose lowest bit marks a restore. `max` keeps it distinct from `INHERITED`.
         let drawn = (quorate_threads::random() & !RESTORED).max(2) | u64::from(is_restored);
         if is_from_a_leader(&own.log.last()) {
-            own.set(read).await?;
+            own.adopt_id(read).await?;
         } else {
-            own.set(move |disk, dir| write(disk, dir, drawn)).await?;
+            own.adopt_id(move |disk, dir| write(disk, dir, drawn)).await?;
         }
         Ok(own)
     }
@@ -128,7 +128,7 @@ impl OwnFounding {
                 return Err(self.reject_other_origin(&caller));
             }
             if id != own.id {
-                self.set(move |disk, dir| write(disk, dir, id)).await.map_err(|fatal| {
+                self.adopt_id(move |disk, dir| write(disk, dir, id)).await.map_err(|fatal| {
                     self.progress.fail(&fatal);
                     PeerError::Refused(fatal.to_string())
                 })?;
@@ -154,7 +154,7 @@ impl OwnFounding {
     }
 
     /// Reads or writes the ID file on a blocking thread, and adopts the ID that `access` returns.
-    async fn set(
+    async fn adopt_id(
         &self,
         access: impl FnOnce(&dyn Disk, &Path) -> io::Result<u64> + Send + 'static,
     ) -> Result<(), Fatal> {

@@ -41,7 +41,7 @@ use quorate_state::types::MemberId;
 const PING_MIN: Duration = Duration::from_millis(100);
 /// Delay before pinging a peer that closed its stream. A leader closes the stream when it removes this member. The
 /// delay lets the leader apply the removal first, so that its response to the ping reports the removal.
-const APPLY_TIME: Duration = Duration::from_millis(20);
+const HANG_UP_DELAY: Duration = Duration::from_millis(20);
 
 /// The gRPC transport to the peers. Clones share all state.
 #[derive(Clone)]
@@ -174,16 +174,16 @@ impl Inner {
         }
     }
 
-    /// Makes one RPC, and returns its response.
+    /// Like `send`, but boxed and without the connection.
     fn call<Q: Send + 'static, A: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         lane: Lane,
         message: Q,
         limit: Option<Duration>,
-        send: Method<Q, A>,
+        method: Method<Q, A>,
     ) -> Call<A> {
-        let sending = self.clone().send(to, lane, message, limit, send);
+        let sending = self.clone().send(to, lane, message, limit, method);
         Box::pin(async move { Ok(sending.await?.0) })
     }
 
@@ -194,7 +194,7 @@ impl Inner {
         lane: Lane,
         message: Q,
         limit: Option<Duration>,
-        send: Method<Q, A>,
+        method: Method<Q, A>,
     ) -> Result<(A, Arc<Connection>), PeerError> {
         let peer = self.peer(to)?;
         let (connection, route) = peer.connection(lane, |url| self.connect(&peer, lane, url))?;
@@ -205,7 +205,7 @@ impl Inner {
         if lane == Lane::Bulk {
             request.metadata_mut().insert(BULK, AsciiMetadataValue::from_static("1"));
         }
-        let sending = send(client, request).map_err(|status| self.error(&status));
+        let sending = method(client, request).map_err(|status| self.error(&status));
         let answer = match limit {
             Some(limit) => timeout(limit, sending).await.unwrap_or(Err(PeerError::Timeout)),
             None => tokio::select! {
@@ -217,8 +217,8 @@ impl Inner {
         Ok((answer.inspect_err(|_| peer.count_failure())?.into_inner(), connection))
     }
 
-    /// Wraps a response stream: counts its bytes and failures, and fails it if the connection is closed as dead.
-    fn answers<A: Send + 'static>(
+    /// Counts a response stream's bytes (estimated by `size`) and failures. Fails it if the connection is closed as dead.
+    fn monitor<A: Send + 'static>(
         self: &Arc<Self>,
         to: MemberId,
         (answers, connection): (Streaming<A>, Arc<Connection>),
@@ -269,7 +269,7 @@ impl Inner {
             let link_event = async {
                 tokio::select! {
                     () = peer.appeared.notified() => {}
-                    () = peer.hung_up.notified() => tokio::time::sleep(APPLY_TIME).await,
+                    () = peer.hung_up.notified() => tokio::time::sleep(HANG_UP_DELAY).await,
                 }
                 tokio::time::sleep_until(earliest).await;
             };
@@ -389,7 +389,7 @@ impl PeerTransport for GrpcTransport {
         let opening = inner.clone().send(to, lane, requests, None, |mut client, request| {
             async move { client.append(request).await }.boxed()
         });
-        Box::pin(async move { Ok(inner.answers(to, opening.await?, |_| 24)) })
+        Box::pin(async move { Ok(inner.monitor(to, opening.await?, |_| 24)) })
     }
 
     fn vote(
@@ -435,7 +435,7 @@ impl PeerTransport for GrpcTransport {
         let opening = inner.clone().send(to, Lane::Bulk, requests, None, |mut client, request| {
             async move { client.relay(request).await }.boxed()
         });
-        Box::pin(async move { Ok(inner.answers(to, opening.await?, |_| 16)) })
+        Box::pin(async move { Ok(inner.monitor(to, opening.await?, |_| 16)) })
     }
 
     fn forward(

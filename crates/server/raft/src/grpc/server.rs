@@ -147,9 +147,9 @@ fn until_broken<T: Send + 'static>(
     link: Option<Arc<PeerLink>>,
     size: fn(&T) -> usize,
 ) -> futures::stream::BoxStream<'static, T> {
-    let calling = link.map(StreamGuard);
+    let guard = link.map(StreamGuard);
     let count = move |item: Result<T, Status>| {
-        match (&item, &calling) {
+        match (&item, &guard) {
             (Ok(message), Some(StreamGuard(link))) => link.received(size(message)),
             (Err(_), Some(StreamGuard(link))) => link.count_stream_failure(),
             _ => {}

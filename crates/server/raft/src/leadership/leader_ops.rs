@@ -11,7 +11,7 @@ use quorate_proto::raftpb::{ConfChange, ConfChangeType};
 use tokio::sync::{Mutex, mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use crate::membership::Membership;
+use crate::membership::{Membership, StoredMembership};
 use crate::read::quorum_check::{ConfirmRequest, is_majority};
 use crate::state_machine::apply_thread::Progress;
 use crate::type_config::{
@@ -78,7 +78,7 @@ impl LeaderOps {
     /// Appends a configuration change and waits until it is applied here.
     pub(crate) async fn change(&self, change: ConfChange) -> Result<(), LeaderOpError> {
         let _one_at_a_time = self.change.lock().await;
-        let base = self.settled().await?;
+        let base = self.applied_membership().await?;
         let mut after = base.membership.changed_by(&change).map_err(LeaderOpError::Invalid)?;
         let id = change.node_id();
         let reject = |error: EtcdError| LeaderOpError::Invalid(error.text().to_owned());
@@ -112,7 +112,7 @@ impl LeaderOps {
     /// Makes a joining voter count towards the quorum, unless the new quorum does not respond.
     pub(crate) async fn activate_voter(&self, id: MemberId) -> Result<(), LeaderOpError> {
         let _one_at_a_time = self.change.lock().await;
-        let base = self.settled().await?;
+        let base = self.applied_membership().await?;
         let mut after = base.membership.clone();
         let Some(peer) = after.members.get_mut(&id).filter(|peer| peer.is_joining) else {
             return Ok(());
@@ -174,7 +174,7 @@ impl LeaderOps {
     }
 
     /// Waits until every entry left by earlier leaders is applied here, then returns the current membership.
-    async fn settled(&self) -> Result<crate::membership::StoredMembership, LeaderOpError> {
+    async fn applied_membership(&self) -> Result<StoredMembership, LeaderOpError> {
         let index = self.read_index(None).await?.index;
         let mut applied = self.progress.applied.subscribe();
         applied.wait_for(|mark| mark.index >= index).await.map_err(|_| LeaderOpError::Stopped)?;
@@ -186,15 +186,15 @@ impl LeaderOps {
 
     async fn append(
         &self,
-        base: crate::membership::StoredMembership,
+        base: StoredMembership,
         change: ConfChange,
         after: Membership,
     ) -> Result<(), LeaderOpError> {
         let last_membership_log_id = *core_stored_membership(&base).log_id();
-        let core = core_membership(&after);
+        let membership = core_membership(&after);
         let payload = EntryData::Change(Arc::new(Change::new(change, after)));
         let condition = Precondition::LastMembershipLogId { last_membership_log_id };
-        match self.core.append_membership(core, payload, [condition]).await {
+        match self.core.append_membership(membership, payload, [condition]).await {
             Ok(_) => Ok(()),
             Err(RaftError::APIError(error)) => Err(match error {
                 ClientWriteError::ForwardToLeader(_) => LeaderOpError::Unavailable,

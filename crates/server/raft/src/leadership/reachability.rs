@@ -54,10 +54,10 @@ fn is_cut_off<O: Send + 'static>(raft: &Raft<O>, time_limit: Duration) -> bool {
     let others: Vec<PeerStats> =
         voters.iter().filter(|id| **id != own).map(|id| raft.peer_stats(*id)).collect();
     // A peer that has never sent a request may still be starting, so its silence counts from its first response.
-    let reaching = |peer: &&PeerStats| {
+    let can_reach_us = |peer: &&PeerStats| {
         peer.last_request_at.or(peer.active_since).is_none_or(|at| at.elapsed() < time_limit)
     };
-    let answering = |peer: &&PeerStats| peer.active_since.is_some();
-    others.iter().filter(reaching).count() + 1 < quorum
-        && others.iter().filter(answering).count() >= quorum
+    let is_reachable = |peer: &&PeerStats| peer.active_since.is_some();
+    others.iter().filter(can_reach_us).count() + 1 < quorum
+        && others.iter().filter(is_reachable).count() >= quorum
 }

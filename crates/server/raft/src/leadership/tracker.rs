@@ -120,8 +120,8 @@ impl LeaderWatch {
         }
     }
 
-    /// A leader without a quorum alternates between silence and heartbeats. Otherwise it would keep the members that
-    /// still hear it from electing a new leader, which takes up to 1.4 timeouts. openraft's own version of this starts
+    /// A leader without a quorum alternates between silence and heartbeats, two election timeouts each. The silence lets
+    /// the members that still hear it elect a new leader, which takes up to 1.4 timeouts. openraft's own silence starts
     /// after 0.7 timeouts, and would turn a pause that etcd survives into an election.
     fn should_be_quiet(&self, info: &LeaderInfo) -> bool {
         if info.role != Role::Leader || info.leader.is_some() {
@@ -152,16 +152,16 @@ impl LeaderWatch {
     /// not identify a leader, because openraft allows several leaders in one term.
     fn current_info(&self, first_seen: &mut Option<(LeaderId, Instant)>) -> LeaderInfo {
         let metrics = self.core.server_metrics();
-        let (term, state, named) = {
+        let (term, state, reported) = {
             let metrics = metrics.borrow_watched();
             (metrics.vote.leader_id.term, metrics.state, metrics.current_leader)
         };
-        let named_id = named.map(|node_id| LeaderId { term, node_id });
-        if first_seen.map(|(leader_id, _)| leader_id) != named_id {
-            *first_seen = named_id.map(|leader_id| (leader_id, Instant::now()));
+        let reported_id = reported.map(|node_id| LeaderId { term, node_id });
+        if first_seen.map(|(leader_id, _)| leader_id) != reported_id {
+            *first_seen = reported_id.map(|leader_id| (leader_id, Instant::now()));
         }
         let elected_at = first_seen.map(|(_, at)| at);
-        let leader = named.filter(|leader| {
+        let leader = reported.filter(|leader| {
             // A new leader gets one election timeout to make contact.
             elected_at.is_some_and(|at| at.elapsed() <= self.election) || self.is_alive(*leader)
         });

@@ -25,7 +25,7 @@ use crate::type_config::{LeaderId, LogId, ORIGIN, Vote, log_id, mark};
 use quorate_storage::SyncedLog;
 
 /// Entries per read while scanning for memberships.
-const SCAN: usize = 256;
+const SCAN_BATCH: usize = 256;
 
 /// The expected owner of the log, and its retention and sync settings.
 pub(crate) struct LogIdentity {
@@ -95,7 +95,7 @@ pub(crate) fn open(
     };
     join_log_and_state(&identity.dir, &mut writer, &mut replay, &state)?;
     let boot = Boot { reader: writer.entry_reader(), replay, applied: applied.clone() };
-    let (purged, found) = boot.cut_and_scan(identity.catchup_entries)?;
+    let (purged, found) = boot.purge_point_and_scan(identity.catchup_entries)?;
     let last = boot.last(purged)?;
     if applied.membership.membership.members.is_empty() {
         applied.membership = found.at_applied.clone();
@@ -162,7 +162,7 @@ struct Boot {
 
 /// The result of scanning the configuration entries.
 #[derive(Default)]
-struct Found {
+struct Memberships {
     /// The resulting membership of each entry that does not carry its own.
     known: BTreeMap<u64, Membership>,
     /// The membership at the applied entry, computed from the log.
@@ -173,20 +173,20 @@ struct Found {
 
 impl Boot {
     /// Decides which entries are reported to openraft as purged, and scans the rest for memberships.
-    fn cut_and_scan(&self, catchup_entries: u64) -> Result<(LogId, Found), Fatal> {
+    fn purge_point_and_scan(&self, catchup_entries: u64) -> Result<(LogId, Memberships), Fatal> {
         let applied = self.applied.mark.index;
         // If the state has no membership, the membership must be computed from the whole log.
         let needs_all = self.applied.membership.membership.members.is_empty();
         let target_index = if needs_all { 0 } else { applied.saturating_sub(catchup_entries) };
-        if let Some(found) = self.scan(self.cut_at(target_index)?)? {
-            return Ok((self.cut_at(target_index.max(self.first_state(applied)))?, found));
+        if let Some(found) = self.scan(self.purge_point(target_index)?)? {
+            return Ok((self.purge_point(target_index.max(self.first_state(applied)))?, found));
         }
         // Entries written by etcd do not carry their membership. So memberships can only be computed starting at the
         // entry that set the state's membership. Earlier entries are never sent to followers; a follower that needs
         // them gets a snapshot.
-        let purged = self.cut_at(target_index.max(self.applied.membership.mark.index))?;
+        let purged = self.purge_point(target_index.max(self.applied.membership.mark.index))?;
         let found = self.scan(purged)?;
-        let purged = self.cut_at(purged.index.max(self.first_state(applied)))?;
+        let purged = self.purge_point(purged.index.max(self.first_state(applied)))?;
         match found {
             Some(found) => Ok((purged, found)),
             None => Err(Fatal::new(
@@ -203,7 +203,7 @@ impl Boot {
     }
 
     /// The log ID to report as last purged: that of `target_index`, or of the nearest entry that the log allows.
-    fn cut_at(&self, target_index: u64) -> Result<LogId, Fatal> {
+    fn purge_point(&self, target_index: u64) -> Result<LogId, Fatal> {
         let before_first = self.replay.first_index - 1;
         let last = self.replay.last_index();
         let cut = target_index.min(last);
@@ -211,7 +211,7 @@ impl Boot {
             self.log_id_at(cut)?
         } else if before_first == 0 {
             ORIGIN
-        } else if let Some(log_id) = self.recorded(before_first) {
+        } else if let Some(log_id) = self.recorded_id(before_first) {
             log_id
         } else if last > before_first {
             self.log_id_at(self.replay.first_index)?
@@ -232,7 +232,7 @@ impl Boot {
     }
 
     /// The log ID of a purged entry, if a snapshot record or the state machine has it.
-    fn recorded(&self, index: u64) -> Option<LogId> {
+    fn recorded_id(&self, index: u64) -> Option<LogId> {
         if self.applied.mark.index == index {
             return Some(log_id(&self.applied.mark));
         }
@@ -271,29 +271,29 @@ impl Boot {
     }
 
     /// Scans the entries after `purged`. Returns `None` if a membership cannot be determined.
-    fn scan(&self, purged: LogId) -> Result<Option<Found>, Fatal> {
-        let mut found = Found::default();
+    fn scan(&self, purged: LogId) -> Result<Option<Memberships>, Fatal> {
+        let mut found = Memberships::default();
         // The membership at the scan position, or `None` while it is unknown.
         let mut current = (purged.index == 0).then(Membership::default);
         let applied = self.applied.mark.index;
         let applied_membership = self.state_machine_membership();
-        let machines_index = self.applied.membership.mark.index;
-        if purged.index == applied || purged.index >= machines_index {
+        let last_change_index = self.applied.membership.mark.index;
+        if purged.index == applied || purged.index >= last_change_index {
             current = applied_membership.clone().or(current);
         }
         let mut index = purged.index;
-        for entry_refs in self.entry_refs_after(purged).chunks(SCAN) {
+        for entry_refs in self.entry_refs_after(purged).chunks(SCAN_BATCH) {
             for entry in self.reader.read_run(entry_refs).map_err(Fatal::new)? {
                 index += 1;
                 if entry.r#type() != EntryType::EntryNormal {
-                    let was_rejected = machines_index < index && index <= applied;
+                    let was_rejected = last_change_index < index && index <= applied;
                     let after = match &applied_membership {
                         // This entry was applied after the state's last membership change, so it was rejected and
                         // changed nothing.
                         Some(applied_membership) if was_rejected => {
                             Some(applied_membership.clone())
                         }
-                        _ => self.after(&entry, current.as_ref())?,
+                        _ => self.membership_after(&entry, current.as_ref())?,
                     };
                     let Some(after) = after else { return Ok(None) };
                     if entry.membership.is_none() {
@@ -320,7 +320,7 @@ impl Boot {
     }
 
     /// The membership after a configuration entry. `None` if the entry carries none and `before` is unknown.
-    fn after(
+    fn membership_after(
         &self,
         entry: &raftpb::Entry,
         before: Option<&Membership>,

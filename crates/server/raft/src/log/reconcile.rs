@@ -62,9 +62,9 @@ impl StateSide<'_> {
 
 /// The last index whose state cannot be rebuilt by applying the log to an empty state, or 0 if there is none.
 ///
-/// A log that begins at entry 1 is not enough: a restore writes such a log, but its keys are only in the database. Its
-/// snapshot record looks like any of etcd's. Only the records of Quorate's local snapshots, which have both a leader and
-/// a membership, are known to add nothing to the entries before them.
+/// A log that begins at entry 1 is not enough: a restore writes such a log, but its keys are only in the database. A
+/// restore's snapshot record looks like any that etcd writes, so every record counts as unreplayable. The exception is
+/// Quorate's local snapshots, which only summarize earlier entries. Their records have both a leader and a membership.
 pub(super) fn last_unreplayable(replay: &Replay) -> u64 {
     let is_local =
         |record: &walpb::Snapshot| record.leader_member_id.is_some() && record.conf_state.is_some();
@@ -72,8 +72,8 @@ pub(super) fn last_unreplayable(replay: &Replay) -> u64 {
         true => replay.hard_state.commit(),
         false => 0,
     };
-    let received = replay.snapshots.iter().filter(|record| !is_local(record));
-    received.map(walpb::Snapshot::index).fold(purged.max(replay.first_index - 1), u64::max)
+    let others = replay.snapshots.iter().filter(|record| !is_local(record));
+    others.map(walpb::Snapshot::index).fold(purged.max(replay.first_index - 1), u64::max)
 }
 
 /// Verifies that the log and the state belong together. If an installed snapshot has superseded the log, restarts the
@@ -98,20 +98,20 @@ pub fn join_log_and_state(
         None => None,
     };
     let is_committed = applied.index <= replay.hard_state.commit();
-    // The state is ahead of the log: the log lacks the applied entry, or has another, uncommitted entry there.
-    let is_overtaken = match &logged {
+    // The log lacks the applied entry, or has another, uncommitted entry there.
+    let is_state_ahead = match &logged {
         Some(logged) => !is_committed && logged != applied,
         None => applied.index > replay.last_index(),
     };
     // Run these checks before the check for a lost tail, because another cluster's log can look like a log that lost
     // its tail.
-    if is_overtaken {
+    if is_state_ahead {
         reject_other_cluster(dir, replay, state)?;
     } else if let Some(logged) = logged.filter(|logged| logged != applied) {
         reject_conflicting_entry(dir, replay, applied, &logged)?;
     }
     reject_lost_tail(dir, replay, state.synced)?;
-    if is_overtaken { finish_snapshot_install(writer, replay, applied) } else { Ok(()) }
+    if is_state_ahead { finish_snapshot_install(writer, replay, applied) } else { Ok(()) }
 }
 
 /// Synced entries must still be in the file. Otherwise the log has lost entries that other members rely on, and this

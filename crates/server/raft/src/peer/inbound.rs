@@ -105,7 +105,7 @@ impl PeerHandler for Inbound {
             if only_asks {
                 return quorum_check::answers(log, requests);
             }
-            append(core, caller.id, contact, progress, admitted(log, requests))
+            append(core, caller.id, contact, progress, throttled(log, requests))
         };
         answers.flatten_stream().boxed()
     }
@@ -222,7 +222,7 @@ impl PeerHandler for Inbound {
 
 /// Delays entries while the log has no room. After [`ROOM_WAIT`], the stream ends and the leader retries with a
 /// backoff.
-fn admitted(
+fn throttled(
     log: LogStore,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> BoxStream<'static, pb::AppendRequest> {
@@ -249,11 +249,11 @@ fn append(
     progress: Arc<Progress>,
     requests: BoxStream<'static, pb::AppendRequest>,
 ) -> ResponseStream<pb::AppendResponse> {
-    let claimed = AckClaim::default();
-    let claims = claimed.clone();
+    let claim = AckClaim::default();
+    let claim_writer = claim.clone();
     let requests = requests.scan((), move |(), request| {
         contact.note(from);
-        claims.note(&request);
+        claim_writer.note(&request);
         let request = wire::append_from(request);
         if let Err(reason) = &request {
             // The stream ends here, and the leader resends the request. If it still cannot be decoded, the error is
@@ -269,7 +269,7 @@ fn append(
     let answer = move |result: Result<StreamAppendResult<TypeConfig>, _>| {
         let result = result.map_err(|_| stopped())?;
         if let Err(StreamAppendError::Conflict(conflict)) = &result
-            && let Some(reason) = claimed.lost(conflict)
+            && let Some(reason) = claim.lost(conflict)
         {
             progress.fail(&Fatal::new(&reason));
             return Err(PeerError::Refused(reason));
@@ -345,22 +345,22 @@ async fn receive(
     inbound.founding.clone().follow(caller, vote.leader_id).await?;
     let (from, disk) = (vote.leader_id.node_id, inbound.disk.clone());
     tracing::info!(from = format_args!("{from:x}"), index = last.index, "receiving a snapshot");
-    let mut arrival = SnapshotTransfer::new(&**observer, from);
+    let mut transfer = SnapshotTransfer::new(&**observer, from);
     let path =
         snap_dir.join(format!("tmp{:016x}{:08x}", last.index, quorate_threads::random() >> 32));
     let interrupted = |error: Interrupted| PeerError::Refused(error.to_string());
-    let mut incoming =
+    let mut partial =
         spawn_blocking(move || SnapshotFile::create(disk, path)).await.map_err(interrupted)??;
     let mut batches = chunks.ready_chunks(SNAPSHOT_CHUNKS);
     // Without a limit, a leader that vanishes would leave its partial file on this disk.
     let limit = inbound.progress_timeout;
     while let Some(batch) = timeout(limit, batches.next()).await.map_err(|_| PeerError::Timeout)? {
         contact.note(from);
-        let write = move || batch.into_iter().try_fold(incoming, |file, chunk| file.take(&chunk?));
-        incoming = spawn_blocking(write).await.map_err(interrupted)??;
+        let write = move || batch.into_iter().try_fold(partial, |file, chunk| file.take(&chunk?));
+        partial = spawn_blocking(write).await.map_err(interrupted)??;
     }
-    let file = incoming.finish()?;
-    observer.snapshot_saved(arrival.start.elapsed(), file.sync);
+    let file = partial.finish()?;
+    observer.snapshot_saved(transfer.start.elapsed(), file.sync);
     let meta = CoreSnapshotMeta {
         last_log_id: Some(last),
         last_membership: core_stored_membership(&membership),
@@ -370,7 +370,7 @@ async fn receive(
     let snapshot = CoreSnapshot { meta, snapshot: image };
     let answer = core.install_full_snapshot(vote, snapshot).await.map_err(|_| stopped())?;
     tracing::info!(index = last.index, "applied snapshot");
-    arrival.is_complete = true;
+    transfer.is_complete = true;
     Ok(pb::SnapshotResponse { ballot: Some(wire::ballot_to(&answer.vote)) })
 }
 

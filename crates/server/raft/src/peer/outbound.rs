@@ -265,8 +265,8 @@ fn empty_probe(
 
 type AppendRequests = BoxStream<'static, AppendEntriesRequest<TypeConfig>>;
 
-/// Ends `requests` after one that follows a purged entry. openraft can resume an outdated stream. It would send empty
-/// requests on it forever, and never notice that a snapshot has since moved the follower on.
+/// Ends the stream after an empty request whose previous entry is purged. openraft can resume an outdated stream, and
+/// would send empty requests forever without noticing that a snapshot has since advanced the follower.
 fn until_purged(requests: AppendRequests, log: LogStore) -> AppendRequests {
     let next = |open: Option<(AppendRequests, LogStore)>| async {
         let (mut requests, log) = open?;

@@ -22,7 +22,7 @@ use crate::type_config::SubmitFailure;
 use quorate_state::types::MemberId;
 
 /// Maximum number of batches queued for the transport.
-const BATCHES: usize = 16;
+const QUEUED_BATCHES_MAX: usize = 16;
 /// Maximum number of proposals in a batch.
 const BATCH_MAX: usize = 1024;
 /// A batch is full once its proposals reach this many bytes.
@@ -30,7 +30,7 @@ const BATCH_BYTES: usize = 1 << 20;
 /// Timeout for opening a stream.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(1);
 /// Delay after a failed attempt to open a stream.
-const PAUSE: Duration = Duration::from_millis(50);
+const REOPEN_DELAY: Duration = Duration::from_millis(50);
 
 /// A request to relay to the leader.
 pub(crate) enum RelayItem {
@@ -114,19 +114,19 @@ impl Relay {
 
     async fn open(&self, leader: Option<MemberId>) -> Option<Session> {
         let leader = leader.filter(|leader| *leader != self.member_id)?;
-        let (requests, receiver) = mpsc::channel(BATCHES);
+        let (requests, receiver) = mpsc::channel(QUEUED_BATCHES_MAX);
         let opening = self.transport.relay(leader, ReceiverStream::new(receiver).boxed());
         let opened = tokio::time::timeout(OPEN_TIMEOUT, opening).await;
         match opened.unwrap_or(Err(PeerError::Timeout)) {
-            Ok(answers) => {
+            Ok(responses) => {
                 let reads = Reads::default();
-                let reader = read_answers(answers, self.answers.clone(), reads.clone());
+                let reader = read_responses(responses, self.answers.clone(), reads.clone());
                 let (closed, time_limit) = (CancellationToken::new(), self.time_limit);
-                let over = closed.clone().cancelled_owned();
+                let on_close = closed.clone().cancelled_owned();
                 let reader = tokio::spawn(async move {
                     tokio::select! {
                         () = reader => {}
-                        () = over.then(|()| tokio::time::sleep(time_limit)) => {}
+                        () = on_close.then(|()| tokio::time::sleep(time_limit)) => {}
                     }
                 });
                 Some(Session {
@@ -140,7 +140,7 @@ impl Relay {
             }
             Err(error) => {
                 self.answers.peer_error(&error);
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(REOPEN_DELAY).await;
                 None
             }
         }
@@ -224,33 +224,33 @@ impl Relay {
     }
 }
 
-async fn read_answers(
+async fn read_responses(
     mut stream: ResponseStream<pb::RelayResponse>,
-    answers: Arc<dyn RelayListener>,
+    listener: Arc<dyn RelayListener>,
     reads: Reads,
 ) {
     while let Some(answer) = stream.next().await {
         let answer = match answer {
             Ok(answer) => answer,
             Err(error) => {
-                answers.peer_error(&error);
+                listener.peer_error(&error);
                 break;
             }
         };
         for id in answer.rejected {
-            answers.submit_failed(id, SubmitFailure::Rejected);
+            listener.submit_failed(id, SubmitFailure::Rejected);
         }
         for id in answer.discarded {
-            answers.submit_failed(id, SubmitFailure::Discarded);
+            listener.submit_failed(id, SubmitFailure::Discarded);
         }
         if let Some(number) = answer.read {
-            for reader in reads.lock().remove(&number).unwrap_or_default() {
+            for waiter in reads.lock().remove(&number).unwrap_or_default() {
                 // The caller may have stopped waiting for the read index.
-                let _ = reader.send(answer.index);
+                let _ = waiter.send(answer.index);
             }
         }
         if answer.conf_change_id != 0 {
-            answers.refused(answer.conf_change_id, answer.conf_change_refusal);
+            listener.refused(answer.conf_change_id, answer.conf_change_refusal);
         }
     }
     // Pending reads see their sender dropped and retry.

@@ -47,7 +47,7 @@ impl NetSnapshot<TypeConfig> for Link {
             if self.can_receive().await {
                 return self.send(&vote, source, transfer).await;
             }
-            // Waiting for a dead member must hold neither the log nor a view of the database.
+            // Waiting for a dead member must neither block log purging nor pin a view of the database.
             drop((transfer, source));
             while !self.can_receive().await {
                 sleep(self.heartbeat_interval).await;
@@ -72,7 +72,7 @@ impl Link {
         let (to, index) = (self.target, last.index);
         tracing::info!(to = format_args!("{to:x}"), index, "sending a snapshot");
         let (sender, chunks) = mpsc::channel(SNAPSHOT_CHUNKS);
-        quorate_threads::spawn("snapshot-send", move || produce(header, source, &sender))
+        quorate_threads::spawn("snapshot-send", move || write_chunks(header, source, &sender))
             .map_err(|error| StreamingError::Network(NetworkError::new(&error)))?;
         let follower = self.follower.clone();
         let count = move |chunk: &pb::SnapshotChunk| {
@@ -101,7 +101,7 @@ impl Link {
     }
 }
 
-/// Holds the log after a snapshot, and reports how the transfer ended, also if it is cancelled.
+/// Keeps the entries after the snapshot from being purged. Reports the outcome on drop, even if cancelled.
 struct Transfer<'a> {
     link: &'a Link,
     started: Option<Instant>,
@@ -148,7 +148,7 @@ fn header(
 }
 
 /// Writes the snapshot as chunks. Runs on a dedicated thread, because both reading and sending can block.
-fn produce(
+fn write_chunks(
     header: pb::SnapshotHeader,
     source: SnapshotSource,
     sender: &mpsc::Sender<pb::SnapshotChunk>,
@@ -167,7 +167,7 @@ fn produce(
 
 struct ChunkWriter<'a> {
     sender: &'a mpsc::Sender<pb::SnapshotChunk>,
-    /// Sent with the first data, because it starts the receiver's timeout, and a large database is scanned first.
+    /// Held until the first data is ready: the header starts the receiver's timeout, and a large database is scanned first.
     header: Option<pb::SnapshotHeader>,
     buffer: Vec<u8>,
     crc: u32,

@@ -99,10 +99,10 @@ impl<O: Send + 'static> Raft<O> {
         // Encode before creating the future, so that the future does not have to hold the entry builder.
         let request_id = self.shared.ids.next();
         builder.header().id = request_id;
-        self.offer(request_id, Arc::new(builder.into_command()), term)
+        self.check_and_submit(request_id, Arc::new(builder.into_command()), term)
     }
 
-    async fn offer(
+    async fn check_and_submit(
         &self,
         request_id: u64,
         command: Arc<Command>,
@@ -116,7 +116,7 @@ impl<O: Send + 'static> Raft<O> {
         if gap > APPLY_GAP_MAX || shared.waiters.count() >= PROPOSALS_MAX {
             return Err(ProposeError::TooManyRequests);
         }
-        shared.observed(request_id, Proposal::Command(command, term)).await
+        shared.metered_submit(request_id, Proposal::Command(command, term)).await
     }
 
     /// Proposes an etcd configuration change (type, member ID, JSON context) and waits until this member has applied
@@ -128,13 +128,13 @@ impl<O: Send + 'static> Raft<O> {
     pub async fn propose_conf_change(&self, mut change: ConfChange) -> Result<O, ProposeError> {
         let request_id = self.shared.ids.next();
         change.id = Some(request_id);
-        self.shared.observed(request_id, Proposal::Change(change)).await
+        self.shared.metered_submit(request_id, Proposal::Change(change)).await
     }
 }
 
 impl<O: Send + 'static> Shared<O> {
     /// Submits a proposal and waits for it, while counting it in the proposal metrics.
-    async fn observed(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
+    async fn metered_submit(&self, request_id: u64, proposal: Proposal) -> Result<O, ProposeError> {
         let mut pending = Pending::new(&*self.observer);
         let result = self.submit_and_wait(request_id, proposal).await;
         pending.is_applied = result.is_ok();
@@ -150,11 +150,11 @@ impl<O: Send + 'static> Shared<O> {
         let deadline = start + self.config.request_timeout();
         loop {
             if Instant::now() >= deadline {
-                return Err(ProposeError::Timeout(self.cause(start)));
+                return Err(ProposeError::Timeout(self.timeout_cause(start)));
             }
             let mut waiting = Waiting::new(&self.waiters, request_id);
             let Some(leader) = self.known_leader(deadline).await? else {
-                return Err(ProposeError::Timeout(self.cause(start)));
+                return Err(ProposeError::Timeout(self.timeout_cause(start)));
             };
             self.submit(leader, request_id, &proposal).await?;
             let notice = tokio::select! {
@@ -178,7 +178,7 @@ impl<O: Send + 'static> Shared<O> {
                     self.pause(deadline).await;
                 }
                 Ok(Err(_)) => return Err(ProposeError::Stopped),
-                Err(_) => return Err(ProposeError::Timeout(self.cause(start))),
+                Err(_) => return Err(ProposeError::Timeout(self.timeout_cause(start))),
             }
         }
     }
@@ -249,7 +249,7 @@ impl<O: Send + 'static> Shared<O> {
     }
 
     /// Classifies a timeout as etcd does (`etcd:server/etcdserver/server.go`, parseProposeCtxErr).
-    fn cause(&self, start: Instant) -> TimeoutCause {
+    fn timeout_cause(&self, start: Instant) -> TimeoutCause {
         let info = *self.leader.borrow();
         if let Some(elected) = info.elected_at {
             let lost = elected.checked_sub(2 * self.config.election).unwrap_or(elected);

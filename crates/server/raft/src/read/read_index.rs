@@ -130,8 +130,8 @@ impl<O: Send + 'static> Shared<O> {
         let last = self.log.last();
         let is_own_term = last.leader_id.node_id == own
             && self.log.vote().is_some_and(|vote| vote.leader_id == last.leader_id);
-        let is_sound = !self.stopping.is_cancelled() && self.progress.fatal.borrow().is_none();
-        (last.index == applied && is_own_term && is_sound).then_some(last)
+        let is_running = !self.stopping.is_cancelled() && self.progress.fatal.borrow().is_none();
+        (last.index == applied && is_own_term && is_running).then_some(last)
     }
 
     /// Requests a read index until the deadline. Retries after [`READ_RETRY`] without a response, and when the leader
