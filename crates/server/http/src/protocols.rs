@@ -110,8 +110,8 @@ impl Protocols {
         S: ClientService,
     {
         let service = service_fn(move |request: Request<hyper::body::Incoming>| {
-            let answer = service.call(request.map(IncomingBody::Http1));
-            async move { Ok::<_, Infallible>(answer.await) }
+            let response = service.call(request.map(IncomingBody::Http1));
+            async move { Ok::<_, Infallible>(response.await) }
         });
         let connection = self.http1.serve_connection(TokioIo::new(socket), service);
         let connection = connection.with_upgrades();

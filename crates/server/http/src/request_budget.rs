@@ -31,7 +31,7 @@ const GRACE_REQUESTS_MAX: usize = 1024;
 pub struct RequestBudget {
     memory: Budget,
     stall_time: Duration,
-    grace: AtomicUsize,
+    n_in_grace: AtomicUsize,
     refused: AtomicU64,
     stalled: AtomicU64,
 }
@@ -42,9 +42,9 @@ impl RequestBudget {
     }
 
     fn with_stall_time(bytes_max: usize, stall_time: Duration) -> Arc<RequestBudget> {
-        let (memory, grace) = (Budget::new(bytes_max), AtomicUsize::new(0));
+        let (memory, n_in_grace) = (Budget::new(bytes_max), AtomicUsize::new(0));
         let (refused, stalled) = (AtomicU64::new(0), AtomicU64::new(0));
-        Arc::new(RequestBudget { memory, stall_time, grace, refused, stalled })
+        Arc::new(RequestBudget { memory, stall_time, n_in_grace, refused, stalled })
     }
 
     /// The bytes currently reserved.
@@ -89,8 +89,8 @@ pub struct Reservation {
     budget: Arc<RequestBudget>,
     /// `None` until something is reserved.
     part: Option<Part>,
-    /// The stall timer, and the request's size when the timer was last reset.
-    due: Option<(Pin<Box<Sleep>>, usize)>,
+    /// The timer, and the request's size when the timer was last reset.
+    stall_timer: Option<(Pin<Box<Sleep>>, usize)>,
     /// Set while a request that did not fit into the budget is in its grace period (see [`GRACE_BYTES`]).
     grace: Option<GracePeriod>,
 }
@@ -104,8 +104,8 @@ struct GracePeriod {
 
 impl GracePeriod {
     fn begin(budget: &Arc<RequestBudget>) -> Option<GracePeriod> {
-        let one_more = |grace: usize| (grace < GRACE_REQUESTS_MAX).then_some(grace + 1);
-        budget.grace.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
+        let one_more = |n: usize| (n < GRACE_REQUESTS_MAX).then_some(n + 1);
+        budget.n_in_grace.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).ok()?;
         let end = Box::pin(tokio::time::sleep(GRACE_TIME));
         Some(GracePeriod { budget: budget.clone(), end })
     }
@@ -113,21 +113,21 @@ impl GracePeriod {
 
 impl Drop for GracePeriod {
     fn drop(&mut self) {
-        self.budget.grace.fetch_sub(1, Ordering::Relaxed);
+        self.budget.n_in_grace.fetch_sub(1, Ordering::Relaxed);
     }
 }
 
 impl Reservation {
     pub fn new(budget: Arc<RequestBudget>) -> Reservation {
-        Reservation { budget, part: None, due: None, grace: None }
+        Reservation { budget, part: None, stall_timer: None, grace: None }
     }
 
     /// Fails, and keeps the current size, if the budget is full.
     pub fn resize(&mut self, bytes: usize) -> Result<(), Status> {
-        if self.fits(bytes) { Ok(()) } else { Err(self.budget.refuse()) }
+        if self.try_resize(bytes) { Ok(()) } else { Err(self.budget.refuse()) }
     }
 
-    fn fits(&mut self, bytes: usize) -> bool {
+    fn try_resize(&mut self, bytes: usize) -> bool {
         let before = self.part.as_ref().map_or(0, Part::bytes);
         let fits = match &mut self.part {
             Some(part) => part.resize(bytes),
@@ -140,7 +140,7 @@ impl Reservation {
             return false;
         }
         if bytes < before {
-            self.due = None;
+            self.stall_timer = None;
         }
         self.grace = None;
         true
@@ -161,24 +161,24 @@ impl Reservation {
 
     /// Reserves `bytes` for a request that is waiting for more data. Ready with a status if the request must be aborted.
     pub fn poll_wait(&mut self, bytes: usize, cx: &mut Context<'_>) -> Poll<Status> {
-        if !self.fits(bytes) {
+        if !self.try_resize(bytes) {
             return self.poll_grace_period(bytes, cx);
         }
         // A stream may be idle between messages indefinitely.
         if bytes == 0 || !self.budget.memory.is_over_half() {
-            self.due = None;
+            self.stall_timer = None;
             return Poll::Pending;
         }
         let due = Instant::now() + self.budget.stall_time;
-        match &mut self.due {
-            None => self.due = Some((Box::pin(tokio::time::sleep_until(due)), bytes)),
-            Some((sleep, then)) if bytes >= then.saturating_add(PROGRESS_BYTES) => {
+        match &mut self.stall_timer {
+            None => self.stall_timer = Some((Box::pin(tokio::time::sleep_until(due)), bytes)),
+            Some((sleep, last_size)) if bytes >= last_size.saturating_add(PROGRESS_BYTES) => {
                 sleep.as_mut().reset(due);
-                *then = bytes;
+                *last_size = bytes;
             }
             Some(_) => {}
         }
-        let Some((sleep, _)) = &mut self.due else { return Poll::Pending };
+        let Some((sleep, _)) = &mut self.stall_timer else { return Poll::Pending };
         std::task::ready!(sleep.as_mut().poll(cx));
         self.budget.stalled.fetch_add(1, Ordering::Relaxed);
         Poll::Ready(status::stalled_request())
@@ -227,22 +227,22 @@ mod tests {
         // Only the timer ends this wait.
         poll_fn(|cx| all[2].poll_wait(CALL_BYTES, cx)).await;
         drop(all);
-        assert_eq!((budget.grace.load(Ordering::Relaxed), budget.refused()), (0, 3));
+        assert_eq!((budget.n_in_grace.load(Ordering::Relaxed), budget.refused()), (0, 3));
     }
 
     #[tokio::test]
     async fn stalled_requests_are_aborted_under_pressure() {
         let budget = RequestBudget::with_stall_time(1 << 20, Duration::from_millis(1));
         let mut held = Reservation::new(budget.clone());
-        let mut cut = async |bytes, time| {
+        let mut aborts = async |bytes, time| {
             tokio::time::timeout(time, poll_fn(|cx| held.poll_wait(bytes, cx))).await.is_ok()
         };
-        assert!(!cut(10, Duration::from_millis(50)).await);
+        assert!(!aborts(10, Duration::from_millis(50)).await);
         let _others = budget.reserve(600_000).unwrap();
-        assert!(cut(10, Duration::from_secs(60)).await);
+        assert!(aborts(10, Duration::from_secs(60)).await);
         assert_eq!(budget.stalled(), 1);
         // An idle stream is never aborted, even if it stalled before.
-        assert!(!cut(0, Duration::from_millis(50)).await);
+        assert!(!aborts(0, Duration::from_millis(50)).await);
     }
 
     #[tokio::test]
@@ -252,7 +252,7 @@ mod tests {
         let mut held = Reservation::new(budget.clone());
         let mut due = async |bytes| {
             assert!(poll_fn(|cx| Poll::Ready(held.poll_wait(bytes, cx))).await.is_pending());
-            held.due.as_ref().map(|(sleep, _)| sleep.deadline()).unwrap()
+            held.stall_timer.as_ref().map(|(sleep, _)| sleep.deadline()).unwrap()
         };
         let first = due(10).await;
         assert_eq!(due(PROGRESS_BYTES).await, first);

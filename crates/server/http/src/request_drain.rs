@@ -14,7 +14,7 @@ use tokio::time::{Sleep, sleep, timeout};
 use tonic::Status;
 
 /// How long the response body waits for the request to be drained.
-const READ_TIME: Duration = Duration::from_secs(1);
+const DRAIN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How long the response headers wait for the request to be drained. They wait because curl 7.88 does not show the
 /// response body if it receives an error status while it is still sending. A client that waits for the headers before
@@ -29,25 +29,25 @@ type BodySlot = Arc<Mutex<Option<IncomingBody>>>;
 pub struct TrackedBody {
     /// `None` only during drop.
     body: Option<IncomingBody>,
-    rest: BodySlot,
+    unread: BodySlot,
 }
 
 /// The unread part of a request body.
 #[derive(Debug)]
 pub struct UnreadBody(BodySlot);
 
-/// A response body that waits up to [`READ_TIME`] for the request to be drained.
+/// A response body that waits up to [`DRAIN_TIMEOUT`] for the request to be drained.
 #[derive(Debug)]
 pub struct AfterRequest {
     response: ResponseBody,
-    rest: UnreadBody,
-    ends: Option<Pin<Box<Sleep>>>,
+    unread: UnreadBody,
+    timer: Option<Pin<Box<Sleep>>>,
 }
 
 impl TrackedBody {
     pub fn new(body: IncomingBody) -> (TrackedBody, UnreadBody) {
         let slot = BodySlot::default();
-        (TrackedBody { body: Some(body), rest: slot.clone() }, UnreadBody(slot))
+        (TrackedBody { body: Some(body), unread: slot.clone() }, UnreadBody(slot))
     }
 
     fn is_over(&self) -> bool {
@@ -58,7 +58,7 @@ impl TrackedBody {
 impl Drop for TrackedBody {
     fn drop(&mut self) {
         if !self.is_over() {
-            *self.rest.lock() = self.body.take();
+            *self.unread.lock() = self.body.take();
         }
     }
 }
@@ -89,24 +89,24 @@ impl Body for TrackedBody {
 impl UnreadBody {
     /// Drains the request for at most [`HEADERS_DELAY`].
     pub async fn settled(&self) {
-        let _ = timeout(HEADERS_DELAY, poll_fn(|cx| self.poll_read(cx))).await;
+        let _ = timeout(HEADERS_DELAY, poll_fn(|cx| self.poll_drain(cx))).await;
     }
 
     /// Wraps the response body, so that it drains the request first.
     pub fn before(self, response: ResponseBody) -> ResponseBody {
-        ResponseBody::AfterRequest(Box::new(AfterRequest { response, rest: self, ends: None }))
+        ResponseBody::AfterRequest(Box::new(AfterRequest { response, unread: self, timer: None }))
     }
 
-    fn is_none(&self) -> bool {
+    fn is_drained(&self) -> bool {
         self.0.lock().is_none()
     }
 
     /// Discards the rest of the body, up to its end or an error.
-    fn poll_read(&self, cx: &mut Context<'_>) -> Poll<()> {
-        let mut rest = self.0.lock();
-        while let Some(body) = &mut *rest {
+    fn poll_drain(&self, cx: &mut Context<'_>) -> Poll<()> {
+        let mut unread = self.0.lock();
+        while let Some(body) = &mut *unread {
             if !matches!(ready!(Pin::new(body).poll_frame(cx)), Some(Ok(_))) {
-                *rest = None;
+                *unread = None;
             }
         }
         Poll::Ready(())
@@ -114,13 +114,13 @@ impl UnreadBody {
 }
 
 impl AfterRequest {
-    fn poll_rest(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.rest.poll_read(cx).is_ready() {
+    fn poll_drain_or_timeout(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if self.unread.poll_drain(cx).is_ready() {
             return Poll::Ready(());
         }
-        let ends = self.ends.get_or_insert_with(|| Box::pin(sleep(READ_TIME)));
-        ready!(ends.as_mut().poll(cx));
-        *self.rest.0.lock() = None;
+        let timer = self.timer.get_or_insert_with(|| Box::pin(sleep(DRAIN_TIMEOUT)));
+        ready!(timer.as_mut().poll(cx));
+        *self.unread.0.lock() = None;
         Poll::Ready(())
     }
 
@@ -128,12 +128,12 @@ impl AfterRequest {
         &mut self,
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<bytes::Bytes>, Status>>> {
-        ready!(self.poll_rest(cx));
+        ready!(self.poll_drain_or_timeout(cx));
         Pin::new(&mut self.response).poll_frame(cx)
     }
 
     pub(super) fn is_end(&self) -> bool {
-        self.rest.is_none() && self.response.is_end_stream()
+        self.unread.is_drained() && self.response.is_end_stream()
     }
 
     pub(super) fn size(&self) -> SizeHint {

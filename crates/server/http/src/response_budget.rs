@@ -97,8 +97,8 @@ impl LastRead {
     }
 
     fn is_stalled(&self, time: Duration) -> bool {
-        let silent = now_ms().saturating_sub(self.0.load(Ordering::Relaxed));
-        Duration::from_millis(silent) >= time
+        let idle_ms = now_ms().saturating_sub(self.0.load(Ordering::Relaxed));
+        Duration::from_millis(idle_ms) >= time
     }
 }
 
@@ -162,8 +162,8 @@ impl ResponseBudget {
         self.permit(&self.listers).await
     }
 
-    async fn permit(&self, of: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Status> {
-        let permit = tokio::time::timeout(self.wait_timeout, of.clone().acquire_owned());
+    async fn permit(&self, limit: &Arc<Semaphore>) -> Result<OwnedSemaphorePermit, Status> {
+        let permit = tokio::time::timeout(self.wait_timeout, limit.clone().acquire_owned());
         // The semaphore is never closed.
         permit.await.ok().and_then(Result::ok).ok_or_else(status::too_many_requests)
     }
@@ -186,7 +186,7 @@ impl ResponseBudget {
             match self.try_share(bytes) {
                 Ok(share) => return share,
                 Err(BudgetFull) => {
-                    if let Ok(part) = self.wait(bytes).await {
+                    if let Ok(part) = self.wait_for_memory(bytes).await {
                         return Some(self.pool.share(part, LastRead::now()));
                     }
                 }
@@ -208,13 +208,13 @@ impl ResponseBudget {
     }
 
     /// Waits for memory until the timeout, and drops stalled responses meanwhile to make room.
-    async fn wait(&self, bytes: usize) -> Result<Part, Status> {
-        let taken = self.pool.memory.take(bytes);
-        tokio::pin!(taken);
+    async fn wait_for_memory(&self, bytes: usize) -> Result<Part, Status> {
+        let reserve = self.pool.memory.take(bytes);
+        tokio::pin!(reserve);
         let deadline = tokio::time::Instant::now() + self.wait_timeout;
         loop {
             let next_check = deadline.min(tokio::time::Instant::now() + STALL_CHECK_INTERVAL);
-            match tokio::time::timeout_at(next_check, taken.as_mut()).await {
+            match tokio::time::timeout_at(next_check, reserve.as_mut()).await {
                 Ok(part) => return Ok(part),
                 Err(_) if next_check == deadline => return Err(status::too_many_requests()),
                 Err(_) => self.pool.drop_stalled(STALL_TIME),
@@ -244,7 +244,7 @@ impl ReadPermit {
         if bytes < SMALL_BYTES {
             return Ok(None);
         }
-        let part = self.budget.wait(bytes).await?;
+        let part = self.budget.wait_for_memory(bytes).await?;
         Ok(Some(self.budget.pool.share(part, last_read)))
     }
 }

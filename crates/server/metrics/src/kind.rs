@@ -88,7 +88,7 @@ impl RequestKind {
 pub struct KindTimes {
     vec: HistogramVec,
     /// The values of the labels that precede the request type.
-    before: &'static [&'static str],
+    fixed_labels: &'static [&'static str],
     cells: Arc<[[OnceLock<Histogram>; 2]; KINDS]>,
 }
 
@@ -98,19 +98,19 @@ impl KindTimes {
         name: &str,
         help: &str,
         labels: &[&str],
-        before: &'static [&'static str],
+        fixed_labels: &'static [&'static str],
         buckets: Doubling,
     ) -> KindTimes {
         let vec = builder.doubling(name, help, labels, buckets);
         let cells = std::array::from_fn(|_| [OnceLock::new(), OnceLock::new()]);
-        KindTimes { vec, before, cells: Arc::new(cells) }
+        KindTimes { vec, fixed_labels, cells: Arc::new(cells) }
     }
 
     pub fn observe(&self, kind: RequestKind, is_success: bool, took: Duration) {
         let cell = &self.cells[kind as usize][usize::from(is_success)];
         let histogram = cell.get_or_init(|| {
             let (name, success) = (kind.name(), if is_success { "true" } else { "false" });
-            let mut labels = self.before.to_vec();
+            let mut labels = self.fixed_labels.to_vec();
             labels.extend([name.as_str(), success]);
             self.vec.with_label_values(&labels)
         });

@@ -22,7 +22,7 @@ use tonic::Status;
 /// CONTINUATION frames per header block.
 const CONTINUATIONS_MAX: usize = 32;
 /// The initial capacity for a message that arrives in pieces.
-const PIECES_BYTES: usize = 16 * 1024;
+const INITIAL_BYTES: usize = 16 * 1024;
 /// Spare capacity after a message, so that the header of its log entry can be appended without copying.
 const SPARE_BYTES: usize = 64;
 /// A stream's WINDOW_UPDATE is sent after this many bytes of padding. Credit for consumed data can be withheld for up
@@ -146,8 +146,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         let request = head.request(deadline).map(|()| IncomingBody::Http2(body));
         let wants_no_body = request.method() == Method::HEAD;
-        let rest = if is_end { Request::Over } else { Request::Body(inbox) };
-        let mut stream = Stream::new(id, rest, opened, deadline);
+        let state = if is_end { Request::Over } else { Request::Body(inbox) };
+        let mut stream = Stream::new(id, state, opened, deadline);
         stream.response = ResponseState::Call(self.service.call(request));
         stream.missing = head.body_bytes.filter(|_| !is_end);
         stream.wants_no_body = wants_no_body;
@@ -182,7 +182,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         stream.inbound -= payload.len() as i64;
         // `Some(None)` means that the body is longer than its `content-length`.
         let missing = stream.missing.map(|missing| missing.checked_sub(data.len() as u64));
-        let wrong = match (&stream.request, missing) {
+        let violation = match (&stream.request, missing) {
             (Request::Over, _) => Some(ErrorCode::StreamClosed),
             _ if stream.inbound < 0 => Some(ErrorCode::FlowControl),
             (_, Some(None)) => Some(ErrorCode::Protocol),
@@ -190,7 +190,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             _ => None,
         };
         stream.missing = missing.flatten();
-        if let Some(reason) = wrong {
+        if let Some(reason) = violation {
             self.credit(payload.len());
             return self.reject(head.stream, reason);
         }
@@ -201,8 +201,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             let bytes = std::mem::take(&mut stream.padding);
             self.grant_window(slot, bytes);
         }
-        let read = self.put(slot, data, is_end) + padding;
-        self.credit(read);
+        let consumed = self.deliver_data(slot, data, is_end) + padding;
+        self.credit(consumed);
         if is_end {
             self.finish_request(slot);
         }
@@ -210,23 +210,23 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     /// Delivers body data. Returns how many bytes were consumed immediately.
-    fn put(&mut self, slot: usize, data: &[u8], is_end: bool) -> usize {
+    fn deliver_data(&mut self, slot: usize, data: &[u8], is_end: bool) -> usize {
         let Some(stream) = self.streams.get(slot) else { return data.len() };
         let message = match &mut stream.request {
             Request::Message(message) => message,
             Request::Body(inbox) => return if inbox.put(data) { 0 } else { data.len() },
             Request::Discarding | Request::Over => return data.len(),
         };
-        gather(&mut message.bytes, data);
+        append_piece(&mut message.bytes, data);
         message.taken += data.len();
-        let more = if message.taken >= STREAM_WINDOW as usize / 2 {
+        let increment = if message.taken >= STREAM_WINDOW as usize / 2 {
             std::mem::take(&mut message.taken)
         } else {
             0
         };
         let is_too_long = message.length().is_some_and(|length| length > message.bytes_max);
-        if more > 0 && !is_end {
-            self.grant_window(slot, more);
+        if increment > 0 && !is_end {
+            self.grant_window(slot, increment);
         }
         // Poll the stream after all available input has been read. If the message is still incomplete then, it is
         // charged to the request budget or rejected.
@@ -316,7 +316,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         self.wakes.take(&mut due);
         let has_run = !due.is_empty();
         for slot in due.drain(..) {
-            self.run_one(slot);
+            self.poll_stream(slot);
         }
         // Reuses the allocation.
         self.due = due;
@@ -331,7 +331,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         has_run
     }
 
-    fn run_one(&mut self, slot: usize) {
+    fn poll_stream(&mut self, slot: usize) {
         let Some(Slot { stream, waker, call }) = self.streams.slots.get_mut(slot) else {
             return;
         };
@@ -345,7 +345,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         match &mut stream.response {
             ResponseState::Awaited => {
                 if let Request::Message(message) = &mut stream.request
-                    && let Poll::Ready(status) = message.wait(&self.service, &mut cx)
+                    && let Poll::Ready(status) = message.poll_budget(&self.service, &mut cx)
                 {
                     stream.request = Request::Discarding;
                     self.begin_reply(slot, Err(status));
@@ -381,7 +381,7 @@ impl Message {
     }
 
     /// Charges the partial message to the request budget. Ready with a status if the request must be rejected.
-    fn wait(&mut self, service: &impl ClientService, cx: &mut Context<'_>) -> Poll<Status> {
+    fn poll_budget(&mut self, service: &impl ClientService, cx: &mut Context<'_>) -> Poll<Status> {
         let budget = || Reservation::new(service.request_budget().clone());
         let held = self.held.get_or_insert_with(budget);
         held.poll_wait(CALL_BYTES + self.bytes.len(), cx)
@@ -390,13 +390,13 @@ impl Message {
 
 /// Appends a piece to a message. The capacity grows with the bytes received, not with the declared length. The final
 /// capacity is only slightly above the declared length, because the Raft log may keep the buffer in memory.
-fn gather(message: &mut Vec<u8>, piece: &[u8]) {
+fn append_piece(message: &mut Vec<u8>, piece: &[u8]) {
     let received = message.len() + piece.len();
     if message.capacity() < received + SPARE_BYTES
         && let Some(length) = length(if message.is_empty() { piece } else { message })
         && received <= PREFIX_BYTES + length
     {
-        let room = (PREFIX_BYTES + length).min(PIECES_BYTES.max(2 * received));
+        let room = (PREFIX_BYTES + length).min(INITIAL_BYTES.max(2 * received));
         message.reserve_exact(room + SPARE_BYTES - message.len());
     }
     message.extend_from_slice(piece);
@@ -422,8 +422,8 @@ mod tests {
             let sent = [&[0][..], &length.to_be_bytes(), &vec![7; length as usize]].concat();
             let mut message = Vec::new();
             for piece in sent.chunks(piece_bytes) {
-                gather(&mut message, piece);
-                assert!(message.capacity() <= PIECES_BYTES.max(2 * message.len()) + SPARE_BYTES);
+                append_piece(&mut message, piece);
+                assert!(message.capacity() <= INITIAL_BYTES.max(2 * message.len()) + SPARE_BYTES);
             }
             assert!(message == sent);
             assert_eq!(message.capacity(), sent.len() + SPARE_BYTES);

@@ -17,12 +17,11 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tonic::Status;
 
 /// The result of polling a response for more data.
-enum More {
+enum NextPiece {
     Pending,
     /// There is more data, or the response has ended.
-    Some,
-    /// The body failed.
-    Broken,
+    Ready,
+    Failed,
 }
 
 impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
@@ -75,8 +74,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             headers.remove(name);
         }
         let content_type = headers.get(CONTENT_TYPE).map(HeaderValue::as_bytes);
-        let is_call = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
-        if !is_call {
+        let is_grpc = content_type.is_some_and(|value| value.starts_with(b"application/grpc"));
+        if !is_grpc {
             let now = httpdate::fmt_http_date(SystemTime::now());
             if let Ok(now) = HeaderValue::try_from(now) {
                 headers.entry(DATE).or_insert(now);
@@ -87,7 +86,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         let is_end = body.is_end_stream() || stream.wants_no_body;
         if !is_end {
-            let sending = Sending { rest: Bytes::new(), source: Source::Body(body, is_call) };
+            let sending = Sending { rest: Bytes::new(), source: Source::Body(body, is_grpc) };
             stream.response = ResponseState::Sending(Box::new(sending));
         }
         self.rate_limits.record_response();
@@ -104,7 +103,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             };
             let ResponseState::Sending(sending) = &mut stream.response else { return };
             if self.output.len() >= SENDING_MAX {
-                return self.wait(slot);
+                return self.wait_for_room(slot);
             }
             if sending.rest.is_empty()
                 && let Source::End(end) = &sending.source
@@ -115,30 +114,30 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
                 }
                 return self.close_stream(slot);
             }
-            let room = stream.outbound + self.stream_window;
-            let has_room = room > 0 && self.outbound > 0;
+            let stream_room = stream.outbound + self.stream_window;
+            let has_room = stream_room > 0 && self.outbound > 0;
             // Poll a body for its next piece even if the client's window is closed, so that a watch still starts. Data
-            // in a share is taken only when it can be sent, because only data that is still in the share can be dropped
-            // under memory pressure.
+            // held in the response budget is taken only when it can be sent, because once taken it can no longer be
+            // dropped under memory pressure.
             let is_shared = matches!(sending.source, Source::Share(_));
             if sending.rest.is_empty() && (has_room || !is_shared) {
-                match sending.more(&mut Context::from_waker(waker)) {
-                    More::Pending => return,
-                    More::Some => continue,
-                    More::Broken => {
+                match sending.poll_next(&mut Context::from_waker(waker)) {
+                    NextPiece::Pending => return,
+                    NextPiece::Ready => continue,
+                    NextPiece::Failed => {
                         let id = stream.id;
                         return self.reset(id, ErrorCode::Internal);
                     }
                 }
             }
-            if room <= 0 {
+            if stream_room <= 0 {
                 return;
             }
             if !has_room {
-                return self.wait(slot);
+                return self.wait_for_room(slot);
             }
             let length = sending.rest.len().min(PAYLOAD_MAX);
-            let length = room.min(self.outbound).min(length as i64);
+            let length = stream_room.min(self.outbound).min(length as i64);
             let piece = sending.rest.split_to(length as usize);
             stream.outbound -= length;
             self.outbound -= length;
@@ -152,7 +151,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     }
 
     /// Queues the stream until the connection has room.
-    fn wait(&mut self, slot: usize) {
+    fn wait_for_room(&mut self, slot: usize) {
         if let Some(stream) = self.streams.get(slot).filter(|stream| !stream.is_waiting) {
             stream.is_waiting = true;
             self.waiting.push_back(slot);
@@ -169,47 +168,47 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
 }
 
 impl Sending {
-    /// Polls the source for the next piece.
-    fn more(&mut self, cx: &mut Context<'_>) -> More {
-        let end_of = |status: &Status| Some(block(None, &status_headers(status, false)));
+    /// Refills `rest` from the source, or sets the source to `End`.
+    fn poll_next(&mut self, cx: &mut Context<'_>) -> NextPiece {
+        let trailers_of = |status: &Status| Some(block(None, &status_headers(status, false)));
         let end = match &mut self.source {
-            Source::End(_) => return More::Some,
+            Source::End(_) => return NextPiece::Ready,
             Source::Share(share) => match share.take_bytes(PIECE_BYTES) {
                 Ok(Some(piece)) => {
                     self.rest = piece;
-                    return More::Some;
+                    return NextPiece::Ready;
                 }
                 Ok(None) => Some(OK_TRAILERS.to_vec()),
-                Err(status) => end_of(&status),
+                Err(status) => trailers_of(&status),
             },
-            Source::Body(body, is_call) => {
+            Source::Body(body, is_grpc) => {
                 let Poll::Ready(frame) = Pin::new(&mut *body).poll_frame(cx) else {
-                    return More::Pending;
+                    return NextPiece::Pending;
                 };
                 match frame.map(|frame| frame.map(Frame::into_data)) {
                     None => None,
                     Some(Ok(Ok(piece))) => {
                         self.rest = piece;
                         if !body.is_end_stream() {
-                            return More::Some;
+                            return NextPiece::Ready;
                         }
                         None
                     }
                     Some(Ok(Err(end))) => end.trailers_ref().map(|end| block(None, end)),
-                    Some(Err(status)) if *is_call => end_of(&status),
-                    Some(Err(_)) => return More::Broken,
+                    Some(Err(status)) if *is_grpc => trailers_of(&status),
+                    Some(Err(_)) => return NextPiece::Failed,
                 }
             }
         };
         self.source = Source::End(end);
-        More::Some
+        NextPiece::Ready
     }
 }
 
-/// Encodes a status as trailers or, with `is_alone`, as a trailers-only response.
-pub(super) fn status_headers(status: &Status, is_alone: bool) -> HeaderMap {
+/// Encodes a status as trailers, or as a complete trailers-only response.
+pub(super) fn status_headers(status: &Status, is_trailers_only: bool) -> HeaderMap {
     let mut headers = HeaderMap::new();
-    if is_alone {
+    if is_trailers_only {
         headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/grpc"));
     }
     // The server's statuses are always valid header values.

@@ -182,11 +182,11 @@ impl KeyIndex {
 
     /// The pair's metadata at main revision `at`.
     pub(crate) fn get(&self, at: i64) -> Option<Found> {
-        self.position_at(at).map(|position| self.found(position))
+        self.position_at(at).map(|position| self.metadata(position))
     }
 
     pub(crate) fn newest(&self) -> Option<Found> {
-        self.is_alive().then(|| self.found(self.rows.as_slice().len() - 1))
+        self.is_alive().then(|| self.metadata(self.rows.as_slice().len() - 1))
     }
 
     /// The rows at or after main revision `from`, tombstones included, oldest first.
@@ -207,7 +207,7 @@ impl KeyIndex {
     }
 
     /// The metadata of the put at `position`, computed from its distance to the start of its generation.
-    fn found(&self, position: usize) -> Found {
+    fn metadata(&self, position: usize) -> Found {
         let rows = self.rows.as_slice();
         let newest_start = self.newest_start as usize;
         let start = if position >= newest_start {
@@ -228,7 +228,7 @@ impl KeyIndex {
 
     /// Finds what a compaction at `at` keeps (etcd's `doCompact`). In the first generation that does not end before
     /// `at`, the newest row at or below `at` is kept, along with all later rows.
-    fn cut(&self, at: i64) -> CompactionPoint {
+    fn compaction_point(&self, at: i64) -> CompactionPoint {
         let rows = self.rows.as_slice();
         let mut start = 0;
         while let Some(length) = rows[start..].iter().position(|row| row.is_tombstone()) {
@@ -249,21 +249,21 @@ impl KeyIndex {
 
     /// The row at or below `at` that a compaction at `at` keeps in storage. This can be a tombstone exactly at `at`.
     pub(crate) fn available(&self, at: i64) -> Option<Revision> {
-        let cut = self.cut(at);
-        cut.has_kept_row.then(|| self.rows.as_slice()[cut.keep_from].revision())
+        let point = self.compaction_point(at);
+        point.has_kept_row.then(|| self.rows.as_slice()[point.keep_from].revision())
     }
 
     /// The row at or below `at` that a hash at `at` includes: like [`Self::available`], but never a tombstone.
     pub(crate) fn keep(&self, at: i64) -> Option<Revision> {
-        let cut = self.cut(at);
-        let row = self.rows.as_slice().get(cut.keep_from)?;
-        (cut.has_kept_row && !row.is_tombstone()).then(|| row.revision())
+        let point = self.compaction_point(at);
+        let row = self.rows.as_slice().get(point.keep_from)?;
+        (point.has_kept_row && !row.is_tombstone()).then(|| row.revision())
     }
 
     /// Drops the rows that a compaction at `at` removes, and reports each one. Returns false if none remain; the key
     /// must then be dropped from the index.
     pub(crate) fn compact(&mut self, at: i64, mut removed: impl FnMut(RowRef)) -> bool {
-        let cut = self.cut(at).keep_from;
+        let cut = self.compaction_point(at).keep_from;
         if cut == 0 {
             return true;
         }
@@ -276,7 +276,7 @@ impl KeyIndex {
             // Only this generation's tombstone remains, so its creation revision and version are no longer needed.
             (self.first_created, self.first_version) = (0, 1);
         } else {
-            let found = self.found(cut);
+            let found = self.metadata(cut);
             (self.first_created, self.first_version) = (found.created, found.version);
         }
         self.rows.cut_front(cut);

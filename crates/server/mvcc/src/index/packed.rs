@@ -19,7 +19,7 @@ const KEYS_MIN: usize = 2;
 const ITEMS_STEP: usize = 8;
 const BYTES_STEP: usize = 128;
 
-/// A key as stored in a node: the shared prefix and its own suffix.
+/// A key as stored in a node: the shared prefix, and the `rest`, which is its suffix.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Key<'a> {
     shared: &'a [u8],
@@ -42,7 +42,7 @@ impl<'a> Key<'a> {
     }
 }
 
-/// Describes a key's suffix.
+/// Locates a key's suffix in the node's bytes.
 #[derive(Clone, Copy, Debug)]
 struct Suffix {
     /// The first bytes of the suffix as a number with the same ordering. Comparing this number decides most steps of a
@@ -81,7 +81,7 @@ impl<T> Packed<T> {
     }
 
     pub(super) fn key(&self, position: usize) -> Key<'_> {
-        Key { shared: &self.bytes[..self.n_shared], rest: &self.bytes[self.rest(position)] }
+        Key { shared: &self.bytes[..self.n_shared], rest: &self.bytes[self.rest_range(position)] }
     }
 
     pub(super) fn item(&self, position: usize) -> &T {
@@ -103,7 +103,7 @@ impl<T> Packed<T> {
         while low < high {
             let middle = low.midpoint(high);
             let heads = self.suffixes[middle].head.cmp(&head);
-            match heads.then_with(|| self.bytes[self.rest(middle)].cmp(wanted)) {
+            match heads.then_with(|| self.bytes[self.rest_range(middle)].cmp(wanted)) {
                 Ordering::Less => low = middle + 1,
                 Ordering::Equal => return Ok(middle),
                 Ordering::Greater => high = middle,
@@ -129,7 +129,7 @@ impl<T> Packed<T> {
         self.bytes.copy_within(start..old_len, start + rest.len());
         self.bytes[start..start + rest.len()].copy_from_slice(rest);
         let added = offset(rest.len());
-        self.suffixes[position..].iter_mut().for_each(|rest| rest.end += added);
+        self.suffixes[position..].iter_mut().for_each(|suffix| suffix.end += added);
         reserve_in_steps(&mut self.suffixes, 1, ITEMS_STEP);
         self.suffixes.insert(position, Suffix::new(rest, start + rest.len()));
         reserve_in_steps(&mut self.items, 1, ITEMS_STEP);
@@ -144,11 +144,11 @@ impl<T> Packed<T> {
 
     /// Removes a key and returns its item.
     pub(super) fn remove(&mut self, position: usize) -> T {
-        let rest = self.rest(position);
-        let removed = offset(rest.len());
-        self.bytes.drain(rest);
+        let range = self.rest_range(position);
+        let removed = offset(range.len());
+        self.bytes.drain(range);
         self.suffixes.remove(position);
-        self.suffixes[position..].iter_mut().for_each(|rest| rest.end -= removed);
+        self.suffixes[position..].iter_mut().for_each(|suffix| suffix.end -= removed);
         self.items.remove(position)
     }
 
@@ -161,9 +161,9 @@ impl<T> Packed<T> {
         }
         let at = if n > KEYS_MAX && grew_at + 1 == n { n - 1 } else { n / 2 };
         let upper = self.items.split_off(at);
-        let upper = self.packed(at..n, upper);
+        let upper = self.repack(at..n, upper);
         let lower = std::mem::take(&mut self.items);
-        *self = self.packed(0..at, lower);
+        *self = self.repack(0..at, lower);
         Some(upper)
     }
 
@@ -188,19 +188,19 @@ impl<T> Packed<T> {
     }
 
     /// Builds a node from a range of this node's keys and `items`, with the longest possible common prefix.
-    fn packed(&self, keys: Range<usize>, mut items: Vec<T>) -> Packed<T> {
+    fn repack(&self, keys: Range<usize>, mut items: Vec<T>) -> Packed<T> {
         items.shrink_to_fit();
         let [first, last] =
-            [keys.start, keys.end - 1].map(|position| &self.bytes[self.rest(position)]);
-        let more = common_prefix_len(first, last);
-        let n_shared = self.n_shared + more;
-        let n_rest = self.start(keys.end) - self.start(keys.start) - more * keys.len();
+            [keys.start, keys.end - 1].map(|position| &self.bytes[self.rest_range(position)]);
+        let n_extra = common_prefix_len(first, last);
+        let n_shared = self.n_shared + n_extra;
+        let n_rest = self.start(keys.end) - self.start(keys.start) - n_extra * keys.len();
         let mut bytes = Vec::with_capacity(n_shared + n_rest);
         bytes.extend_from_slice(&self.bytes[..self.n_shared]);
-        bytes.extend_from_slice(&first[..more]);
+        bytes.extend_from_slice(&first[..n_extra]);
         let mut suffixes = Vec::with_capacity(keys.len());
         for position in keys {
-            let rest = &self.bytes[self.rest(position)][more..];
+            let rest = &self.bytes[self.rest_range(position)][n_extra..];
             bytes.extend_from_slice(rest);
             suffixes.push(Suffix::new(rest, bytes.len()));
         }
@@ -209,13 +209,13 @@ impl<T> Packed<T> {
 
     /// Shortens the common prefix to `n_shared` bytes, and prepends the remainder to each suffix.
     fn shorten_prefix(&mut self, n_shared: usize) {
-        let (shared, own) = self.bytes[..self.n_shared].split_at(n_shared);
-        let mut bytes = Vec::with_capacity(self.bytes.len() + own.len() * self.len());
+        let (shared, moved) = self.bytes[..self.n_shared].split_at(n_shared);
+        let mut bytes = Vec::with_capacity(self.bytes.len() + moved.len() * self.len());
         bytes.extend_from_slice(shared);
         let suffixes = (0..self.len()).map(|position| {
             let start = bytes.len();
-            bytes.extend_from_slice(own);
-            bytes.extend_from_slice(&self.bytes[self.rest(position)]);
+            bytes.extend_from_slice(moved);
+            bytes.extend_from_slice(&self.bytes[self.rest_range(position)]);
             Suffix::new(&bytes[start..], bytes.len())
         });
         self.suffixes = suffixes.collect();
@@ -229,7 +229,7 @@ impl<T> Packed<T> {
     }
 
     /// The range of `bytes` that holds the suffix of the key at `position`.
-    fn rest(&self, position: usize) -> Range<usize> {
+    fn rest_range(&self, position: usize) -> Range<usize> {
         self.start(position)..self.suffixes[position].end as usize
     }
 }
@@ -281,7 +281,7 @@ impl<T> Packer<T> {
 
     fn close(&mut self) {
         let items = std::mem::replace(&mut self.open.items, Vec::with_capacity(KEYS_MAX));
-        self.full.push(self.open.packed(0..items.len(), items));
+        self.full.push(self.open.repack(0..items.len(), items));
         self.open.bytes.clear();
         self.open.suffixes.clear();
     }

@@ -7,7 +7,7 @@ use super::message::{Message, Messages};
 use super::watcher::{Interest, WatcherKey};
 use crate::{MvccError, Store};
 
-/// What to read for a watcher.
+/// The revisions to read for a watcher, from `from` to `to` inclusive.
 struct Task {
     interest: Interest,
     from: i64,

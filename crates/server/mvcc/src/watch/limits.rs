@@ -23,9 +23,9 @@ pub struct WatchLimits {
     pub serve_revisions_max: usize,
     /// Revisions of history read at a time for one watcher, as in etcd.
     pub chunk_revisions_max: usize,
-    /// Rows scanned at a time for one watcher. The current revision is always completed.
+    /// Rows scanned at a time for one watcher. A revision is never split.
     pub chunk_rows_max: usize,
-    /// Bytes of pairs read at a time for one watcher. The current revision is always completed.
+    /// Bytes of pairs read at a time for one watcher. A revision is never split.
     pub chunk_bytes_max: usize,
     /// Bytes of events in one history message, unless a single revision is larger. Well below what clients accept.
     pub message_bytes_max: usize,

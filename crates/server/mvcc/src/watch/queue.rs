@@ -35,8 +35,8 @@ struct QueueState {
     is_polling: bool,
     /// The message that the connection has received but not yet passed on: its size and its share of the memory budget.
     in_transit: (usize, Option<Part>),
-    /// An overflow slot, held for a message that exceeded the memory budget.
-    extra: Option<Part>,
+    /// Held for a message that exceeded the memory budget.
+    overflow_slot: Option<Part>,
 }
 
 /// The budgets that all queues share.
@@ -45,13 +45,13 @@ pub(super) struct SharedBudgets {
     /// Bytes of events ([`WatchLimits::all_queues_bytes_max`]).
     memory: Budget,
     /// Overflow slots for messages that exceed `memory` ([`WatchLimits::extra_messages_max`]).
-    extra: Budget,
+    overflow: Budget,
 }
 
 impl SharedBudgets {
     pub(super) fn new(limits: &WatchLimits) -> SharedBudgets {
         let memory = Budget::new(limits.all_queues_bytes_max);
-        SharedBudgets { memory, extra: Budget::new(limits.extra_messages_max) }
+        SharedBudgets { memory, overflow: Budget::new(limits.extra_messages_max) }
     }
 }
 
@@ -118,9 +118,9 @@ impl Queue {
     /// its queue and is polling gets a slot, and at most one. If every connection got one, many clients that do not
     /// read could exhaust memory.
     fn take_overflow_slot(&self, state: &mut QueueState) -> bool {
-        if state.is_polling && state.extra.is_none() {
-            state.extra = self.budgets.extra.try_take(1);
-            return state.extra.is_some();
+        if state.is_polling && state.overflow_slot.is_none() {
+            state.overflow_slot = self.budgets.overflow.try_take(1);
+            return state.overflow_slot.is_some();
         }
         false
     }
@@ -136,9 +136,9 @@ impl Queue {
     /// Whether there is room. If not, records that `watcher` is waiting.
     pub(super) fn has_room_for(&self, watcher: WatcherKey) -> bool {
         let mut state = self.state.lock();
-        let may_have_extra = || state.is_polling && !self.budgets.extra.is_exhausted();
+        let may_overflow = || state.is_polling && !self.budgets.overflow.is_exhausted();
         let has_room = !state.is_full(&self.limits)
-            && (!self.budgets.memory.is_exhausted() || may_have_extra());
+            && (!self.budgets.memory.is_exhausted() || may_overflow());
         if !has_room {
             self.mark_starved(&mut state, Some(watcher));
         }
@@ -177,7 +177,7 @@ impl Queue {
         let (bytes, _) = std::mem::take(&mut state.in_transit);
         self.counters.pending_event_bytes.add(-(bytes as i64));
         if bytes > 0 {
-            state.extra = None;
+            state.overflow_slot = None;
         }
     }
 
