@@ -22,10 +22,10 @@ use crate::handle::Raft;
 use crate::peer::outbound::LinkControl;
 use crate::type_config::LogId;
 
-/// The disk is short if fewer than this many WAL segments fit into its free space.
+/// The disk is nearly full if fewer than this many WAL segments fit into its free space.
 const SEGMENTS_RESERVED: u64 = 4;
 
-/// What the links to one follower share with the policy.
+/// State that the connections to one follower share with `Retention`.
 #[derive(Default)]
 pub(crate) struct Follower {
     /// Ends the append stream and the snapshot transfer that are open.
@@ -44,7 +44,7 @@ pub(crate) struct Follower {
 struct Observed {
     /// The follower needs the entries after this one.
     position: u64,
-    /// Changes whenever a snapshot transfer advances.
+    /// Chunks sent and bytes delivered, which change whenever a snapshot transfer advances.
     transferred: (u64, u64),
     /// Counted in ticks, so that a pause of this process is not blamed on the follower.
     idle_for: Duration,
@@ -95,7 +95,7 @@ impl<O: Send + 'static> Retention<O> {
         }
     }
 
-    /// The last entry that this member itself does not need, and the last that it has purged.
+    /// The index up to which the log could be purged if no follower lagged, and the index up to which it is purged.
     fn unneeded_and_purged(&self) -> (u64, u64) {
         let metrics = self.raft.shared.core.data_metrics();
         let metrics = metrics.borrow_watched();
@@ -120,7 +120,7 @@ impl<O: Send + 'static> Retention<O> {
                 transferred != before.transferred
                     || follower.is_working.load(Relaxed) && stats.active_since.is_some()
             } else {
-                // A live follower that needs nothing held is not late yet.
+                // A connected follower that needs no held entries does not count as idle.
                 position >= unneeded && stats.active_since.is_some()
             };
             let is_idle = !is_advancing && position == before.position;
@@ -197,7 +197,7 @@ impl<O: Send + 'static> Retention<O> {
             .then_some("this leader's disk is nearly full")
     }
 
-    /// If the file system cannot tell, only the limit in bytes applies.
+    /// `u64::MAX` if the free space is unknown, so that only `held_bytes_max` applies.
     async fn free_bytes(&self) -> u64 {
         let (disk, dir) = (self.disk.clone(), self.raft.shared.config.wal_dir.clone());
         let free = spawn_blocking(move || disk.free_bytes(&dir)).await;

@@ -186,7 +186,7 @@ async fn start_components<M: Machine>(
     let core_config = Arc::new(core_config(config, is_alone).validate().map_err(Fatal::new)?);
     let core = Core::new(config.member_id, core_config, network, log.clone(), state_machine).await;
     let core =
-        core.map_err(|error| first_cause(&progress, &log, &mismatch_message(config, &error)))?;
+        core.map_err(|error| root_cause(&progress, &log, &mismatch_message(config, &error)))?;
     started.store(true, Ordering::Release);
     if is_alone {
         // Campaign now, because openraft's next tick can be up to a third of the election timeout away. If this attempt
@@ -221,7 +221,7 @@ async fn open_log(
         limits: config.wal_limits,
     };
     let addresses = addresses.clone();
-    let around = LogEnvironment {
+    let log_env = LogEnvironment {
         disk: environment.disk.clone(),
         seen: Arc::new(move |membership: &Membership| addresses.seen(membership)),
         observer: environment.observer.clone(),
@@ -229,9 +229,9 @@ async fn open_log(
     };
     let snap_dir = config.snap_dir.clone();
     let open = move || {
-        remove_temp_files(around.disk.as_ref(), &snap_dir)
+        remove_temp_files(log_env.disk.as_ref(), &snap_dir)
             .map_err(|error| Fatal::new(format_args!("{}: {error}", snap_dir.display())))?;
-        log::open(&identity, applied, around)
+        log::open(&identity, applied, log_env)
     };
     spawn_blocking(open).await.map_err(Fatal::new)?
 }
@@ -246,8 +246,8 @@ fn mismatch_message(config: &RaftConfig, error: &dyn std::fmt::Display) -> Strin
     )
 }
 
-/// The root cause of a failure. openraft's own error only says that something failed.
-fn first_cause(progress: &Progress, log: &LogStore, error: &dyn std::fmt::Display) -> Fatal {
+/// Prefers the state machine's or the log's error, because openraft's own only says that something failed.
+fn root_cause(progress: &Progress, log: &LogStore, error: &dyn std::fmt::Display) -> Fatal {
     let from_machine = progress.fatal.borrow().clone();
     from_machine.or_else(|| log.fatal().borrow().clone()).unwrap_or_else(|| Fatal::new(error))
 }

@@ -152,8 +152,8 @@ async fn watch_fatal<O>(shared: Arc<Shared<O>>) {
             return;
         }
         // A core that panicked reports no error, but its metrics channel closes.
-        let is_gone = metrics.changed().now_or_never();
-        if is_gone.is_some_and(|changed| changed.is_err()) {
+        let polled = metrics.changed().now_or_never();
+        if polled.is_some_and(|changed| changed.is_err()) {
             if !shared.stopping.is_cancelled() {
                 let text = "raft stopped unexpectedly; see the preceding panic. Restart the member. If it \
                     happens again, its log and state do not match: remove it from the cluster, move its data \

@@ -22,10 +22,10 @@ use tokio_rustls::server::TlsStream;
 use tokio_util::sync::CancellationToken;
 
 /// The handshake timeout, which is the same as etcd's.
-const HANDSHAKE_TIME: Duration = Duration::from_secs(10);
+const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long a port that accepts both TLS and plain text waits for the first byte. It equals the header timeout of etcd's
 /// HTTP servers.
-const FIRST_BYTE_TIME: Duration = Duration::from_secs(300);
+const FIRST_BYTE_TIMEOUT: Duration = Duration::from_secs(300);
 /// Maximum number of pending handshakes per listener.
 const UNFINISHED_MAX: usize = 1024;
 /// The record type "handshake", with which every TLS connection starts.
@@ -163,7 +163,7 @@ impl Acceptor {
         remote: Option<SocketAddr>,
     ) -> Result<Option<Admitted<S>>, RejectedConnection> {
         if self.accepts_plaintext {
-            let first = tokio::time::timeout(FIRST_BYTE_TIME, stream.first_byte()).await;
+            let first = tokio::time::timeout(FIRST_BYTE_TIMEOUT, stream.first_byte()).await;
             match first
                 .map_err(|_| RejectedConnection::new("timed out waiting for the first byte"))?
             {
@@ -174,7 +174,7 @@ impl Acceptor {
             }
         }
         let stream =
-            tokio::time::timeout(HANDSHAKE_TIME, perform_handshake(reloader, stream)).await;
+            tokio::time::timeout(HANDSHAKE_TIMEOUT, perform_handshake(reloader, stream)).await;
         let stream =
             Box::new(stream.map_err(|_| RejectedConnection::new("TLS handshake timed out"))??);
         let (options, connection) = (reloader.options(), stream.get_ref().1);

@@ -110,11 +110,11 @@ impl Material {
                 None => None,
             },
         };
-        let cannot = |error: &dyn std::error::Error| TlsError::Setup(error.to_string());
+        let setup_error = |error: &dyn std::error::Error| TlsError::Setup(error.to_string());
         let client_verifier = if options.requires_client_cert() {
             let roots = authorities.roots.clone();
             let builder = WebPkiClientVerifier::builder_with_provider(roots, provider.clone());
-            Some(builder.build().map_err(|error| cannot(&error))?)
+            Some(builder.build().map_err(|error| setup_error(&error))?)
         } else {
             None
         };
@@ -124,7 +124,7 @@ impl Material {
             ServerTrust::insecure(provider.clone())
         } else {
             let trust = ServerTrust::verifying(authorities.clone(), provider.clone());
-            trust.map_err(|error| cannot(&error))?
+            trust.map_err(|error| setup_error(&error))?
         };
         let (rules, not_after) = (Arc::new(rules), cert_info.not_after);
         Ok(Material {

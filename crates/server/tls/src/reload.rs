@@ -81,7 +81,7 @@ impl TlsReloader {
             files,
             metrics,
         });
-        reloader.publish();
+        reloader.report_expiry();
         let weak = Arc::downgrade(&reloader);
         std::thread::Builder::new()
             .name("tls-reload".to_owned())
@@ -116,14 +116,14 @@ impl TlsReloader {
 
     /// Reloads the files if their contents have changed. Invalid contents are reported once, after they have settled.
     fn check_files(&self, seen: &mut Seen) {
-        let now = stamps(&self.files);
-        if seen.is_settled && seen.stamps == now {
+        let latest = stamps(&self.files);
+        if seen.is_settled && seen.stamps == latest {
             return;
         }
         let contents = read(&self.files);
         let digest = digest(&self.files, &contents);
-        seen.is_settled = is_settled(&now);
-        seen.stamps = now;
+        seen.is_settled = is_settled(&latest);
+        seen.stamps = latest;
         if digest == seen.used {
             seen.refused = None;
             return;
@@ -140,7 +140,7 @@ impl TlsReloader {
                     .reloads
                     .with_label_values(&[self.options.listener, "success"])
                     .inc();
-                self.publish();
+                self.report_expiry();
                 tracing::info!(
                     door = self.options.listener,
                     certificate_not_after = self.current.load().not_after,
@@ -165,7 +165,7 @@ impl TlsReloader {
     }
 
     /// Exports the certificate's expiry time as a metric, and logs an error if it has passed.
-    fn publish(&self) {
+    fn report_expiry(&self) {
         let ends = &self.metrics.tls.certificate_ends;
         let not_after = self.current.load().not_after;
         ends.with_label_values(&[self.options.listener]).set(not_after);

@@ -22,8 +22,8 @@ pub(super) fn provider(options: &TlsOptions) -> Result<Arc<CryptoProvider>, TlsE
     provider
         .cipher_suites
         .retain(|suite| suite.tls13().is_some() || is_configured(u16::from(suite.suite())));
-    let has_old = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
-    if !has_old && options.max_version == Version::Tls12 {
+    let has_tls12_suite = provider.cipher_suites.iter().any(|suite| suite.tls13().is_none());
+    if !has_tls12_suite && options.max_version == Version::Tls12 {
         return Err(TlsError::Setup(
             "none of the suites in --cipher-suites is supported; CBC, 3DES, RC4 and RSA key exchange are insecure and not built in"
                 .to_owned(),

@@ -28,10 +28,10 @@ const FILE_BYTES: u64 = 1_241;
 const CHUNK_BYTES: usize = 1 << 20;
 
 /// This process's CPU time in 10 ms ticks, and its peak memory in MiB.
-fn used() -> (u64, u64) {
+fn usage() -> (u64, u64) {
     let stat = std::fs::read_to_string("/proc/self/stat").unwrap();
-    let behind_name = stat.rsplit_once(')').unwrap().1;
-    let ticks = behind_name.split_whitespace().skip(11).take(2);
+    let after_name = stat.rsplit_once(')').unwrap().1;
+    let ticks = after_name.split_whitespace().skip(11).take(2);
     let status = std::fs::read_to_string("/proc/self/status").unwrap();
     let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")).unwrap();
     let peak: u64 = peak.trim().trim_end_matches(" kB").parse().unwrap();
@@ -39,9 +39,9 @@ fn used() -> (u64, u64) {
 }
 
 fn measured<T>(name: &str, bytes: u64, work: impl FnOnce() -> T) -> T {
-    let ((before, _), start) = (used(), Instant::now());
+    let ((before, _), start) = (usage(), Instant::now());
     let result = work();
-    let ((after, peak), elapsed) = (used(), start.elapsed().as_secs_f64());
+    let ((after, peak), elapsed) = (usage(), start.elapsed().as_secs_f64());
     let (gib, cpu) = (bytes as f64 / f64::from(1 << 30), (after - before) as f64 / 100.0);
     println!(
         "{name:<28} {:>7.0} MB/s, {:>5.2} CPU s/GiB, 8 GiB in {:>4.0} CPU s; peak memory {peak} MiB",
@@ -55,18 +55,18 @@ fn measured<T>(name: &str, bytes: u64, work: impl FnOnce() -> T) -> T {
 /// Receives the key and value of each row.
 type Sink<'a> = dyn FnMut(&[u8], &[u8]) -> io::Result<()> + 'a;
 
-fn rows(image: &mut Sink<'_>, n: u64) -> io::Result<()> {
+fn generate_rows(sink: &mut Sink<'_>, n: u64) -> io::Result<()> {
     let mut value = vec![b'v'; VALUE_BYTES];
     for main in 2..n + 2 {
         let key = Revision { main: main as i64, sub: 0 }.encode();
         let name = format!("/registry/pods/{:016x}", main % KEYS);
-        // A pair as etcd encodes it: key, three small numbers, value.
+        // An encoded `mvccpb.KeyValue`: key, create revision, mod revision, version, value.
         let mut pair = vec![0x0a, name.len() as u8];
         pair.extend(name.as_bytes());
         pair.extend([0x10, 2, 0x18, 2, 0x20, 1, 0x2a, 0xe8, 0x07]);
         value[0] = main as u8;
         pair.extend(&value);
-        image(&key, &pair)?;
+        sink(&key, &pair)?;
     }
     Ok(())
 }
@@ -81,14 +81,14 @@ fn main() {
         fs::create_dir(&dir).unwrap();
         dir
     });
-    plain(&dir.join("plain"), mib << 20);
+    measure_raw_disk(&dir.join("plain"), mib << 20);
     let path = dir.join("db");
     let n = (mib << 20) * 1000 / FILE_BYTES / (VALUE_BYTES as u64 + 71);
     measured("write", mib << 20, || {
         let file = File::create(&path).unwrap();
         write_file(&file, &path, |image| {
             image.begin_bucket(bucket::KEY).unwrap();
-            rows(&mut |key, value| image.push(key, value), n).unwrap();
+            generate_rows(&mut |key, value| image.push(key, value), n).unwrap();
             image.begin_bucket(bucket::META).unwrap();
             Ok(())
         })
@@ -96,13 +96,13 @@ fn main() {
         file.sync_all().unwrap();
     });
     let bytes = fs::metadata(&path).unwrap().len();
-    read(&path, bytes, &copy.join("db"));
+    measure_reads(&path, bytes, &copy.join("db"));
     fs::remove_dir_all(&dir).unwrap();
     fs::remove_dir_all(&copy).unwrap();
 }
 
 /// Measures the raw disk as a baseline.
-fn plain(path: &Path, bytes: u64) {
+fn measure_raw_disk(path: &Path, bytes: u64) {
     let mut chunk = vec![b'v'; CHUNK_BYTES];
     measured("plain bytes: write", bytes, || {
         let mut file = File::create(path).unwrap();
@@ -131,7 +131,7 @@ fn status_of(etcdutl: &OsStr, path: &Path) -> String {
     String::from_utf8(output.stdout).unwrap()
 }
 
-fn read(path: &Path, bytes: u64, copy: &Path) {
+fn measure_reads(path: &Path, bytes: u64, copy: &Path) {
     let database = Database::open(path).unwrap();
     let rows = measured_cold("read all rows", bytes, || {
         let rows = database.bucket(bucket::KEY).unwrap().unwrap().rows().unwrap();

@@ -25,16 +25,16 @@ pub struct KvHash {
 #[derive(Clone, Debug, Default)]
 pub struct KeepSet {
     compacted: HashSet<Revision>,
-    is_empty: bool,
+    has_no_live_keys: bool,
 }
 
 impl KeepSet {
     /// `newest` holds each key's newest revision at or below the hash revision, excluding
     /// tombstones.
     pub fn new(newest: impl IntoIterator<Item = Revision>, compact_revision: i64) -> KeepSet {
-        let mut keep = KeepSet { compacted: HashSet::new(), is_empty: true };
+        let mut keep = KeepSet { compacted: HashSet::new(), has_no_live_keys: true };
         for revision in newest {
-            keep.is_empty = false;
+            keep.has_no_live_keys = false;
             if revision.main <= compact_revision {
                 keep.compacted.insert(revision);
             }
@@ -42,9 +42,9 @@ impl KeepSet {
         keep
     }
 
-    /// Whether to hash the row at `revision`, which is at or below the compact revision.
+    /// Whether to hash a row at or below the compact revision. As in etcd, all are hashed if no key is live.
     fn contains(&self, revision: Revision) -> bool {
-        self.is_empty || self.compacted.contains(&revision)
+        self.has_no_live_keys || self.compacted.contains(&revision)
     }
 }
 

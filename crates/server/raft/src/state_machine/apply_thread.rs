@@ -28,7 +28,7 @@ use quorate_state::types::MemberId;
 use quorate_storage::AppliedMark;
 
 /// Maximum number of tasks queued for the apply thread.
-const TASKS: usize = 4;
+const QUEUE_CAPACITY: usize = 4;
 
 /// Publishes this member's apply progress and fatal errors.
 pub(crate) struct Progress {
@@ -81,20 +81,20 @@ impl<M: Machine> Worker<M> {
     /// Runs tasks in order and stops at the first failure.
     fn run(mut self, mut tasks: mpsc::Receiver<Task>) {
         while let Some(task) = quorate_threads::block_on(tasks.recv()) {
-            let is_done = match task {
+            let succeeded = match task {
                 Task::Apply(entries, done) => self.perform(done, |worker| worker.apply(&entries)),
                 Task::Snapshot(done) => self.perform(done, |worker| worker.machine.snapshot()),
                 Task::Install { state, file, done } => {
                     self.perform(done, |worker| worker.install(state, file.path()))
                 }
             };
-            if !is_done {
+            if !succeeded {
                 return;
             }
         }
     }
 
-    /// On failure, the reason is stored in `progress` before `done` is dropped.
+    /// Sends the result of `work` to `done`. On failure, stores the error in `progress` first, and returns false.
     fn perform<T>(
         &mut self,
         done: oneshot::Sender<T>,
@@ -134,11 +134,11 @@ impl<M: Machine> Worker<M> {
         let outcomes = self.machine.apply(&committed)?;
         drop(busy);
         let Some(last) = committed.last() else { return Ok(()) };
-        let changes = committed.iter().rev().find_map(|entry| match &entry.payload {
+        let newest = committed.iter().rev().find_map(|entry| match &entry.payload {
             CommittedPayload::Membership(change) => Some(change.after.clone()),
             CommittedPayload::Blank | CommittedPayload::Command(_) => None,
         });
-        if let Some(membership) = changes {
+        if let Some(membership) = newest {
             self.progress.membership.send_replace(Arc::new(membership));
         }
         self.progress.applied.send_replace(last.mark.clone());
@@ -208,7 +208,7 @@ pub(crate) fn start<M: Machine>(
     log: LogStore,
     started: Arc<std::sync::atomic::AtomicBool>,
 ) -> Result<(StateMachineAdapter, JoinHandle<()>), Fatal> {
-    let (tasks, receiver) = mpsc::channel(TASKS);
+    let (tasks, receiver) = mpsc::channel(QUEUE_CAPACITY);
     let durable = machine.durable();
     let at_start = Some(progress.state());
     let worker = Worker { machine, waiters, progress: progress.clone() };
@@ -222,12 +222,12 @@ pub(crate) fn start<M: Machine>(
 
 impl StateMachineAdapter {
     /// Queues a task for the apply thread, and returns the receiver for its result.
-    async fn perform<T>(
+    async fn enqueue<T>(
         &self,
         task: impl FnOnce(oneshot::Sender<T>) -> Task,
     ) -> io::Result<oneshot::Receiver<T>> {
         let (done, result) = oneshot::channel();
-        self.tasks.send(task(done)).await.map_err(|_| self.reason())?;
+        self.tasks.send(task(done)).await.map_err(|_| self.failure())?;
         Ok(result)
     }
 
@@ -240,7 +240,7 @@ impl StateMachineAdapter {
     }
 
     /// The error that stopped the apply thread.
-    fn reason(&self) -> io::Error {
+    fn failure(&self) -> io::Error {
         match self.progress.fatal.borrow().clone() {
             Some(fatal) => io::Error::other(fatal),
             None => io::Error::other("the apply thread has stopped"),
@@ -282,18 +282,18 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
             if group.len() == APPLY_MAX || bytes >= APPLY_BYTES_MAX {
                 let full = std::mem::take(&mut group);
                 bytes = 0;
-                last = Some(self.perform(|done| Task::Apply(full, done)).await?);
+                last = Some(self.enqueue(|done| Task::Apply(full, done)).await?);
             }
         }
         if let Some(entry) = group.last() {
             self.release(&entry.log_id);
         }
         if !group.is_empty() {
-            last = Some(self.perform(|done| Task::Apply(group, done)).await?);
+            last = Some(self.enqueue(|done| Task::Apply(group, done)).await?);
         }
         // The thread works in order and stops at the first error, so success of the last group implies success of all.
         if let Some(done) = last {
-            done.await.map_err(|_| self.reason())?;
+            done.await.map_err(|_| self.failure())?;
         }
         changes.into_iter().for_each(|responder| responder.send(()));
         Ok(())
@@ -316,8 +316,8 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
             .as_ref()
             .ok_or_else(|| io::Error::other("the snapshot has no last log ID"))?;
         let state = AppliedState { mark: mark(last), membership };
-        let done = self.perform(|done| Task::Install { state, file, done }).await?;
-        done.await.map_err(|_| self.reason())
+        let done = self.enqueue(|done| Task::Install { state, file, done }).await?;
+        done.await.map_err(|_| self.failure())
     }
 
     async fn get_current_snapshot(&mut self) -> io::Result<Option<CoreSnapshot<Image>>> {
@@ -325,7 +325,7 @@ impl RaftStateMachine<TypeConfig> for StateMachineAdapter {
             let state = self.at_start.clone().unwrap_or_default();
             return Ok(Some(CoreSnapshot { meta: Self::meta(&state), snapshot: Image::Marker }));
         }
-        let source = self.perform(Task::Snapshot).await?.await.map_err(|_| self.reason())?;
+        let source = self.enqueue(Task::Snapshot).await?.await.map_err(|_| self.failure())?;
         let meta = Self::meta(&source.state);
         Ok(Some(CoreSnapshot { meta, snapshot: Image::Source(source) }))
     }

@@ -219,7 +219,7 @@ impl Change<'_> {
         let Some(granted) = &request.perm else {
             return Err(EtcdError::PermissionNotGiven.into());
         };
-        if !is_interval(&granted.key, &granted.range_end) {
+        if !is_valid_range(&granted.key, &granted.range_end) {
             return Err(EtcdError::InvalidAuthManagement.into());
         }
         let mut role = self.role(&request.name)?;
@@ -287,7 +287,7 @@ impl Change<'_> {
     }
 }
 
-fn is_interval(key: &[u8], range_end: &[u8]) -> bool {
+fn is_valid_range(key: &[u8], range_end: &[u8]) -> bool {
     let has_keys = range_end.is_empty() || range_end == [0] || key < range_end;
     !key.is_empty() && has_keys
 }

@@ -69,12 +69,12 @@ impl AuthStore {
     /// Replaces the view with the loaded one, and invalidates the old state's tokens. If the state has no auth revision
     /// yet, returns a batch that writes it.
     pub fn restore(&self, loaded: Loader) -> Option<Batch> {
-        let is_complete = loaded.has_revision();
+        let has_revision = loaded.has_revision();
         let view = loaded.into_view();
         let revision = view.revision().to_be_bytes().to_vec();
         self.tokens.clear();
         self.publish(view);
-        if is_complete {
+        if has_revision {
             return None;
         }
         let mut batch = Batch::housekeeping();

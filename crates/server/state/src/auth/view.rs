@@ -194,12 +194,12 @@ impl AuthView {
         let granted: Vec<&authpb::Permission> =
             roles.flat_map(|role| &role.key_permission).collect();
         let keys_of = |kind: Type| {
-            let fitting = granted.iter().filter(move |permission| {
+            let matching = granted.iter().filter(move |permission| {
                 // An unknown permission type grants nothing.
                 Type::try_from(permission.perm_type)
                     .is_ok_and(|given| given == kind || given == Type::Readwrite)
             });
-            KeySet::new(fitting.map(|permission| (&permission.key, &permission.range_end)))
+            KeySet::new(matching.map(|permission| (&permission.key, &permission.range_end)))
         };
         let user = User { read: keys_of(Type::Read), write: keys_of(Type::Write), row };
         self.users.insert(user.row.name.clone(), Arc::new(user));

@@ -9,14 +9,14 @@ pub(super) struct PageBuilder {
     data: Vec<u8>,
 }
 
-/// One element: its offset in the page's data, and the lengths of its key and value.
+/// One element. Its key and value are in `PageBuilder::data`, starting at `at`.
 #[derive(Clone, Copy, Debug)]
 struct Item {
-    /// Leaf: flags. Branch: child page.
-    mark: u64,
+    /// The flags of a leaf element, or the child page ID of a branch element.
+    tag: u64,
     at: usize,
-    key: usize,
-    value: usize,
+    key_len: usize,
+    value_len: usize,
 }
 
 impl PageBuilder {
@@ -42,29 +42,29 @@ impl PageBuilder {
         ELEMENT + key.len() + value.len()
     }
 
-    /// `mark` is the flags of a leaf element or the child of a branch element.
-    pub(super) fn push(&mut self, mark: u64, key: &[u8], value: &[u8]) {
+    /// `tag` is the flags of a leaf element, or the child page ID of a branch element.
+    pub(super) fn push(&mut self, tag: u64, key: &[u8], value: &[u8]) {
         let at = self.data.len();
-        self.elements.push(Item { mark, at, key: key.len(), value: value.len() });
+        self.elements.push(Item { tag, at, key_len: key.len(), value_len: value.len() });
         self.data.extend_from_slice(key);
         self.data.extend_from_slice(value);
     }
 
-    /// Removes the last element of a branch, and returns its mark and key.
+    /// Removes the last element of a branch, and returns its child page ID and key.
     pub(super) fn pop(&mut self) -> Option<(u64, Vec<u8>)> {
         let item = self.elements.pop()?;
-        let key = self.data[item.at..item.at + item.key].to_vec();
+        let key = self.data[item.at..item.at + item.key_len].to_vec();
         self.data.truncate(item.at);
-        Some((item.mark, key))
+        Some((item.tag, key))
     }
 
     pub(super) fn first_key(&self) -> &[u8] {
-        self.elements.first().map_or(&[], |item| &self.data[item.at..item.at + item.key])
+        self.elements.first().map_or(&[], |item| &self.data[item.at..item.at + item.key_len])
     }
 
-    /// Marks and keys in order.
+    /// A branch's child page IDs and keys, in order.
     pub(super) fn entries(&self) -> impl Iterator<Item = (u64, &[u8])> {
-        self.elements.iter().map(|item| (item.mark, &self.data[item.at..item.at + item.key]))
+        self.elements.iter().map(|item| (item.tag, &self.data[item.at..item.at + item.key_len]))
     }
 
     pub(super) fn clear(&mut self) {
@@ -84,15 +84,15 @@ impl PageBuilder {
         push_page_header(into, id, flags, self.elements.len() as u16, overflow);
         for (index, item) in self.elements.iter().enumerate() {
             let pos = ((self.elements.len() - index) * ELEMENT + item.at) as u32;
-            let key = item.key as u32;
+            let key_len = item.key_len as u32;
             if self.is_leaf {
-                for field in [item.mark as u32, pos, key, item.value as u32] {
+                for field in [item.tag as u32, pos, key_len, item.value_len as u32] {
                     into.extend_from_slice(&field.to_le_bytes());
                 }
             } else {
                 into.extend_from_slice(&pos.to_le_bytes());
-                into.extend_from_slice(&key.to_le_bytes());
-                into.extend_from_slice(&item.mark.to_le_bytes());
+                into.extend_from_slice(&key_len.to_le_bytes());
+                into.extend_from_slice(&item.tag.to_le_bytes());
             }
         }
         into.extend_from_slice(&self.data);

@@ -37,9 +37,9 @@ impl Database {
             check: Check::default(),
         };
         walk.mark(0, 2);
-        walk.tree(Root::Page(self.meta.root), true)?;
+        walk.check_tree(Root::Page(self.meta.root), true)?;
         if self.meta.freelist != NO_FREELIST {
-            walk.freelist(self.meta.freelist)?;
+            walk.check_freelist(self.meta.freelist)?;
             for id in 0..self.meta.high_water {
                 if !walk.is_seen(id) {
                     walk.add_finding(id, format!("page {id} is neither used nor free"));
@@ -92,7 +92,7 @@ impl Walk<'_> {
     }
 
     /// Records corruption as a finding, and propagates I/O errors.
-    fn absorb<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
+    fn record_damage<T>(&mut self, result: Result<T>) -> Result<Option<T>> {
         match result {
             Ok(value) => Ok(Some(value)),
             Err(Error::Damaged { offset, what, .. }) => {
@@ -103,35 +103,35 @@ impl Walk<'_> {
         }
     }
 
-    fn tree(&mut self, root: Root, has_buckets: bool) -> Result<()> {
+    fn check_tree(&mut self, root: Root, has_buckets: bool) -> Result<()> {
         let mut todo = vec![PendingPage { root, depth: 0, low: None, high: None }];
         while let Some(next) = todo.pop() {
             let page = match &next.root {
                 Root::Inline(page) => page.clone(),
                 Root::Page(id) => {
                     let bytes = self.database.page_bytes(*id);
-                    let Some(bytes) = self.absorb(bytes)? else { continue };
+                    let Some(bytes) = self.record_damage(bytes)? else { continue };
                     if !self.mark(*id, u64::from(u32_at(&bytes, 12)) + 1) {
                         continue;
                     }
                     let page = Page::new(bytes).map_err(|what| self.database.damaged(*id, what));
-                    let Some(page) = self.absorb(page)? else { continue };
+                    let Some(page) = self.record_damage(page)? else { continue };
                     page
                 }
             };
-            self.keys(&page, &next);
+            self.check_keys(&page, &next);
             if next.depth >= DEPTH_MAX {
                 self.add_finding(page.id, "the tree is too deep");
             } else if !page.is_leaf {
-                children(&page, &next, &mut todo);
+                push_children(&page, &next, &mut todo);
             } else {
-                self.leaf(&page, has_buckets)?;
+                self.check_leaf(&page, has_buckets)?;
             }
         }
         Ok(())
     }
 
-    fn keys(&mut self, page: &Page, todo: &PendingPage) {
+    fn check_keys(&mut self, page: &Page, todo: &PendingPage) {
         let mut last: Option<&[u8]> = None;
         for index in 0..page.count {
             let key = page.key_slice(index);
@@ -152,13 +152,13 @@ impl Walk<'_> {
         }
     }
 
-    fn leaf(&mut self, page: &Page, has_buckets: bool) -> Result<()> {
+    fn check_leaf(&mut self, page: &Page, has_buckets: bool) -> Result<()> {
         for index in 0..page.count {
             match (page.is_bucket(index), has_buckets) {
                 (true, true) => {
                     let root = self.database.bucket_root(page, index);
-                    if let Some(root) = self.absorb(root)? {
-                        self.tree(root, false)?;
+                    if let Some(root) = self.record_damage(root)? {
+                        self.check_tree(root, false)?;
                     }
                 }
                 (false, false) => {}
@@ -169,9 +169,9 @@ impl Walk<'_> {
         Ok(())
     }
 
-    fn freelist(&mut self, id: u64) -> Result<()> {
+    fn check_freelist(&mut self, id: u64) -> Result<()> {
         let bytes = self.database.page_bytes(id);
-        let Some(bytes) = self.absorb(bytes)? else { return Ok(()) };
+        let Some(bytes) = self.record_damage(bytes)? else { return Ok(()) };
         self.mark(id, u64::from(u32_at(&bytes, 12)) + 1);
         if u16_at(&bytes, 8) != FLAG_FREELIST {
             self.add_finding(id, "not a freelist page");
@@ -198,7 +198,7 @@ impl Walk<'_> {
     }
 }
 
-fn children(page: &Page, parent: &PendingPage, todo: &mut Vec<PendingPage>) {
+fn push_children(page: &Page, parent: &PendingPage, todo: &mut Vec<PendingPage>) {
     // Pushed in reverse, so that pages are walked in the order of their keys.
     for index in (0..page.count).rev() {
         let is_last = index + 1 == page.count;

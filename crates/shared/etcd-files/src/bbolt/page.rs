@@ -146,29 +146,29 @@ impl Page {
     /// Whether the data directly follows the elements, without gaps, as every writer lays it out.
     /// A changed count, position or size breaks this.
     pub(super) fn is_packed(&self) -> bool {
-        let mut end = Some(self.element(self.count));
+        let mut end = Some(self.element_at(self.count));
         (0..self.count).all(|index| {
-            let start = self.element(index) + self.parts(index).0;
+            let start = self.element_at(index) + self.parts(index).0;
             std::mem::replace(&mut end, self.element_end(index)) == Some(start)
         })
     }
 
-    /// Whether zeros begin exactly at an overflow page and fill it. Values have no checksum, so
-    /// nothing else reveals such a page. Values that are padded with zeros rarely align this way.
+    /// Whether an overflow page seems wiped: a run of zeros covers exactly its used part. Values have no checksum, so
+    /// nothing else reveals this. Padding rarely aligns this way. Trailing zeros count only if no other value ends in 0.
     pub(super) fn has_zeroed_overflow(&self, page_size: usize) -> bool {
         const ZEROS_MIN: usize = 16;
         let Some(last) = self.count.checked_sub(1).filter(|_| self.is_leaf) else { return false };
         let used = &self.bytes[..self.element_end(last).unwrap_or(0)];
         (page_size..used.len()).step_by(page_size).any(|start| {
             let end = (start + page_size).min(used.len());
-            let is_bounded = match used.get(end) {
+            let ends_here = match used.get(end) {
                 Some(next) => *next != 0,
                 None => last > 0 && (0..last).all(|index| !self.value(index).ends_with(&[0])),
             };
             used[start - 1] != 0
                 && end - start >= ZEROS_MIN
                 && used[start..end].iter().all(|byte| *byte == 0)
-                && is_bounded
+                && ends_here
         })
     }
 
@@ -177,13 +177,13 @@ impl Page {
         Page { id, is_leaf: true, count: 0, bytes: Bytes::new() }
     }
 
-    fn element(&self, index: usize) -> usize {
+    fn element_at(&self, index: usize) -> usize {
         PAGE_HEADER + index * ELEMENT
     }
 
     /// End offset of element `index` and its data, or `None` if the element is out of bounds.
     fn element_end(&self, index: usize) -> Option<usize> {
-        let at = self.element(index);
+        let at = self.element_at(index);
         if at + ELEMENT > self.bytes.len() {
             return None;
         }
@@ -193,38 +193,38 @@ impl Page {
 
     /// (position relative to the element, key size, value size).
     fn parts(&self, index: usize) -> (usize, usize, usize) {
-        let at = self.element(index);
+        let at = self.element_at(index);
         let field = |offset| u32_at(&self.bytes, at + offset) as usize;
         if self.is_leaf { (field(4), field(8), field(12)) } else { (field(0), field(4), 0) }
     }
 
     pub(super) fn key(&self, index: usize) -> Bytes {
         let (pos, key, _) = self.parts(index);
-        let start = self.element(index) + pos;
+        let start = self.element_at(index) + pos;
         self.bytes.slice(start..start + key)
     }
 
     pub(super) fn key_slice(&self, index: usize) -> &[u8] {
         let (pos, key, _) = self.parts(index);
-        let start = self.element(index) + pos;
+        let start = self.element_at(index) + pos;
         &self.bytes[start..start + key]
     }
 
     /// Value of a leaf element.
     pub(super) fn value(&self, index: usize) -> Bytes {
         let (pos, key, value) = self.parts(index);
-        let start = self.element(index) + pos + key;
+        let start = self.element_at(index) + pos + key;
         self.bytes.slice(start..start + value)
     }
 
     /// True when the value of a leaf element is a bucket.
     pub(super) fn is_bucket(&self, index: usize) -> bool {
-        u32_at(&self.bytes, self.element(index)) & ELEMENT_BUCKET != 0
+        u32_at(&self.bytes, self.element_at(index)) & ELEMENT_BUCKET != 0
     }
 
     /// Child of a branch element.
     pub(super) fn child(&self, index: usize) -> u64 {
-        u64_at(&self.bytes, self.element(index) + 8)
+        u64_at(&self.bytes, self.element_at(index) + 8)
     }
 
     /// Number of elements whose key is less than or equal to `key`.

@@ -81,10 +81,10 @@ fn copy(
         let mut changes = changes.into_iter().peekable();
         for row in rows.into_iter().flatten() {
             let (key, value) = row?;
-            while let Some((new, put)) = changes.next_if(|(new, _)| new[..] < key[..]) {
-                put.iter().try_for_each(|value| emit(Step::Row(&new, value)))?;
+            while let Some((added, put)) = changes.next_if(|(next, _)| next[..] < key[..]) {
+                put.iter().try_for_each(|value| emit(Step::Row(&added, value)))?;
             }
-            match changes.next_if(|(new, _)| new[..] == key[..]) {
+            match changes.next_if(|(next, _)| next[..] == key[..]) {
                 Some((_, put)) => put.iter().try_for_each(|new| emit(Step::Row(&key, new)))?,
                 None => {
                     validate(&name, &key, &value)?;
@@ -92,8 +92,8 @@ fn copy(
                 }
             }
         }
-        for (new, put) in changes {
-            put.iter().try_for_each(|value| emit(Step::Row(&new, value)))?;
+        for (added, put) in changes {
+            put.iter().try_for_each(|value| emit(Step::Row(&added, value)))?;
         }
     }
     Ok(())

@@ -30,7 +30,7 @@ impl Gap {
 pub(crate) struct Readable {
     /// Reads as if the damaged pages had no rows.
     pub(crate) database: Database,
-    /// What those pages held, by bucket and in order.
+    /// The key ranges of those pages, by bucket and in order.
     pub(crate) gaps: BTreeMap<String, Vec<Gap>>,
     /// The first problem.
     pub(crate) damage: Option<Error>,
@@ -113,7 +113,7 @@ impl Walk<'_> {
                 .database
                 .damaged(page.id, format!("page {} is inconsistent", page.id)));
         }
-        let n_lost = self.lost.len();
+        let n_lost_before_page = self.lost.len();
         for index in 0..page.count {
             if page.is_leaf {
                 if page.is_bucket(index) {
@@ -125,20 +125,20 @@ impl Walk<'_> {
             let to =
                 if index + 1 < page.count { Some(page.key(index + 1)) } else { range.to.clone() };
             let gap = Gap { from: Some(page.key(index)), to };
-            let n_before = self.lost.len();
+            let n_lost_before_child = self.lost.len();
             let child = self.database.page(page.child(index));
             match child.and_then(|child| self.visit(&child, &gap, depth + 1).map(|()| child)) {
                 Ok(child)
                     if [0, child.count - 1].iter().all(|at| gap.contains(child.key_slice(*at))) => {
                 }
-                // The keys of this page may be the wrong ones, so they cannot bound the gap.
+                // The child's keys are outside its range. Either page may be wrong, so this whole page is lost.
                 Ok(_) => {
-                    self.lost.truncate(n_lost);
+                    self.lost.truncate(n_lost_before_page);
                     let what = format!("page {} contradicts a page below it", page.id);
                     return Err(self.database.damaged(page.id, what));
                 }
                 Err(error) => {
-                    self.lost.truncate(n_before);
+                    self.lost.truncate(n_lost_before_child);
                     self.lost.push(((page.id, index), gap, error));
                 }
             }

@@ -141,13 +141,13 @@ impl Tree {
         let level = &mut self.levels[depth];
         let size = level.current.size() + PageBuilder::cost(first_key, &[]);
         let is_full = size > FILL || level.current.count() >= COUNT_MAX;
-        let mut written = None;
+        let mut to_write = None;
         if level.current.count() >= 2 && is_full {
             let full = std::mem::replace(&mut level.current, PageBuilder::branch());
-            written = level.previous.replace(full);
+            to_write = level.previous.replace(full);
         }
         level.current.push(id, first_key, &[]);
-        match written {
+        match to_write {
             Some(page) => {
                 let id = pager.put(&page)?;
                 self.add_child(pager, depth + 1, id, page.first_key())
@@ -171,23 +171,23 @@ fn balance(previous: Option<PageBuilder>, mut current: PageBuilder) -> Vec<Finis
         return vec![FinishedPage { page: current, is_whole_level: true }];
     };
     if current.count() >= 2 {
-        let close = |page| FinishedPage { page, is_whole_level: false };
-        return vec![close(previous), close(current)];
+        let sibling = |page| FinishedPage { page, is_whole_level: false };
+        return vec![sibling(previous), sibling(current)];
     }
     if previous.count() == 2 {
-        for (mark, key) in current.entries() {
-            previous.push(mark, key, &[]);
+        for (child, key) in current.entries() {
+            previous.push(child, key, &[]);
         }
         return vec![FinishedPage { page: previous, is_whole_level: true }];
     }
     let mut last = PageBuilder::branch();
-    if let Some((mark, key)) = previous.pop() {
-        last.push(mark, &key, &[]);
+    if let Some((child, key)) = previous.pop() {
+        last.push(child, &key, &[]);
     }
-    for (mark, key) in current.entries() {
-        last.push(mark, key, &[]);
+    for (child, key) in current.entries() {
+        last.push(child, key, &[]);
     }
     current = last;
-    let close = |page| FinishedPage { page, is_whole_level: false };
-    vec![close(previous), close(current)]
+    let sibling = |page| FinishedPage { page, is_whole_level: false };
+    vec![sibling(previous), sibling(current)]
 }

@@ -104,7 +104,7 @@ impl Survivor {
 
     fn member_rows(&self) -> Result<(BTreeMap<u64, Member>, BTreeSet<u64>)> {
         let (mut members, mut removed) = (BTreeMap::new(), BTreeSet::new());
-        let wrong = |name: &str| {
+        let invalid = |name: &str| {
             let what = format!("unreadable row in bucket {name}");
             Error::unsupported(self.database().path(), what)
         };
@@ -112,9 +112,9 @@ impl Survivor {
             let Some(rows) = self.database().bucket(name)? else { continue };
             for row in rows.rows()? {
                 let (key, value) = row?;
-                let id = parse_member_key(&key).ok_or_else(|| wrong(name))?;
+                let id = parse_member_key(&key).ok_or_else(|| invalid(name))?;
                 if name == bucket::MEMBERS {
-                    let member = Member::from_json(&value).ok_or_else(|| wrong(name))?;
+                    let member = Member::from_json(&value).ok_or_else(|| invalid(name))?;
                     members.insert(id, member);
                 } else {
                     removed.insert(id);
@@ -148,18 +148,18 @@ impl Membership {
             self.record_attributes(entry);
             return Ok(());
         }
-        let wrong = || {
+        let invalid = || {
             let what = format!("entry {} is not a valid configuration change", entry.index());
             Error::unsupported(&survivor.data_dir().wal(), what)
         };
         let data = entry.data.clone().unwrap_or_default();
         if entry.r#type() != EntryType::EntryConfChange {
-            return Err(wrong());
+            return Err(invalid());
         }
-        let change = ConfChange::decode(data).map_err(|_| wrong())?;
+        let change = ConfChange::decode(data).map_err(|_| invalid())?;
         let context = match change.context() {
             [] => None,
-            json => Some(serde_json::from_slice(json).map_err(|_| wrong())?),
+            json => Some(serde_json::from_slice(json).map_err(|_| invalid())?),
         };
         if self.change(&change, context).is_some() {
             (self.index, self.term) = (entry.index(), entry.term());
@@ -167,7 +167,7 @@ impl Membership {
         Ok(())
     }
 
-    /// etcd 3.5 does not always store a member's published attributes in its database.
+    /// Records a published name and client URLs, which etcd 3.5 does not always store in its database.
     fn record_attributes(&mut self, entry: &Entry) {
         let data = entry.data.clone().unwrap_or_default();
         let published = decode_request(data).ok().and_then(|entry| entry.cluster_member_attr_set);

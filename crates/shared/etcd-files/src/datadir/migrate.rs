@@ -93,9 +93,9 @@ pub fn migrate(
 /// Detects the schema of a database.
 fn detect(database: &Database) -> Result<Schema> {
     let refuse = |text: &str| Err(Error::Refused(text.to_owned()));
-    let marks = database.bucket(bucket::META)?;
-    let row = |key: &[u8]| match &marks {
-        Some(marks) => marks.get(key),
+    let meta_rows = database.bucket(bucket::META)?;
+    let row = |key: &[u8]| match &meta_rows {
+        Some(rows) => rows.get(key),
         None => Ok(None),
     };
     if let Some(version) = row(meta::STORAGE_VERSION)? {

@@ -54,7 +54,7 @@ impl Release {
             None => None,
         };
         let version = version.map(|text| String::from_utf8_lossy(&text).into_owned());
-        if version.is_some_and(|version| Release::of(&version).is_none_or(|is| is > self)) {
+        if version.is_some_and(|version| Release::of(&version).is_none_or(|old| old > self)) {
             let lowered = self.cluster_version().into_bytes();
             change(bucket::CLUSTER, meta::CLUSTER_VERSION, Some(lowered));
         }

@@ -297,7 +297,7 @@ fn plan(
         .iter()
         .map(|member| (member_key(member.id).into_bytes(), Some(member.to_json())));
     let index = cluster.members.len() as u64;
-    let marks = [
+    let meta_rows = [
         put(meta::CONSISTENT_INDEX, &index.to_be_bytes()),
         put(meta::TERM, &FIRST_TERM.to_be_bytes()),
         put(meta::CONF_STATE, &meta::encode_conf_state(&cluster.conf_state())),
@@ -313,8 +313,8 @@ fn plan(
         plan.insert(bucket::ETCD_V2.to_owned(), removed.clone());
     }
     plan.insert(bucket::MEMBERS_REMOVED.to_owned(), removed);
-    let marks = BucketPlan { drops_rows: false, changes: Changes::from(marks) };
-    plan.insert(bucket::META.to_owned(), marks);
+    let meta_rows = BucketPlan { drops_rows: false, changes: Changes::from(meta_rows) };
+    plan.insert(bucket::META.to_owned(), meta_rows);
     if let Some(release) = release {
         release.adapt_plan(&mut plan, source)?;
     }

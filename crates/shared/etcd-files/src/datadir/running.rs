@@ -1,4 +1,4 @@
-//! Reads what the next etcd release would find in a data directory, while the member is running.
+//! Reads a running member's data directory, to see what the next etcd release would find after an upgrade.
 //!
 //! Nothing here takes a lock. The log is append-only, and a read of the database is repeated until no commit overlaps it.
 
@@ -22,7 +22,7 @@ use crate::wal::{Reader, Record};
 /// etcd commits about ten times per second, and reading the members takes a few pages.
 const DATABASE_ATTEMPTS: usize = 50;
 
-/// The applications' part of etcd's v2 store: the newest `.snap` file, and the log entries after it.
+/// The user data in etcd's v2 store, read from the newest `.snap` file and the log entries after it.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct V2Data {
     /// The top-level keys and directories. A write that etcd rejected counts too, until the next snapshot.
@@ -31,7 +31,7 @@ pub struct V2Data {
     pub accounts: BTreeSet<String>,
     /// Whether there are keys, or were any since the snapshot.
     pub had_keys: bool,
-    /// Log entries that etcd 3.6 cannot replay. Quorum reads and health checks are among them.
+    /// Number of log entries that etcd 3.6 cannot replay. Quorum reads and health checks are among them.
     pub n_requests: u64,
     /// The keys that have a TTL, with the time until it ends.
     pub ttls: BTreeMap<String, Duration>,
@@ -53,7 +53,7 @@ struct Node {
 
 impl V2Data {
     fn add_tree(&mut self, node: &Node) {
-        // A key without a TTL has the year 1.
+        // A key without a TTL has an expiry in the year 1, which `add` ignores because it is in the past.
         self.add(&node.path, node.expire_time.parse().ok());
         node.children.iter().flat_map(BTreeMap::values).for_each(|child| self.add_tree(child));
     }

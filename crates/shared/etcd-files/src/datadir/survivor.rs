@@ -15,7 +15,7 @@ use crate::error::{Error, Result};
 use crate::rows::{bucket, meta};
 use crate::wal::{EntryReader, EntryRef, Reader, Replay};
 
-/// Entries are read from disk in batches, one for each part of a segment of this size.
+/// Entries that start in the same block of this size in a segment are read from disk together.
 const BATCH_BYTES: u32 = 256 << 10;
 
 /// What to do with log entries after the known commit index.
@@ -177,7 +177,7 @@ impl Survivor {
             return Ok(snapshot.term());
         }
         let row = match self.database.bucket(bucket::META)? {
-            Some(marks) => marks.get(meta::TERM)?,
+            Some(rows) => rows.get(meta::TERM)?,
             None => None,
         };
         match row.and_then(|value| meta::decode_number(&value)) {
@@ -252,7 +252,7 @@ fn newest_database(data_dir: &DataDir, replay: &Replay) -> Result<(Database, u64
 
 pub(crate) fn consistent_index(database: &Database) -> Result<u64> {
     let row = match database.bucket(bucket::META)? {
-        Some(marks) => marks.get(meta::CONSISTENT_INDEX)?,
+        Some(rows) => rows.get(meta::CONSISTENT_INDEX)?,
         None => None,
     };
     // A database that was never flushed has applied no entries.
