@@ -47,12 +47,12 @@ impl Session {
             Some(Credentials::Token(token)) => return Ok(Some(token.clone())),
             Some(Credentials::Password { user, password }) => (user, password),
         };
-        if let Some(known) = self.known().await {
-            return Ok(known);
+        if let Some(token) = self.cached().await {
+            return Ok(token);
         }
         let _fetching = tokio::time::timeout(FETCH_WAIT, self.fetching.lock()).await.ok();
-        if let Some(known) = self.known().await {
-            return Ok(known);
+        if let Some(token) = self.cached().await {
+            return Ok(token);
         }
         let (state, token) = match Box::pin(log_in(client, user, password)).await {
             Ok(token) => (State::Token(token.clone()), Some(token)),
@@ -72,7 +72,7 @@ impl Session {
     }
 
     /// The cached result: a token, or `Some(None)` if none is needed.
-    async fn known(&self) -> Option<Option<String>> {
+    async fn cached(&self) -> Option<Option<String>> {
         match &*self.state.lock().await {
             State::Token(token) => Some(Some(token.clone())),
             State::Off => Some(None),
@@ -103,16 +103,12 @@ impl Session {
             *state = State::Unknown;
         }
     }
-}
 
-impl Session {
     /// Drops the token unconditionally. Streams do not know which token they were opened with.
     pub(crate) async fn forget_any(&self) {
         *self.state.lock().await = State::Unknown;
     }
-}
 
-impl Session {
     /// Resolves once `token` turns out to be stale and a replacement is available.
     ///
     /// A simple token ends with the log index at which it was issued, and etcd blocks every request
@@ -131,7 +127,7 @@ impl Session {
         loop {
             tokio::time::sleep(pause).await;
             pause = (pause * 2).min(CHECK_INTERVAL_MAX);
-            if matches!(&*self.state.lock().await, State::Token(now) if has_lower_index(now)) {
+            if matches!(&*self.state.lock().await, State::Token(held) if has_lower_index(held)) {
                 return;
             }
             // One caller checks on behalf of all.

@@ -205,7 +205,7 @@ impl Client {
     {
         self.find_voter().await;
         let token = self.session.token(self).await?;
-        let (number, subchannel) = self.pool.current();
+        let (index, subchannel) = self.pool.current();
         let mut grpc = self.grpc(subchannel.channel.clone());
         let opened = async {
             grpc.ready().await.map_err(|error| Status::from_error(Box::new(error)))?;
@@ -218,11 +218,11 @@ impl Client {
             () = self.session.until_stale(self, token.as_deref()) => Err(EtcdError::InvalidAuthToken.into()),
         };
         match opened {
-            Ok(response) => Ok((number, response.into_inner())),
+            Ok(response) => Ok((index, response.into_inner())),
             Err(status) => {
                 let error = ClientError::from_status(&subchannel.endpoint.text, status);
                 if error.is_unavailable() || error.is_learner_or_leaderless() {
-                    self.pool.move_on(number);
+                    self.pool.move_on(index);
                 }
                 Err(error)
             }
@@ -239,19 +239,19 @@ impl Client {
         let deadline = self.timeout.map(|timeout| Instant::now() + timeout);
         let mut backoff = Backoff::new(self.pool.len());
         // Even a request without a timeout must not retry connecting forever.
-        let give_up = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
-        let mut rejected_token = false;
+        let stop_at = deadline.or(self.config.request_timeout.map(|limit| Instant::now() + limit));
+        let mut has_refreshed = false;
         let mut refusals = 0;
-        let mut last: Option<ClientError> = None;
+        let mut last_error: Option<ClientError> = None;
         loop {
             let token = match within(deadline, self.session.token(self)).await {
                 Some(token) => token?,
-                None => return Err(self.timed_out(last)),
+                None => return Err(self.timed_out(last_error)),
             };
             if effect == Effect::Write && within(deadline, self.find_voter()).await.is_none() {
-                return Err(self.timed_out(last));
+                return Err(self.timed_out(last_error));
             }
-            let (number, subchannel) = self.pool.current();
+            let (index, subchannel) = self.pool.current();
             let decorated = self
                 .decorate(request(), token.as_deref(), deadline)
                 .map_err(|status| ClientError::from_status(&subchannel.endpoint.text, status))?;
@@ -268,15 +268,14 @@ impl Client {
             if is_own_timeout(&error, deadline) {
                 return Err(self.timed_out(None));
             }
-            if !rejected_token && self.session.should_refresh(&error, token.as_deref()) {
-                rejected_token = true;
+            if !has_refreshed && self.session.should_refresh(&error, token.as_deref()) {
+                has_refreshed = true;
                 self.session.forget(token.as_deref()).await;
                 continue;
             }
-            // The token has just been refreshed. If this member rejects the new one too, it cannot
-            // validate any token, so another member has to be tried.
+            // A member that also rejects the refreshed token cannot validate any, so try another.
             let rejects_tokens =
-                rejected_token && error.etcd() == Some(EtcdError::InvalidAuthToken);
+                has_refreshed && error.etcd() == Some(EtcdError::InvalidAuthToken);
             let is_refused = error.is_learner_or_leaderless() || rejects_tokens;
             refusals += usize::from(is_refused);
             let may_retry = error.is_unsent()
@@ -285,16 +284,16 @@ impl Client {
             if !may_retry {
                 return Err(error);
             }
-            self.pool.move_on(number);
-            if backoff.should_give_up(self.config.patience, give_up) {
+            self.pool.move_on(index);
+            if backoff.should_give_up(self.config.patience, stop_at) {
                 return Err(error);
             }
-            last = Some(error);
-            if give_up.is_some_and(|give_up| Instant::now() >= give_up) {
-                return Err(self.timed_out(last));
+            last_error = Some(error);
+            if stop_at.is_some_and(|stop_at| Instant::now() >= stop_at) {
+                return Err(self.timed_out(last_error));
             }
             if within(deadline, tokio::time::sleep(backoff.pause())).await.is_none() {
-                return Err(self.timed_out(last));
+                return Err(self.timed_out(last_error));
             }
         }
     }

@@ -116,8 +116,8 @@ impl Dialer {
                     cause: format!("TLS handshake failed: {error}"),
                     obstacle: obstacle::of_io(&error),
                 })?;
-            let shown = stream.get_ref().1.peer_certificates().and_then(|shown| shown.first());
-            let expiry = shown.and_then(crate::tls::expiry_of);
+            let leaf = stream.get_ref().1.peer_certificates().and_then(|chain| chain.first());
+            let expiry = leaf.and_then(crate::tls::expiry_of);
             Ok((Box::new(stream) as Connection, expiry))
         };
         let outcome = tokio::time::timeout(self.timeout, attempt).await;

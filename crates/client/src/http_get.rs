@@ -60,11 +60,11 @@ pub async fn http_get(
 pub struct HttpEndpoint {
     endpoint: Endpoint,
     dialer: Dialer,
-    open: Mutex<Option<Open>>,
+    open: Mutex<Option<KeptConnection>>,
 }
 
 /// A connection that is kept between requests.
-struct Open {
+struct KeptConnection {
     sender: SendRequest<Empty<Bytes>>,
     certificate_ends: Option<i64>,
     // Drives the connection, and is aborted on drop.
@@ -142,8 +142,8 @@ impl HttpEndpoint {
         ClientError::Http { method: "GET", url, cause, timed_out }
     }
 
-    async fn connect(&self) -> Result<Open> {
-        let refused = |cause, obstacle| ClientError::Connect {
+    async fn connect(&self) -> Result<KeptConnection> {
+        let connect_error = |cause, obstacle| ClientError::Connect {
             endpoint: self.endpoint.text.clone(),
             cause,
             obstacle,
@@ -152,22 +152,22 @@ impl HttpEndpoint {
             .dialer
             .dial_with_expiry()
             .await
-            .map_err(|error| refused(error.cause, error.obstacle))?;
+            .map_err(|error| connect_error(error.cause, error.obstacle))?;
         let io = TokioIo::new(Opened(connection));
         let (sender, driver) = http1::handshake(io)
             .await
-            .map_err(|error| refused(error.to_string(), crate::Obstacle::Other))?;
+            .map_err(|error| connect_error(error.to_string(), crate::Obstacle::Other))?;
         let mut tasks = JoinSet::new();
         tasks.spawn(async move {
             // The pending request reports any connection error.
             let _ = driver.await;
         });
-        Ok(Open { sender, certificate_ends, _driver: tasks })
+        Ok(KeptConnection { sender, certificate_ends, _driver: tasks })
     }
 
     async fn exchange(
         &self,
-        open: &mut Open,
+        open: &mut KeptConnection,
         path: &str,
         token: Option<&str>,
     ) -> std::result::Result<HttpAnswer, Box<dyn std::error::Error + Send + Sync>> {

@@ -70,7 +70,7 @@ impl Client {
     /// and reports why.
     pub(crate) async fn find_voter(&self) {
         for _ in 1..self.pool.len() {
-            let (number, subchannel) = self.pool.current();
+            let (index, subchannel) = self.pool.current();
             let probe = match subchannel.liveness.fresh() {
                 Some(seen) if seen.is_learner => Probe::Learner,
                 Some(_) => Probe::Alive,
@@ -79,7 +79,7 @@ impl Client {
             if probe == Probe::Alive {
                 return;
             }
-            self.pool.move_on(number);
+            self.pool.move_on(index);
         }
     }
 

@@ -29,12 +29,12 @@ const CONFIRMATIONS: usize = 6;
 const SEARCH_CONNECTIONS_MAX: usize = 32;
 /// How many connections a search opens at a time, so that a hung member does not stall it.
 const SEARCH_BATCH: usize = 8;
-/// The further Status requests that confirm the result of a search.
+/// A search's result is confirmed by this many bursts of simultaneous Status requests.
 const BURSTS: usize = 3;
 const BURST_REQUESTS: usize = 8;
 /// The request timeout during a search, if the client has none.
 const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a single connection is tried before the search starts.
+/// How long a search waits for its pending connections before it may open more.
 const HEAD_START: Duration = Duration::from_millis(500);
 
 /// Sends requests to one member and to no other. If its connection breaks, every later request
@@ -94,8 +94,8 @@ impl Client {
     /// No connection leads to the member.
     pub async fn find_member(&self, id: u64, endpoint: &str) -> Result<MemberClient, MemberError> {
         let member = self.search(id, endpoint).await?;
-        // Concurrent attempts can fall into step with a gRPC proxy's rotation, so that each gets all
-        // its responses from one member. Simultaneous requests on one connection break that rhythm.
+        // Behind a round-robin gRPC proxy, concurrent attempts can interleave so that each sees only
+        // one member. Simultaneous requests on one connection reach several, which exposes the proxy.
         let maintenance = member.maintenance();
         for _ in 0..BURSTS {
             for status in join_all((0..BURST_REQUESTS).map(|_| maintenance.status())).await {
@@ -114,12 +114,12 @@ impl Client {
         }
         let mut attempts: FuturesUnordered<_> =
             (0..SEARCH_BATCH).map(|_| self.attempt(id, endpoint)).collect();
-        let (mut seen, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
+        let (mut reached, mut n_opened) = (BTreeSet::new(), SEARCH_BATCH);
         loop {
             let Ok(next) = tokio::time::timeout(HEAD_START, attempts.next()).await else {
                 // If some connections hang and others lead to a member, this is a balancer with a
                 // hung member. Waiting for those connections would use up the caller's timeout.
-                if seen.iter().any(Option::is_some) {
+                if reached.iter().any(Option::is_some) {
                     let n_more = SEARCH_BATCH.min(SEARCH_CONNECTIONS_MAX - n_opened);
                     attempts.extend((0..n_more).map(|_| self.attempt(id, endpoint)));
                     n_opened += n_more;
@@ -128,12 +128,12 @@ impl Client {
             };
             let Some(attempt) = next else { unreachable!("the last one returns") };
             let Err(error) = attempt else { return attempt };
-            seen.insert(match error {
+            reached.insert(match error {
                 MemberError::OtherMember { found, .. } => Some(found),
                 MemberError::Unconfirmed(_) => None,
             });
-            // Only an endpoint whose connections differ can be a balancer.
-            if seen.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
+            // Only a balancer's connections differ in outcome: a member ID, or `None` for a failure.
+            if reached.len() > 1 && n_opened < SEARCH_CONNECTIONS_MAX {
                 attempts.push(self.attempt(id, endpoint));
                 n_opened += 1;
             }

@@ -69,7 +69,7 @@ pub(crate) fn tls_error(error: &io::Error) -> Option<&rustls::Error> {
 /// Classifies a TLS error.
 pub(crate) fn of_tls(error: &rustls::Error) -> Obstacle {
     match error {
-        rustls::Error::InvalidCertificate(wrong) => match wrong {
+        rustls::Error::InvalidCertificate(reason) => match reason {
             CertificateError::Expired
             | CertificateError::ExpiredContext { .. }
             | CertificateError::NotValidYet
@@ -119,9 +119,9 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
         // A server without TLS either closes the connection or responds in plain text.
         Err(error) if matches!(error.obstacle, Obstacle::Other | Obstacle::SpeaksPlain) => {
             let plain = format!("http://{}", parsed.authority());
-            let speaks =
+            let is_plain =
                 parsed.secure && http_get(&config, &plain, "/version", limit).await.is_ok();
-            return Some(if speaks { Obstacle::SpeaksPlain } else { error.obstacle });
+            return Some(if is_plain { Obstacle::SpeaksPlain } else { error.obstacle });
         }
         Err(error) => return Some(error.obstacle),
         // With TLS 1.3, a client certificate is rejected after the handshake. Send nothing, so that
@@ -142,7 +142,7 @@ pub async fn diagnose(config: &Config, endpoint: &str, limit: Duration) -> Optio
             }
         }
     }
-    speaks_http(&config, endpoint, limit).await
+    check_client_port(&config, endpoint, limit).await
 }
 
 /// Determines whether the client certificate was rejected because it expired.
@@ -182,8 +182,8 @@ async fn speaks_tls(endpoint: &Endpoint, config: &Config) -> bool {
     }
 }
 
-/// Both the client and the peer port serve HTTP, but only the peer port serves `/members`.
-async fn speaks_http(config: &Config, endpoint: &str, limit: Duration) -> Option<Obstacle> {
+/// Returns `None` for an etcd client port. A peer port also serves HTTP, but it alone has `/members`.
+async fn check_client_port(config: &Config, endpoint: &str, limit: Duration) -> Option<Obstacle> {
     match http_get(config, endpoint, "/members", limit).await {
         Ok(page) if page.status == 200 && page.text().contains("peerURLs") => {
             return Some(Obstacle::PeerPort);

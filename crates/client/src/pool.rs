@@ -60,8 +60,8 @@ impl Pool {
 
     /// The current connection and its index.
     pub(crate) fn current(&self) -> (usize, &Subchannel) {
-        let number = self.current.load(Ordering::Relaxed) % self.subchannels.len();
-        (number, &self.subchannels[number])
+        let index = self.current.load(Ordering::Relaxed) % self.subchannels.len();
+        (index, &self.subchannels[index])
     }
 
     /// Advances past connection `failed`, unless another caller already has.

@@ -76,12 +76,12 @@ impl SnapshotStream {
 
     /// Hex SHA-256 of the whole file, as `sha256sum` prints it. Available after verification.
     pub fn file_sha256(&self) -> Option<&str> {
-        self.check.whole.as_deref()
+        self.check.file_sha256.as_deref()
     }
 
     /// Hex SHA-256 of the database. Available after verification.
     pub fn sha256(&self) -> Option<&str> {
-        self.check.verified.as_deref()
+        self.check.database_sha256.as_deref()
     }
 }
 
@@ -91,10 +91,9 @@ struct RunningCheck {
     hasher: Sha256,
     tail: Vec<u8>,
     received: u64,
-    /// Hex SHA-256 of the database, once it has matched the trailing hash.
-    verified: Option<String>,
-    /// Hex SHA-256 of the database and the trailing hash together.
-    whole: Option<String>,
+    /// Both hashes are set once the database has matched the trailing hash.
+    database_sha256: Option<String>,
+    file_sha256: Option<String>,
 }
 
 impl RunningCheck {
@@ -109,22 +108,23 @@ impl RunningCheck {
             return;
         }
         self.tail.extend_from_slice(chunk);
-        let over = self.tail.len().saturating_sub(HASH_BYTES);
-        self.hasher.update(&self.tail[..over]);
-        self.tail.drain(..over);
+        let excess = self.tail.len().saturating_sub(HASH_BYTES);
+        self.hasher.update(&self.tail[..excess]);
+        self.tail.drain(..excess);
     }
 
     fn finish(&mut self) -> Result<()> {
         if self.received % SECTOR_BYTES != HASH_BYTES as u64 {
             return Err(ClientError::SnapshotShort { received: self.received });
         }
-        let whole = self.hasher.clone().chain_update(&self.tail);
+        let file_hasher = self.hasher.clone().chain_update(&self.tail);
         let got = hex(&std::mem::take(&mut self.hasher).finalize());
         let expected = hex(&self.tail);
         if got != expected {
             return Err(ClientError::SnapshotDamaged { expected, got });
         }
-        (self.verified, self.whole) = (Some(got), Some(hex(&whole.finalize())));
+        self.database_sha256 = Some(got);
+        self.file_sha256 = Some(hex(&file_hasher.finalize()));
         Ok(())
     }
 }

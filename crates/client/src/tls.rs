@@ -59,12 +59,12 @@ fn client_config(tls: &Tls, alpn: &[u8]) -> Result<Arc<ClientConfig>> {
     let trust = match &tls.ca {
         _ if tls.skip_verify => ServerTrust::insecure(provider),
         ca => {
-            let authorities = match ca {
+            let cas = match ca {
                 Some(path) => TrustedCas::new(certificates(path)?)
                     .map_err(|error| unreadable("CA", path, &error.to_string()))?,
                 None => TrustedCas::from_system(),
             };
-            ServerTrust::verifying(authorities, provider)
+            ServerTrust::verifying(cas, provider)
                 .map_err(|error| ClientError::Config(format!("cannot set up TLS: {error}")))?
         }
     };
@@ -105,7 +105,7 @@ pub(crate) fn expiry(path: &Path) -> Option<i64> {
 
 /// Expiry of a certificate, in Unix seconds.
 pub(crate) fn expiry_of(certificate: &CertificateDer<'_>) -> Option<i64> {
-    CertificateInfo::read(certificate).ok().map(|facts| facts.not_after)
+    CertificateInfo::read(certificate).ok().map(|info| info.not_after)
 }
 
 fn unreadable(what: &str, path: &Path, cause: &str) -> ClientError {

@@ -72,7 +72,7 @@ impl WatchClient {
 struct Link {
     requests: mpsc::Sender<pb::WatchRequest>,
     responses: Streaming<pb::WatchResponse>,
-    endpoint_number: usize,
+    endpoint_index: usize,
     endpoint: String,
 }
 
@@ -124,7 +124,7 @@ impl Watcher {
             }
             let Some(link) = &mut self.link else { continue };
             let error = match link.responses.message().await {
-                Ok(Some(message)) => match self.take(message) {
+                Ok(Some(message)) => match self.process(message) {
                     Ok(Some(message)) => return Some(Ok(message)),
                     Ok(None) => continue,
                     Err(error) => return self.end(error),
@@ -135,7 +135,7 @@ impl Watcher {
                 }
                 Err(status) => ClientError::from_status(&link.endpoint, status),
             };
-            self.client.pool.move_on(link.endpoint_number);
+            self.client.pool.move_on(link.endpoint_index);
             self.link = None;
             self.fragments.clear();
             if let Some(error) = self.back_off(error).await {
@@ -154,7 +154,7 @@ impl Watcher {
     /// stopped responding.
     pub fn move_on(&mut self) {
         if let Some(link) = self.link.take() {
-            self.client.pool.move_on(link.endpoint_number);
+            self.client.pool.move_on(link.endpoint_index);
             self.fragments.clear();
         }
     }
@@ -191,10 +191,10 @@ impl Watcher {
         // Queue this before opening the stream: servers send response headers only after the first
         // request.
         let _ = requests.try_send(pb::WatchRequest { request_union: Some(union) });
-        let (endpoint_number, responses) =
+        let (endpoint_index, responses) =
             self.client.bidi_stream(WATCH, ReceiverStream::new(receiver)).await?;
         let endpoint = self.client.current_endpoint();
-        self.link = Some(Link { requests, responses, endpoint_number, endpoint });
+        self.link = Some(Link { requests, responses, endpoint_index, endpoint });
         Ok(())
     }
 
@@ -205,10 +205,10 @@ impl Watcher {
             self.client.session.forget_any().await;
         }
         let broken = error.is_retryable() || matches!(error.code(), Code::Internal | Code::Unknown);
-        let refused = error.etcd().is_some_and(|_| !error.is_unavailable());
+        let rejected = error.etcd().is_some_and(|_| !error.is_unavailable());
         // Another member may accept the watch, and the pool has already advanced past this one.
         let can_fail_over = error.is_learner_or_leaderless() && self.client.pool.len() > 1;
-        if !token_refused && !can_fail_over && (!broken || refused) {
+        if !token_refused && !can_fail_over && (!broken || rejected) {
             return Some(error);
         }
         tokio::time::sleep(self.pause.mul_f64(rand::random_range(0.75..1.25))).await;
@@ -217,7 +217,7 @@ impl Watcher {
     }
 
     /// Tracks the revision, reassembles fragments, and turns cancellations into errors.
-    fn take(&mut self, mut message: pb::WatchResponse) -> Result<Option<pb::WatchResponse>> {
+    fn process(&mut self, mut message: pb::WatchResponse) -> Result<Option<pb::WatchResponse>> {
         self.pause = PAUSE_FIRST;
         if message.compact_revision != 0 || message.canceled {
             self.closing = Some(message.clone());
@@ -242,7 +242,7 @@ impl Watcher {
             events.append(&mut message.events);
             message.events = events;
         }
-        let header = message.header.as_ref().map_or(0, |header| header.revision);
+        let revision = message.header.as_ref().map_or(0, |header| header.revision);
         let last = message.events.last().and_then(|event| event.kv.as_ref());
         match last {
             Some(kv) => self.next_revision = kv.mod_revision + 1,
@@ -250,13 +250,11 @@ impl Watcher {
             // revision of a creation confirmation only counts for a watch that starts now: one that
             // starts at an earlier revision has yet to receive its events.
             None if message.created && self.next_revision != 0 => {}
-            None => self.next_revision = self.next_revision.max(header + 1),
+            None => self.next_revision = self.next_revision.max(revision + 1),
         }
         Ok(Some(message))
     }
-}
 
-impl Watcher {
     /// The messages as a stream.
     pub fn into_stream(self) -> impl futures::Stream<Item = Result<pb::WatchResponse>> + Send {
         futures::stream::unfold(self, |mut watcher| async move {

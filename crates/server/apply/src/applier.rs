@@ -39,7 +39,7 @@ impl From<EtcdError> for Refusal {
 impl From<MvccError> for Refusal {
     fn from(error: MvccError) -> Refusal {
         match error.refusal() {
-            Some(response) => Refusal::Etcd(response),
+            Some(rejection) => Refusal::Etcd(rejection),
             None => Refusal::Fatal(Fatal::new(error)),
         }
     }
@@ -329,8 +329,8 @@ impl Applier {
             old.open_successor(backend).map_err(Fatal::new)?;
         self.writer = writer;
         self.mark = Some(state.mark.clone());
-        // The snapshot's permissions must apply before anyone can see its keys or events. The watches go before the
-        // reads, so that no progress notification is older than a revision that its client has read.
+        // The snapshot's permissions must apply before anyone can see its keys or events. Watches resume before reads
+        // see the new store, so that no progress notification is older than a revision that its client has read.
         self.load_components(&store)?;
         store.resume_watches();
         self.state.replace_store(store);

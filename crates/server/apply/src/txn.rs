@@ -203,8 +203,8 @@ pub fn read_only_txn(view: &ReadView<'_>, request: &TxnRequest) -> Result<TxnRes
     let mut responses = Vec::with_capacity(ops.len());
     for op in ops {
         if let Some(Op::RequestRange(range)) = &op.request {
-            let answer = OpResponse::ResponseRange(range_response(view.range(range)?));
-            responses.push(ResponseOp { response: Some(answer) });
+            let response = OpResponse::ResponseRange(range_response(view.range(range)?));
+            responses.push(ResponseOp { response: Some(response) });
         }
     }
     let header = kv::revision_header(view.revision());
@@ -230,8 +230,8 @@ impl Applier {
         let lessor = self.state.lessor.clone();
         let mut txn = self.writer.txn(batch);
         let mut path = Path::choose(&txn.view(), request)?;
-        let mut checked = Path { taken: path.taken.clone() };
-        check_path(&txn, &lessor, request, &mut checked)?;
+        let mut path_copy = Path { taken: path.taken.clone() };
+        check_path(&txn, &lessor, request, &mut path_copy)?;
         let mut response = execute(&mut txn, request, &mut path)?;
         response.header = kv::revision_header(txn.revision());
         let changes = txn.finish();

@@ -74,7 +74,7 @@ impl RequestBody {
     }
 
     /// Reserves memory for the bytes received so far. Ready with a status if the request must be rejected.
-    fn wait(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
+    fn poll_budget(&mut self, cx: &mut Context<'_>) -> Poll<Status> {
         let bytes = match (&self.meter, &self.source) {
             (None, _) => self.buffered,
             (Some((meter, counters)), Source::Incoming(_) | Source::Tracked(_)) => {
@@ -118,7 +118,7 @@ impl Body for RequestBody {
             counters.receive(meter.scan(data));
         }
         if polled.is_pending()
-            && let Poll::Ready(status) = this.wait(cx)
+            && let Poll::Ready(status) = this.poll_budget(cx)
         {
             return Poll::Ready(Some(Err(status.into())));
         }
@@ -146,7 +146,7 @@ impl Body for RequestBody {
 pub enum ResponseBody {
     /// A complete body in memory.
     Full(Full<Bytes>),
-    /// A complete body, sent in pieces from its share of the response budget.
+    /// A complete body, sent in pieces. The unsent bytes count against the response budget.
     Budgeted(Budgeted),
     /// A gRPC response that needs no counting.
     Plain(tonic::body::Body),
@@ -261,7 +261,7 @@ impl ResponseBody {
         let queued_shares = Shares::default();
         queued_shares.push(share);
         let mut paced = Paced::new(queued_shares);
-        counted.ahead = match counted.response(&mut Context::from_waker(Waker::noop())) {
+        counted.ahead = match counted.poll_inner(&mut Context::from_waker(Waker::noop())) {
             Poll::Pending => None,
             Poll::Ready(Some(Ok(frame))) if frame.is_data() => {
                 paced.buffer_frame(frame).map(|frame| Box::new(Some(Ok(frame))))
@@ -330,8 +330,8 @@ impl Budgeted {
 
 impl Counted {
     fn is_end(&self) -> bool {
-        let waits = self.paced.as_ref().is_some_and(|paced| !paced.current.is_empty());
-        !waits && self.ahead.is_none() && self.body.is_end_stream()
+        let has_pieces = self.paced.as_ref().is_some_and(|paced| !paced.current.is_empty());
+        !has_pieces && self.ahead.is_none() && self.body.is_end_stream()
     }
 
     /// Finishes sending a buffered frame before it polls the inner body for the next one.
@@ -348,17 +348,17 @@ impl Counted {
         if self.call.is_finished() {
             return Poll::Ready(None);
         }
-        match (self.response(cx), &mut self.paced) {
+        match (self.poll_inner(cx), &mut self.paced) {
             (Poll::Ready(Some(Ok(frame))), Some(paced)) if frame.is_data() => {
-                let whole = paced.buffer_frame(frame).map(Ok);
-                Poll::Ready(whole.or_else(|| paced.piece()))
+                let unpaced = paced.buffer_frame(frame).map(Ok);
+                Poll::Ready(unpaced.or_else(|| paced.piece()))
             }
             (polled, _) => polled,
         }
     }
 
     /// Polls the inner body and updates the metrics.
-    fn response(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
+    fn poll_inner(&mut self, cx: &mut Context<'_>) -> Poll<Polled> {
         let mut polled = Pin::new(&mut self.body).poll_frame(cx);
         if polled.is_pending()
             && let Some(leaderless) = &mut self.leaderless

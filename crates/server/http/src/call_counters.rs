@@ -184,7 +184,7 @@ pub struct MessageMeter {
     /// How many bytes of the next prefix have arrived.
     n_prefix: usize,
     /// The length of the latest message.
-    whole: usize,
+    length: usize,
     /// How many bytes of that message have not arrived yet.
     left: usize,
 }
@@ -206,8 +206,8 @@ impl MessageMeter {
             bytes = &bytes[n..];
             if self.n_prefix == self.prefix.len() {
                 let [_, a, b, c, d] = self.prefix;
-                self.whole = u32::from_be_bytes([a, b, c, d]) as usize;
-                self.left = self.whole;
+                self.length = u32::from_be_bytes([a, b, c, d]) as usize;
+                self.left = self.length;
                 self.n_prefix = 0;
                 seen.messages += 1;
             }
@@ -217,7 +217,7 @@ impl MessageMeter {
 
     /// How many bytes of the latest message have been received, whether or not it is complete.
     pub fn last(&self) -> usize {
-        self.whole - self.left
+        self.length - self.left
     }
 
     /// How many bytes of an incomplete message have been received, including its prefix.

@@ -16,7 +16,7 @@ use tonic::Status;
 
 pub struct Requests {
     schema: Arc<Schema>,
-    message: usize,
+    message_index: usize,
     body: RequestBody,
     values: JsonValues,
     is_over: bool,
@@ -34,13 +34,13 @@ impl Requests {
     ) -> Requests {
         let (values, is_over) = (JsonValues::new(bytes_max), false);
         let call_bytes = if shape.is_client_stream { 0 } else { CALL_BYTES };
-        Requests { schema, message: shape.input, body, values, is_over, call_bytes }
+        Requests { schema, message_index: shape.input, body, values, is_over, call_bytes }
     }
 
     /// The next request as protobuf, or `None` at the end of the body.
     pub async fn next(&mut self) -> Result<Option<Vec<u8>>, JsonError> {
         match self.next_value().await? {
-            Some(value) => decode(&self.schema, self.message, &value).map(Some),
+            Some(value) => decode(&self.schema, self.message_index, &value).map(Some),
             None => Ok(None),
         }
     }

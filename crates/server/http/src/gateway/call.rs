@@ -53,9 +53,9 @@ fn invalid_protobuf(_: InvalidProtobuf) -> Status {
 }
 
 /// Reads a unary response to its end. Stopping earlier would count the RPC as cancelled.
-async fn read_unary_response(answer: &mut GrpcResponse) -> Result<Bytes, Status> {
-    let message = answer.message().await?;
-    while message.is_some() && answer.message().await?.is_some() {}
+async fn read_unary_response(grpc: &mut GrpcResponse) -> Result<Bytes, Status> {
+    let message = grpc.message().await?;
+    while message.is_some() && grpc.message().await?.is_some() {}
     message.ok_or_else(|| Status::internal("the RPC ended without a response"))
 }
 
@@ -63,17 +63,17 @@ async fn read_unary_response(answer: &mut GrpcResponse) -> Result<Bytes, Status>
 pub async fn unary(
     schema: &Schema,
     output: usize,
-    mut answer: GrpcResponse,
+    mut grpc: GrpcResponse,
 ) -> Response<ResponseBody> {
-    let json = match read_unary_response(&mut answer).await {
+    let json = match read_unary_response(&mut grpc).await {
         Ok(message) => encode(schema, output, &message, Escape::Plain).map_err(invalid_protobuf),
         Err(status) => Err(status),
     };
     match json {
         Ok(json) => {
-            let body = ResponseBody::budgeted(json.into(), answer.share.take());
+            let body = ResponseBody::budgeted(json.into(), grpc.share.take());
             let mut response = response(http::StatusCode::OK, body);
-            response.headers_mut().extend(to_headers(&answer.metadata));
+            response.headers_mut().extend(to_headers(&grpc.metadata));
             response
         }
         Err(status) => error_response(&status),
@@ -84,7 +84,7 @@ pub async fn unary(
 struct Lines {
     schema: Arc<Schema>,
     output: usize,
-    answer: GrpcResponse,
+    grpc: GrpcResponse,
     is_over: bool,
     deadline: Option<Deadline>,
     /// Counts towards the limit on concurrent RPCs.
@@ -94,10 +94,10 @@ struct Lines {
 impl Lines {
     async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         match self.deadline {
-            None => self.answer.message().await,
+            None => self.grpc.message().await,
             // `timeout_at` never interrupts a stream that always has a message ready.
             Some(deadline) if deadline.has_passed() => Err(deadline_exceeded()),
-            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), self.answer.message())
+            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), self.grpc.message())
                 .await
                 .unwrap_or_else(|_| Err(deadline_exceeded())),
         }
@@ -131,12 +131,12 @@ impl Lines {
 pub async fn stream(
     schema: Arc<Schema>,
     output: usize,
-    answer: GrpcResponse,
+    grpc: GrpcResponse,
     permit: OwnedSemaphorePermit,
     deadline: Option<Deadline>,
 ) -> Response<ResponseBody> {
     let mut lines =
-        Lines { schema, output, answer, is_over: false, deadline: None, _permit: permit };
+        Lines { schema, output, grpc, is_over: false, deadline: None, _permit: permit };
     let first = lines.next().await;
     // The caller enforces the deadline until the response headers are ready.
     lines.deadline = deadline;
@@ -144,7 +144,7 @@ pub async fn stream(
         Some((_, Some(status))) => http_status(status.code()),
         _ => http::StatusCode::OK,
     };
-    let metadata: Vec<_> = to_headers(&lines.answer.metadata).collect();
+    let metadata: Vec<_> = to_headers(&lines.grpc.metadata).collect();
     let is_empty = first.is_none();
     let rest = futures::stream::unfold((first, lines), |(first, mut lines)| async move {
         let (line, _) = match first {

@@ -57,8 +57,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for CountedIo<S> {
             return polled;
         }
         let unfinished = this.unfinished.0.load(Ordering::Relaxed);
-        let waits = this.held.poll_wait(unfinished, cx);
-        waits.map(|status| Err(io::Error::other(status)))
+        let rejection = this.held.poll_wait(unfinished, cx);
+        rejection.map(|status| Err(io::Error::other(status)))
     }
 }
 

@@ -138,10 +138,10 @@ impl Writer<'_> {
             }
             (Kind::Bool, Raw::Number(n)) => out.push_str(if n == 0 { "false" } else { "true" }),
             (Kind::Enum(at), Raw::Number(n)) => self.enumeration(at, n, out),
-            (Kind::Int64, Raw::Number(n)) => show(format_args!("\"{}\"", n.cast_signed()), out),
-            (Kind::Uint64, Raw::Number(n)) => show(format_args!("\"{n}\""), out),
-            (Kind::Int32, Raw::Number(n)) => show(format_args!("{}", n as i32), out),
-            (_, Raw::Number(n)) => show(format_args!("{}", n as u32), out),
+            (Kind::Int64, Raw::Number(n)) => append(format_args!("\"{}\"", n.cast_signed()), out),
+            (Kind::Uint64, Raw::Number(n)) => append(format_args!("\"{n}\""), out),
+            (Kind::Int32, Raw::Number(n)) => append(format_args!("{}", n as i32), out),
+            (_, Raw::Number(n)) => append(format_args!("{}", n as u32), out),
         }
         Ok(())
     }
@@ -151,12 +151,12 @@ impl Writer<'_> {
         let values = &self.schema.enumeration(at).values;
         match values.iter().find(|(_, known)| *known == number) {
             Some((name, _)) => write_string(name, self.escape, out),
-            None => show(format_args!("{number}"), out),
+            None => append(format_args!("{number}"), out),
         }
     }
 }
 
-fn show(text: std::fmt::Arguments<'_>, out: &mut String) {
+fn append(text: std::fmt::Arguments<'_>, out: &mut String) {
     out.write_fmt(text).expect("writing to a String cannot fail");
 }
 

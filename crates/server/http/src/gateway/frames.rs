@@ -44,7 +44,7 @@ impl GrpcResponse {
     /// The next message, `None` if the RPC succeeded, or its status if it failed.
     pub async fn message(&mut self) -> Result<Option<Bytes>, Status> {
         loop {
-            if let Some(message) = self.take()? {
+            if let Some(message) = self.pop_message()? {
                 return Ok(Some(message));
             }
             if self.is_over {
@@ -71,7 +71,7 @@ impl GrpcResponse {
     }
 
     /// Removes the first message from the buffer, if it is complete.
-    fn take(&mut self) -> Result<Option<Bytes>, Status> {
+    fn pop_message(&mut self) -> Result<Option<Bytes>, Status> {
         let Some(prefix) = self.buffer.get(..PREFIX) else { return Ok(None) };
         if prefix[0] != 0 {
             return Err(Status::internal("the gateway does not support compressed responses"));

@@ -45,21 +45,21 @@ const RESERVED: [&str; 5] = ["content-type", "te", "grpc-timeout", "grpc-encodin
 pub fn to_metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::with_capacity(headers.len() + 3);
     for (name, value) in headers {
-        let own_name = name.as_str();
+        let http_name = name.as_str();
         if name == AUTHORIZATION {
             metadata.append(AUTHORIZATION, value.clone());
         }
-        let passed = if PERMANENT.contains(&own_name) {
+        let key = if PERMANENT.contains(&http_name) {
             Some(format!("{PERMANENT_PREFIX}{own_name}"))
         } else {
-            own_name.strip_prefix(METADATA_PREFIX).map(str::to_owned)
+            http_name.strip_prefix(METADATA_PREFIX).map(str::to_owned)
         };
-        let Some(passed) = passed.filter(|passed| !RESERVED.contains(&passed.as_str())) else {
+        let Some(key) = key.filter(|key| !RESERVED.contains(&key.as_str())) else {
             continue;
         };
         let is_text = value.as_bytes().iter().all(|c| (0x20..=0x7e).contains(c));
-        if let (true, Ok(passed)) = (is_text, HeaderName::from_bytes(passed.as_bytes())) {
-            metadata.append(passed, value.clone());
+        if let (true, Ok(key)) = (is_text, HeaderName::from_bytes(key.as_bytes())) {
+            metadata.append(key, value.clone());
         }
     }
     let from_gateway = HeaderName::from_static(FROM_GATEWAY);

@@ -100,10 +100,10 @@ impl Gateway {
             Err(status) => return call::error_response(&status),
         };
         let deadline = timeout.and_then(|timeout| Deadline::after(Instant::now(), timeout));
-        let answered = self.call(calls, *route, request, deadline);
+        let response = self.call(calls, *route, request, deadline);
         match deadline {
-            None => answered.await,
-            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), answered)
+            None => response.await,
+            Some(Deadline(at)) => tokio::time::timeout_at(at.into(), response)
                 .await
                 .unwrap_or_else(|_| call::error_response(&deadline_exceeded())),
         }

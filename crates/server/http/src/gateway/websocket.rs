@@ -28,9 +28,9 @@ use tokio_tungstenite::tungstenite::protocol::{Role, WebSocketConfig};
 use tonic::Status;
 
 /// Incoming messages queued for the RPC.
-const WAITING_MAX: usize = 16;
+const QUEUED_MAX: usize = 16;
 /// The client is disconnected if sending one message takes longer than this.
-const SEND_TIME: Duration = Duration::from_secs(60);
+const SEND_TIMEOUT: Duration = Duration::from_secs(60);
 /// The maximum size of a frame header.
 const FRAME_HEADER_BYTES: usize = 14;
 
@@ -50,10 +50,10 @@ pub fn is_upgrade(headers: &HeaderMap) -> bool {
 
 /// The headers passed on to the RPC: the token, `Origin` and `Referer`.
 fn call_headers(headers: &HeaderMap) -> HeaderMap {
-    let mut passed = HeaderMap::new();
+    let mut forwarded = HeaderMap::new();
     for name in [ORIGIN, REFERER] {
         if let Some(value) = headers.get(&name) {
-            passed.insert(name, value.clone());
+            forwarded.insert(name, value.clone());
         }
     }
     let text = |name: HeaderName| headers.get(name).and_then(|value| value.to_str().ok());
@@ -65,9 +65,9 @@ fn call_headers(headers: &HeaderMap) -> HeaderMap {
         && let Ok(mut value) = HeaderValue::from_str(&format!("Bearer {token}"))
     {
         value.set_sensitive(true);
-        passed.insert(AUTHORIZATION, value);
+        forwarded.insert(AUTHORIZATION, value);
     }
-    passed
+    forwarded
 }
 
 /// Responds to the handshake, and runs the RPC in a new task.
@@ -87,17 +87,17 @@ pub fn upgrade(
     let accept = derive_accept_key(key.as_bytes());
     let mut response = Response::new(ResponseBody::page(Bytes::new()));
     *response.status_mut() = StatusCode::SWITCHING_PROTOCOLS;
-    let answer = response.headers_mut();
-    answer.insert(UPGRADE, HeaderValue::from_static("websocket"));
-    answer.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
+    let handshake = response.headers_mut();
+    handshake.insert(UPGRADE, HeaderValue::from_static("websocket"));
+    handshake.insert(CONNECTION, HeaderValue::from_static("Upgrade"));
     if let Ok(accept) = HeaderValue::from_str(&accept) {
-        answer.insert(SEC_WEBSOCKET_ACCEPT, accept);
+        handshake.insert(SEC_WEBSOCKET_ACCEPT, accept);
     }
     let protocol = headers.get(SEC_WEBSOCKET_PROTOCOL);
     if protocol.is_some_and(|value| value.as_bytes().starts_with(b"Bearer")) {
-        answer.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
+        handshake.insert(SEC_WEBSOCKET_PROTOCOL, HeaderValue::from_static("Bearer"));
     }
-    let passed = call_headers(headers);
+    let forwarded = call_headers(headers);
     let uri = request.uri().clone();
     let upgraded = hyper::upgrade::on(&mut request);
     tokio::spawn(async move {
@@ -110,7 +110,7 @@ pub fn upgrade(
         let mut request = Request::new(());
         *request.method_mut() = Method::POST;
         *request.uri_mut() = uri;
-        *request.headers_mut() = passed;
+        *request.headers_mut() = forwarded;
         let input = Input { unfinished, request_budget };
         serve(socket, input, &gateway, calls, request).await;
     });
@@ -153,7 +153,7 @@ async fn serve(
     request: Request<()>,
 ) {
     let (mut sink, mut source) = socket.split();
-    let (sender, receiver) = mpsc::channel::<(Bytes, Reservation)>(WAITING_MAX);
+    let (sender, receiver) = mpsc::channel::<(Bytes, Reservation)>(QUEUED_MAX);
     let frames = futures::stream::unfold(receiver, |mut receiver| async move {
         let (line, _) = receiver.recv().await?;
         Some((Ok::<_, Status>(Frame::data(line)), receiver))
@@ -208,7 +208,7 @@ type Sink = futures::stream::SplitSink<Socket, Message>;
 
 async fn send(sink: &mut Sink, line: &[u8]) -> Result<(), ()> {
     let text = String::from_utf8_lossy(line).into_owned();
-    match tokio::time::timeout(SEND_TIME, sink.send(Message::text(text))).await {
+    match tokio::time::timeout(SEND_TIMEOUT, sink.send(Message::text(text))).await {
         Ok(sent) => sent.map_err(drop),
         Err(_) => Err(()),
     }

@@ -25,7 +25,7 @@ struct State {
     pieces: VecDeque<Bytes>,
     waiting_bytes: usize,
     /// Bytes consumed since the last WINDOW_UPDATE.
-    taken: usize,
+    consumed: usize,
     end: Option<End>,
     reader: Option<Waker>,
     is_reader_gone: bool,
@@ -33,8 +33,8 @@ struct State {
 
 #[derive(Clone, Copy, Debug)]
 enum End {
-    Whole,
-    Broken,
+    Complete,
+    Aborted,
 }
 
 /// The reading end of an [`Inbox`].
@@ -66,14 +66,12 @@ impl Inbox {
         true
     }
 
-    /// Marks the end of the body.
     pub(super) fn finish(&self) {
-        self.end(End::Whole);
+        self.end(End::Complete);
     }
 
-    /// Marks the body as aborted.
     pub(super) fn abort(&self) {
-        self.end(End::Broken);
+        self.end(End::Aborted);
     }
 
     fn end(&self, end: End) {
@@ -85,7 +83,7 @@ impl Inbox {
     /// The credit to return to the client, or 0 if it is still too small to justify a WINDOW_UPDATE.
     pub(super) fn credit(&self) -> usize {
         let mut state = self.state.lock();
-        if state.taken < CREDIT_BYTES { 0 } else { std::mem::take(&mut state.taken) }
+        if state.consumed < CREDIT_BYTES { 0 } else { std::mem::take(&mut state.consumed) }
     }
 }
 
@@ -114,8 +112,8 @@ impl Body for StreamBody {
                     state.reader = Some(cx.waker().clone());
                     Poll::Pending
                 }
-                Some(End::Whole) => Poll::Ready(None),
-                Some(End::Broken) => {
+                Some(End::Complete) => Poll::Ready(None),
+                Some(End::Aborted) => {
                     let error =
                         io::Error::new(io::ErrorKind::ConnectionReset, "the client disconnected");
                     Poll::Ready(Some(Err(error)))
@@ -123,8 +121,8 @@ impl Body for StreamBody {
             };
         };
         state.waiting_bytes -= piece.len();
-        state.taken += piece.len();
-        let is_due = state.taken >= CREDIT_BYTES;
+        state.consumed += piece.len();
+        let is_due = state.consumed >= CREDIT_BYTES;
         drop(state);
         this.length = this.length.map(|length| length.saturating_sub(piece.len() as u64));
         waker.consumed(piece.len());
@@ -136,7 +134,7 @@ impl Body for StreamBody {
 
     fn is_end_stream(&self) -> bool {
         let state = self.inbox.state.lock();
-        state.pieces.is_empty() && matches!(state.end, Some(End::Whole))
+        state.pieces.is_empty() && matches!(state.end, Some(End::Complete))
     }
 
     fn size_hint(&self) -> SizeHint {

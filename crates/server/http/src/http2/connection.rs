@@ -107,10 +107,10 @@ pub(crate) struct Connection<T, S> {
     pub(super) rate_limits: RateLimits,
     keepalive: Option<Keepalive>,
     pub(super) last_read: Instant,
-    /// The remaining receive window, and the bytes consumed since the last WINDOW_UPDATE.
+    /// `inbound` is the remaining receive window, and `taken` the bytes consumed since the last WINDOW_UPDATE.
     pub(super) inbound: i64,
     pub(super) taken: usize,
-    /// The connection's send window, and the initial send window of a stream.
+    /// `outbound` is the connection's send window, and `stream_window` the initial send window of a stream.
     pub(super) outbound: i64,
     pub(super) stream_window: i64,
     pub(super) output: Output,
@@ -189,8 +189,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
     /// Starts a graceful shutdown: running RPCs continue, and new ones are not accepted.
     pub(crate) fn begin_shutdown(&mut self) {
         self.shutdown = Shutdown::Announced;
-        let all = WINDOW_MAX as u32;
-        frame::put_goaway(self.output.tail(), all, ConnectionError(ErrorCode::None, ""));
+        let stream_id_max = WINDOW_MAX as u32;
+        frame::put_goaway(self.output.tail(), stream_id_max, ConnectionError(ErrorCode::None, ""));
         frame::put_ping(self.output.tail(), 0, &SHUTDOWN_PING);
     }
 
@@ -234,7 +234,7 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
             }
         }
         // A task that wakes itself runs dozens of times before tokio looks at the other sockets, so one download would
-        // delay every other client. This wakes it only after they have been polled.
+        // delay every other client. `yield_now` defers the wakeup until those sockets have been polled.
         let _ = pin!(tokio::task::yield_now()).poll(cx);
         Poll::Pending
     }
@@ -262,12 +262,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         }
         let mut buffer = READ_BUFFER.take();
         buffer.resize(READ_BYTES, 0);
-        let read = self.read_to(&mut buffer, cx);
+        let read = self.read_into(&mut buffer, cx);
         READ_BUFFER.set(buffer);
         read
     }
 
-    fn read_to(&mut self, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<bool, End> {
+    fn read_into(&mut self, buffer: &mut [u8], cx: &mut Context<'_>) -> Result<bool, End> {
         let before = self.partial_frame.len();
         buffer[..before].copy_from_slice(&self.partial_frame);
         let mut room = ReadBuf::new(&mut buffer[before..]);
@@ -318,12 +318,12 @@ impl<T: AsyncRead + AsyncWrite + Unpin, S: ClientService> Connection<T, S> {
         if !is_expected {
             return Err(ConnectionError(ErrorCode::Protocol, "unexpected frame"));
         }
-        let is_of_stream = match head.kind {
+        let needs_stream = match head.kind {
             DATA | HEADERS | PRIORITY | RST_STREAM | CONTINUATION => Some(true),
             SETTINGS | PING | GOAWAY => Some(false),
             _ => None,
         };
-        if is_of_stream.is_some_and(|is_of_stream| is_of_stream == (head.stream == 0)) {
+        if needs_stream.is_some_and(|needs_stream| needs_stream == (head.stream == 0)) {
             return Err(ConnectionError(ErrorCode::Protocol, "invalid stream ID for frame type"));
         }
         match head.kind {

@@ -93,12 +93,12 @@ impl RequestHead {
 /// the header, so these clients must be accepted.
 fn authority(value: &HeaderValue) -> Option<Authority> {
     let whole = Authority::try_from(value.as_bytes());
-    let host = |byte: &u8| match byte {
+    let sanitize = |byte: &u8| match byte {
         byte if byte.is_ascii_alphanumeric() || *byte == b'.' => *byte,
         _ => b'-',
     };
     whole.ok().or_else(|| {
-        let name: Vec<u8> = value.as_bytes().iter().map(host).collect();
+        let name: Vec<u8> = value.as_bytes().iter().map(sanitize).collect();
         Authority::try_from(name.as_slice()).ok()
     })
 }
@@ -112,7 +112,7 @@ struct Parts {
     path: Option<PathAndQuery>,
     headers: HeaderMap,
     bytes: usize,
-    bad: Option<InvalidHeaders>,
+    error: Option<InvalidHeaders>,
 }
 
 impl Parts {
@@ -120,16 +120,16 @@ impl Parts {
         self.bytes += field.bytes;
         if self.bytes > HEADERS_BYTES_MAX {
             // Discard the headers but keep decoding, so that the HPACK table stays in sync.
-            self.bad = Some(InvalidHeaders::TooLarge);
+            self.error = Some(InvalidHeaders::TooLarge);
             self.headers.clear();
         }
-        if self.bad.is_none() && self.take(field).is_none() {
-            self.bad = Some(InvalidHeaders::Malformed);
+        if self.error.is_none() && self.store(field).is_none() {
+            self.error = Some(InvalidHeaders::Malformed);
         }
     }
 
     /// Returns `None` if the field makes the request malformed.
-    fn take(&mut self, field: &Field) -> Option<()> {
+    fn store(&mut self, field: &Field) -> Option<()> {
         let value = field.value.as_ref()?;
         let is_pseudo_header = !matches!(field.name, Name::Field(_));
         if is_pseudo_header && !self.headers.is_empty() {
@@ -154,8 +154,8 @@ impl Parts {
     }
 
     fn finish(self) -> Result<RequestHead, InvalidHeaders> {
-        if let Some(bad) = self.bad {
-            return Err(bad);
+        if let Some(error) = self.error {
+            return Err(error);
         }
         let method = self.method.ok_or(InvalidHeaders::Malformed)?;
         // CONNECT has no path. It gets the same response as any other unsupported request.
@@ -199,7 +199,7 @@ fn is_connection_specific(name: &HeaderName) -> bool {
         || matches!(name.as_str(), "keep-alive" | "proxy-connection")
 }
 
-type Read = Result<Arc<RequestHead>, InvalidHeaders>;
+type Parsed = Result<Arc<RequestHead>, InvalidHeaders>;
 
 /// A connection's HPACK decoder, with a cache of parsed header blocks.
 #[derive(Debug)]
@@ -217,7 +217,7 @@ impl HeaderDecoder {
     }
 
     /// The outer error is an HPACK failure, which is fatal for the connection. The inner one affects only the request.
-    pub(super) fn read(&mut self, block: &[u8]) -> Result<Read, HpackError> {
+    pub(super) fn read(&mut self, block: &[u8]) -> Result<Parsed, HpackError> {
         if let Some((_, head)) = self.cache.iter().find(|(known, _)| **known == *block) {
             return Ok(Ok(head.clone()));
         }
@@ -227,7 +227,7 @@ impl HeaderDecoder {
         self.invalidate_cache();
         let head = match parts.finish() {
             Ok(head) => Arc::new(head),
-            Err(bad) => return Ok(Err(bad)),
+            Err(error) => return Ok(Err(error)),
         };
         if self.decoder.generation() == before {
             self.remember(block, &head);

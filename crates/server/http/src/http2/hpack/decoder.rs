@@ -23,21 +23,21 @@ impl Decoder {
         self.table.generation
     }
 
-    /// Calls `see` for each header in order.
+    /// Calls `visit` for each header in order.
     pub(in crate::http2) fn decode(
         &mut self,
         block: &[u8],
-        mut see: impl FnMut(&Field),
+        mut visit: impl FnMut(&Field),
     ) -> Result<(), HpackError> {
         let mut reader = Reader { rest: block };
         let mut may_resize = true;
         while let Some(first) = reader.rest.first() {
             // The leading bits select the representation, and the rest hold an index or a size (section 6).
             match first.leading_zeros() {
-                0 => see(self.table.get(reader.integer(7)?).ok_or(HpackError)?),
+                0 => visit(self.table.get(reader.integer(7)?).ok_or(HpackError)?),
                 1 => {
                     let field = self.literal(&mut reader, 6)?;
-                    see(&field);
+                    visit(&field);
                     self.table.insert(field);
                 }
                 2 => {
@@ -48,7 +48,7 @@ impl Decoder {
                     self.table.resize(bytes_max);
                     continue;
                 }
-                _ => see(&self.literal(&mut reader, 4)?),
+                _ => visit(&self.literal(&mut reader, 4)?),
             }
             may_resize = false;
         }
@@ -83,9 +83,9 @@ impl Reader<'_> {
 
     /// Reads an integer with a prefix of `bits` bits (section 5.1).
     fn integer(&mut self, bits: u32) -> Result<usize, HpackError> {
-        let most = (1 << bits) - 1;
-        let mut value = usize::from(self.byte()?) & most;
-        if value < most {
+        let prefix_max = (1 << bits) - 1;
+        let mut value = usize::from(self.byte()?) & prefix_max;
+        if value < prefix_max {
             return Ok(value);
         }
         // Four continuation bytes cover any valid length or index.

@@ -14,13 +14,13 @@ const STATUS: u8 = 8;
 
 /// Writes an integer with a prefix of `bits` bits. `first` holds the first byte's other bits (section 5.1).
 fn put_integer(value: usize, bits: u32, first: u8, block: &mut Vec<u8>) {
-    let most = (1 << bits) - 1;
-    if value < most {
+    let prefix_max = (1 << bits) - 1;
+    if value < prefix_max {
         block.push(first | value as u8);
         return;
     }
-    block.push(first | most as u8);
-    let mut rest = value - most;
+    block.push(first | prefix_max as u8);
+    let mut rest = value - prefix_max;
     while rest > 0x7f {
         block.push(rest as u8 & 0x7f | 0x80);
         rest >>= 7;
