@@ -178,7 +178,7 @@ impl State {
     }
 
     /// Counts a write or sync, and fails it if a fault is due.
-    fn operate(&mut self) -> io::Result<()> {
+    fn count_or_fail(&mut self) -> io::Result<()> {
         match &mut self.faults.operations_left {
             Some(0) => self.faults.is_failing = true,
             Some(left) => *left -= 1,
@@ -191,7 +191,7 @@ impl State {
     }
 
     fn change_name(&mut self, change: NameChange) -> io::Result<()> {
-        self.operate()?;
+        self.count_or_fail()?;
         self.live.apply(&change);
         self.unsynced.push(change);
         Ok(())
@@ -209,7 +209,7 @@ impl State {
         Err(io::Error::new(io::ErrorKind::NotFound, message))
     }
 
-    fn make_room(&self, inode: u64, length: usize) -> io::Result<()> {
+    fn check_capacity(&self, inode: u64, length: usize) -> io::Result<()> {
         let Some(capacity) = self.faults.capacity else { return Ok(()) };
         let others = self.files.iter().filter(|(number, _)| **number != inode);
         let taken: usize = others.map(|(_, file)| file.live.len()).sum();
@@ -363,11 +363,11 @@ impl File for LossyFile {
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
         self.with(|state, inode| {
-            state.operate()?;
+            state.count_or_fail()?;
             let start = usize::try_from(offset).map_err(io::Error::other)?;
             let end = start + data.len();
             let old_length = file(state, inode).live.len();
-            state.make_room(inode, end.max(old_length))?;
+            state.check_capacity(inode, end.max(old_length))?;
             let file = file(state, inode);
             if old_length < end {
                 file.live.resize(end, 0);
@@ -384,7 +384,7 @@ impl File for LossyFile {
             std::thread::sleep(delay);
         }
         self.with(|state, inode| {
-            state.operate()?;
+            state.count_or_fail()?;
             if !state.faults.ignores_syncs {
                 file(state, inode).sync();
             }
@@ -395,9 +395,9 @@ impl File for LossyFile {
 
     fn set_len(&self, length: u64) -> io::Result<()> {
         self.with(|state, inode| {
-            state.operate()?;
+            state.count_or_fail()?;
             let length = usize::try_from(length).map_err(io::Error::other)?;
-            state.make_room(inode, length)?;
+            state.check_capacity(inode, length)?;
             let file = file(state, inode);
             let old_length = file.live.len();
             file.live.resize(length, 0);
@@ -475,7 +475,7 @@ impl Disk for LossyDisk {
 
     fn sync_dir(&self, path: &Path) -> io::Result<()> {
         let mut state = self.lock();
-        state.operate()?;
+        state.count_or_fail()?;
         if state.faults.ignores_syncs {
             return Ok(());
         }

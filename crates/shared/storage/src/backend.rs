@@ -70,7 +70,7 @@ pub(super) struct Shared {
     pub(super) rewritten: Condvar,
     /// See [`Backend::cancel_rewrites`].
     pub(super) rewrites_cancelled: AtomicBool,
-    /// The live generation. Locked while it is written to or replaced.
+    /// The live generation (set of database files). Locked while it is written to or replaced.
     pub(super) current: IoMutex<Current>,
     /// Notified when a rewrite takes rows from `Current::catch_up`, or ends.
     pub(super) caught_up: Condvar,
@@ -215,20 +215,20 @@ impl Backend {
         self.shared.check()?;
         let layers = self.shared.layers.load();
         let mut values = vec![None; keys.len()];
-        let mut asked = Vec::with_capacity(keys.len());
+        let mut unbuffered = Vec::with_capacity(keys.len());
         let mut positions = Vec::with_capacity(keys.len());
         for (position, key) in keys.iter().enumerate() {
             match layers.find(keyspace, key.as_ref()) {
                 Lookup::Present(value) => values[position] = Some(value),
                 Lookup::Removed => {}
                 Lookup::Unknown => {
-                    asked.push(key.as_ref());
+                    unbuffered.push(key.as_ref());
                     positions.push(position);
                 }
             }
         }
         let mut found = |position: usize, value| values[positions[position]] = Some(value);
-        let outcome = layers.engine.get_many(keyspace, &asked, &mut found);
+        let outcome = layers.engine.get_many(keyspace, &unbuffered, &mut found);
         outcome.map_err(|error| self.read_error(error))?;
         Ok(values)
     }
@@ -363,27 +363,27 @@ impl Layers {
         to: Option<&[u8]>,
         visit: &mut RowVisitor<'_>,
     ) -> Result<(), EngineError> {
-        let mut above = BTreeMap::new();
+        let mut overlay = BTreeMap::new();
         if let Some(frozen) = &self.frozen {
-            frozen.overlay(keyspace, from, to, &mut above);
+            frozen.overlay(keyspace, from, to, &mut overlay);
         }
-        self.newest.overlay(keyspace, from, to, &mut above);
-        let mut above = above.into_iter().peekable();
+        self.newest.overlay(keyspace, from, to, &mut overlay);
+        let mut overlay = overlay.into_iter().peekable();
         let mut flow = ControlFlow::Continue(());
         self.engine.scan(keyspace, from, to, &mut |key, value| {
-            while let Some((only_above, value)) = above.next_if(|(over, _)| over.as_ref() < key) {
-                flow = visit_present(&only_above, value.as_ref(), visit);
+            while let Some((new_key, value)) = overlay.next_if(|(next, _)| next.as_ref() < key) {
+                flow = visit_present(&new_key, value.as_ref(), visit);
                 if flow.is_break() {
                     return flow;
                 }
             }
-            flow = match above.next_if(|(over, _)| over.as_ref() == key) {
-                Some((_, over)) => visit_present(key, over.as_ref(), visit),
+            flow = match overlay.next_if(|(next, _)| next.as_ref() == key) {
+                Some((_, newer)) => visit_present(key, newer.as_ref(), visit),
                 None => visit(key, value),
             };
             flow
         })?;
-        while let (ControlFlow::Continue(()), Some((key, value))) = (flow, above.next()) {
+        while let (ControlFlow::Continue(()), Some((key, value))) = (flow, overlay.next()) {
             flow = visit_present(&key, value.as_ref(), visit);
         }
         Ok(())

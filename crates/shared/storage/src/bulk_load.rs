@@ -58,8 +58,8 @@ impl BulkLoad {
         self.end_commit()?;
         let generation = self.generation.as_mut().expect("taken only when the load ends");
         let sizes = generation.engine.sizes();
-        // A compaction during the load lowers the estimate but not the file size, so pair that size with the largest
-        // estimate so far.
+        // A compaction during the load lowers the packed size but not the file size, so pair the file size with the
+        // largest packed size so far.
         let packed = sizes.packed.max(generation.baseline.packed);
         generation.baseline = Baseline { packed, total: sizes.total };
         Ok(())

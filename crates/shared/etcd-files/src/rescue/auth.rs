@@ -87,7 +87,7 @@ fn disable(state: &mut State<'_>) -> Applied {
     }
     state.auth.is_enabled = false;
     state.change(bucket::AUTH, b"authEnabled", Some(vec![0]));
-    finish(state)
+    bump_revision(state)
 }
 
 fn add_user(state: &mut State<'_>, request: &AuthUserAddRequest) -> Applied {
@@ -100,7 +100,7 @@ fn add_user(state: &mut State<'_>, request: &AuthUserAddRequest) -> Applied {
     let no_password = request.options.as_ref().is_some_and(|options| options.no_password);
     let password = match no_password {
         true => Some(Bytes::new()),
-        false => hashed(&request.hashed_password),
+        false => decode_hash(&request.hashed_password),
     };
     let Some(password) = password else { return BAD_HASH };
     put_user(
@@ -112,12 +112,12 @@ fn add_user(state: &mut State<'_>, request: &AuthUserAddRequest) -> Applied {
             options: Some(UserAddOptions { no_password }),
         },
     );
-    finish(state)
+    bump_revision(state)
 }
 
 /// Decodes a password hash, which may be empty. `decode_request` has already hashed the plaintext
 /// passwords of etcd 3.4.
-fn hashed(base64: &str) -> Option<Bytes> {
+fn decode_hash(base64: &str) -> Option<Bytes> {
     base64::engine::general_purpose::STANDARD.decode(base64).ok().map(Bytes::from)
 }
 
@@ -129,7 +129,7 @@ fn delete_user(state: &mut State<'_>, name: &str) -> Applied {
         return NO_USER;
     }
     state.change(bucket::AUTH_USERS, name.as_bytes(), None);
-    finish(state)
+    bump_revision(state)
 }
 
 fn change_password(state: &mut State<'_>, request: &AuthUserChangePasswordRequest) -> Applied {
@@ -137,13 +137,13 @@ fn change_password(state: &mut State<'_>, request: &AuthUserChangePasswordReques
         return NO_USER;
     };
     let no_password = user.options.as_ref().is_some_and(|options| options.no_password);
-    match hashed(&request.hashed_password) {
+    match decode_hash(&request.hashed_password) {
         Some(password) if !no_password => user.password = password,
         _ if no_password => user.password = Bytes::new(),
         _ => return BAD_HASH,
     }
     put_user(state, user);
-    finish(state)
+    bump_revision(state)
 }
 
 fn grant_role(state: &mut State<'_>, request: &AuthUserGrantRoleRequest) -> Applied {
@@ -159,7 +159,7 @@ fn grant_role(state: &mut State<'_>, request: &AuthUserGrantRoleRequest) -> Appl
     user.roles.push(request.role.clone());
     user.roles.sort();
     put_user(state, user);
-    finish(state)
+    bump_revision(state)
 }
 
 fn revoke_role(state: &mut State<'_>, request: &AuthUserRevokeRoleRequest) -> Applied {
@@ -175,7 +175,7 @@ fn revoke_role(state: &mut State<'_>, request: &AuthUserRevokeRoleRequest) -> Ap
         return Applied::Refused("role is not granted to the user");
     }
     put_user(state, user);
-    finish(state)
+    bump_revision(state)
 }
 
 fn add_role(state: &mut State<'_>, name: &str) -> Applied {
@@ -187,7 +187,7 @@ fn add_role(state: &mut State<'_>, name: &str) -> Applied {
     }
     let name = Bytes::copy_from_slice(name.as_bytes());
     put_role(state, authpb::Role { name, key_permission: Vec::new() });
-    finish(state)
+    bump_revision(state)
 }
 
 fn delete_role(state: &mut State<'_>, name: &str) -> Applied {
@@ -203,7 +203,7 @@ fn delete_role(state: &mut State<'_>, name: &str) -> Applied {
         user.roles.retain(|role| role != name);
         put_user(state, user);
     }
-    finish(state)
+    bump_revision(state)
 }
 
 fn grant_permission(state: &mut State<'_>, request: &AuthRoleGrantPermissionRequest) -> Applied {
@@ -227,7 +227,7 @@ fn grant_permission(state: &mut State<'_>, request: &AuthRoleGrantPermissionRequ
         }
     }
     put_role(state, role);
-    finish(state)
+    bump_revision(state)
 }
 
 fn revoke_permission(state: &mut State<'_>, request: &AuthRoleRevokePermissionRequest) -> Applied {
@@ -240,7 +240,7 @@ fn revoke_permission(state: &mut State<'_>, request: &AuthRoleRevokePermissionRe
         return Applied::Refused("permission is not granted to the role");
     }
     put_role(state, role);
-    finish(state)
+    bump_revision(state)
 }
 
 fn put_user(state: &mut State<'_>, user: authpb::User) {
@@ -253,7 +253,7 @@ fn put_role(state: &mut State<'_>, role: authpb::Role) {
     state.auth.roles.insert(role.name.clone(), role);
 }
 
-fn finish(state: &mut State<'_>) -> Applied {
+fn bump_revision(state: &mut State<'_>) -> Applied {
     state.auth.revision += 1;
     let revision = state.auth.revision.to_be_bytes().to_vec();
     state.change(bucket::AUTH, meta::AUTH_REVISION, Some(revision));

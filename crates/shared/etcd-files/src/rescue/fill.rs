@@ -19,7 +19,7 @@ use crate::bbolt::{Database, RewritePlan, rewrite};
 use crate::error::{Error, Result};
 use crate::rows::{Revision, RevisionKey, bucket, meta, user_key};
 
-/// The end of a gap that includes the newest revisions.
+/// The end of an open-ended gap, which includes the newest revisions.
 const OPEN: Revision = Revision { main: i64::MAX, sub: 0 };
 /// The revision of a store's first write.
 const FIRST: Revision = Revision { main: 2, sub: 0 };
@@ -69,11 +69,11 @@ pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Fille
     let is_state_exact = filler.filled.missing.is_empty();
     filler.replay_log(backup, is_state_exact)?;
     if !filler.gaps.is_empty() {
-        let lost_end = filler.lost_end();
+        let gap_start = filler.open_gap_start();
         filler.copy_rows(backup)?;
         filler.replay_log(None, is_state_exact)?;
-        if let Some(lost_end) = filler.lost_end().and(lost_end) {
-            filler.reopen_pending(lost_end)?;
+        if let Some(gap_start) = filler.open_gap_start().and(gap_start) {
+            filler.reopen_newest_revisions(gap_start)?;
         }
     }
     filler.list_gaps();
@@ -81,8 +81,8 @@ pub(super) fn fill(salvage: &Salvage, backup: Option<&Database>) -> Result<Fille
 }
 
 impl Filler<'_> {
-    /// Continues with a copy of `base` that has the changes of `plan`.
-    fn stage(&mut self, base: &Database, plan: RewritePlan) -> Result<()> {
+    /// Replaces `filled.database` with a copy of `base` that has the changes of `plan`.
+    fn switch_to_copy(&mut self, base: &Database, plan: RewritePlan) -> Result<()> {
         if plan.is_empty() {
             return Ok(());
         }
@@ -90,7 +90,7 @@ impl Filler<'_> {
         let path = file_of(self.n_files + 1);
         rewrite(base, plan, File::create(&path).map_err(Error::io("create", &path))?, &path)?;
         self.filled.database = Database::open(&path)?;
-        // There is none the first time, and the caller removes the directory in any case.
+        // The first call has no previous copy, and the directory is removed later in any case.
         let _ = std::fs::remove_file(file_of(self.n_files));
         self.n_files += 1;
         Ok(())
@@ -114,7 +114,7 @@ impl Filler<'_> {
             changes.extend(rows.map(|(key, value)| (key.to_vec(), Some(value.to_vec()))));
             let consequence = match name.as_str() {
                 _ if is_exact => continue,
-                // A restore replaces these, or the new cluster does.
+                // The restore or the new cluster overwrites these buckets.
                 bucket::CLUSTER | bucket::MEMBERS | bucket::MEMBERS_REMOVED | bucket::META => {
                     continue;
                 }
@@ -141,7 +141,7 @@ impl Filler<'_> {
             };
             self.filled.missing.push(format!("bucket {name}: {consequence}"));
         }
-        self.stage(&database, plan)
+        self.switch_to_copy(&database, plan)
     }
 
     /// Replays the log from before a gap, or from the end of the backup.
@@ -164,7 +164,7 @@ impl Filler<'_> {
         for (base, complete_up_to, n_left) in attempts {
             if let Some(plan) = target.replay_onto(base, complete_up_to)? {
                 self.gaps.truncate(n_left);
-                return self.stage(base, plan);
+                return self.switch_to_copy(base, plan);
             }
         }
         Ok(())
@@ -220,7 +220,7 @@ impl Filler<'_> {
                 .changes
                 .insert(key, Some(value.to_vec()));
         }
-        self.stage(&database, plan)?;
+        self.switch_to_copy(&database, plan)?;
         if !doubtful.is_empty() {
             let live = State::load(&self.filled.database)?.live.into_iter();
             let keys = live.filter(|(_, live)| doubtful.contains(&live.modified));
@@ -232,19 +232,18 @@ impl Filler<'_> {
         Ok(())
     }
 
-    /// Where the gap that includes the newest revisions begins, if there is one.
-    fn lost_end(&self) -> Option<Revision> {
+    fn open_gap_start(&self) -> Option<Revision> {
         self.gaps.last().filter(|gap| gap.end == OPEN).map(|gap| gap.start)
     }
 
-    /// Rows that were copied after `lost_end` may come from a later transaction than the one in
-    /// use. The pending entries that wrote them are then applied twice, so these revisions remain
-    /// in doubt. Each entry writes at most one revision.
-    fn reopen_pending(&mut self, lost_end: Revision) -> Result<()> {
+    /// Marks the newest revisions as a gap again, one per pending entry (none writes more), but
+    /// none before `gap_start`. Their copied rows may come from a later bbolt transaction than the
+    /// one in use, in which case the pending entries that wrote them are applied twice.
+    fn reopen_newest_revisions(&mut self, gap_start: Revision) -> Result<()> {
         let survivor = &self.salvage.survivor;
         let n_pending = survivor.replay().last_index().saturating_sub(survivor.consistent_index());
         let newest = crate::snapfile::current_revision(&self.filled.database)?;
-        let doubtful = start_of(newest.saturating_sub_unsigned(n_pending) + 1).max(lost_end)..OPEN;
+        let doubtful = start_of(newest.saturating_sub_unsigned(n_pending) + 1).max(gap_start)..OPEN;
         self.gaps = merge(subtract(&self.gaps, &doubtful).into_iter().chain([doubtful]));
         Ok(())
     }

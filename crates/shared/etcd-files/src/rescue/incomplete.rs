@@ -1,4 +1,4 @@
-//! Replays the log on a database that lacks rows, and limits what their absence does to other keys.
+//! Replays the log on a database with missing rows, and reports the keys that may be wrong.
 
 use std::collections::BTreeSet;
 
@@ -25,7 +25,7 @@ pub(super) fn replay_on(
     filled: &mut Filled,
 ) -> Result<Replayed> {
     if filled.lacks_leases {
-        for (_, id) in without_lease(state) {
+        for (_, id) in orphaned_keys(state) {
             put_lease(state, leasepb::Lease { id, ttl: LOST_LEASE_TTL, remaining_ttl: 0 });
         }
     }
@@ -33,12 +33,11 @@ pub(super) fn replay_on(
     let stored = state.revision;
     let original = stored.max(filled.revision);
     state.revision = original;
-    // The keys of writes that change nothing in this replay. Such a write may have succeeded
-    // originally, because it compared a missing row, or a revision that an earlier such write has
-    // shifted.
-    let mut unwritten = BTreeSet::new();
-    let replayed = replay(state, survivor, policy, |entry| unwritten.extend(affected_keys(entry)))?;
-    filled.missing.extend(unwritten.iter().map(|range| {
+    // A write that is a no-op here may have succeeded originally: it may compare a missing row, or
+    // a revision that an earlier no-op has shifted.
+    let mut noop_keys = BTreeSet::new();
+    let replayed = replay(state, survivor, policy, |entry| noop_keys.extend(affected_keys(entry)))?;
+    filled.missing.extend(noop_keys.iter().map(|range| {
         let end = if range.range_end.is_empty() {
             String::new()
         } else {
@@ -50,7 +49,7 @@ pub(super) fn replay_on(
         )
     }));
     // Delete the keys whose lease is gone, because they would never expire.
-    let expired = without_lease(state);
+    let expired = orphaned_keys(state);
     let mut changes = Changes::begin(state);
     for (key, _) in expired {
         changes.delete(&key, &Bytes::new());
@@ -59,14 +58,15 @@ pub(super) fn replay_on(
             .push(format!("key {}: deleted, because its lease no longer exists", quote(&key)));
     }
     changes.finish();
+    // If nothing was written, the file's newest row is still at the stored revision.
     if state.revision == original {
         state.revision = stored;
     }
     Ok(replayed)
 }
 
-/// The live keys whose lease does not exist, with its ID.
-fn without_lease(state: &State<'_>) -> Vec<(Bytes, i64)> {
+/// The live keys whose lease does not exist, each with the lease ID.
+fn orphaned_keys(state: &State<'_>) -> Vec<(Bytes, i64)> {
     let leased = state.live.iter().map(|(key, live)| (key.clone(), live.lease));
     leased.filter(|(_, id)| *id != 0 && !state.leases.contains_key(id)).collect()
 }

@@ -57,13 +57,12 @@ impl Target<'_> {
         if !is_exact && self.revision.is_none() {
             return Ok(None);
         }
-        // Auth requests go to a scratch state, because `rewind` has already set the users and
-        // roles.
-        let mut ignored = State::load_up_to(self.database, 0)?;
+        // Auth requests must not change `state`, whose users and roles `rewind` has already set.
+        let mut scratch = State::load_up_to(self.database, 0)?;
         for entry in self.survivor.range(index + 1, end) {
             let entry = entry?;
             let is_auth = request_of(&entry)
-                .is_some_and(|request| auth::apply(&mut ignored, &request).is_some());
+                .is_some_and(|request| auth::apply(&mut scratch, &request).is_some());
             if !is_auth && matches!(apply(&mut state, &entry)?, Applied::Impossible(_)) {
                 return Ok(None);
             }
@@ -130,16 +129,16 @@ impl Target<'_> {
     }
 
     /// Gives `state` the leases, users and alarms as of entry `index`, derived from the final ones.
-    /// Returns false if they are not known, in which case they reject no write.
+    /// Returns false if that is inexact: the replay may then accept a write that etcd rejected.
     fn rewind(&self, state: &mut State<'_>, index: u64) -> Result<bool> {
-        let mut last = State::load_up_to(self.database, 0)?;
+        let mut final_state = State::load_up_to(self.database, 0)?;
         let (mut has_auth_change, mut has_alarm_change) = (false, false);
         // Whether each lease existed at `index`: it did if the first later request for it is a
         // revocation.
         let mut existed = BTreeMap::new();
         for entry in self.survivor.range(index + 1, self.survivor.consistent_index()) {
             let Some(request) = request_of(&entry?) else { continue };
-            has_auth_change |= auth::apply(&mut last, &request).is_some();
+            has_auth_change |= auth::apply(&mut final_state, &request).is_some();
             // A request with action 0 only lists the alarms.
             has_alarm_change |= request.alarm.is_some_and(|alarm| alarm.action != 0);
             let granted = request.lease_grant.map(|grant| (grant.id, false));
@@ -149,26 +148,26 @@ impl Target<'_> {
                 existed.entry(id).or_insert(did_exist);
             }
         }
-        state.leases = last.leases;
+        state.leases = final_state.leases;
         for (id, did_exist) in existed {
             match did_exist {
                 true => state.leases.insert(id, leasepb::Lease { id, ..Default::default() }),
                 false => state.leases.remove(&id),
             };
         }
-        state.auth = if has_auth_change { Default::default() } else { last.auth };
-        state.alarms = if has_alarm_change { Default::default() } else { last.alarms };
+        state.auth = if has_auth_change { Default::default() } else { final_state.auth };
+        state.alarms = if has_alarm_change { Default::default() } else { final_state.alarms };
         Ok(self.is_state_exact && !has_auth_change && !has_alarm_change)
     }
 
     /// Combines the keys of `base` with the target's other buckets.
     fn plan(&self, base: &Database, keys: BucketPlan, compacted: i64) -> Result<RewritePlan> {
-        let (from, to) = (State::load_up_to(base, 0)?, State::load_up_to(self.database, 0)?);
+        let (old, target) = (State::load_up_to(base, 0)?, State::load_up_to(self.database, 0)?);
         let mut plan = RewritePlan::new();
         for (name, _) in base.buckets()?.into_iter().chain(self.database.buckets()?) {
             let name = String::from_utf8_lossy(&name).into_owned();
             if name != bucket::KEY {
-                let rows = to.rows(&name)?.into_iter();
+                let rows = target.rows(&name)?.into_iter();
                 let changes =
                     rows.map(|(key, value)| (key.to_vec(), Some(value.to_vec()))).collect();
                 plan.insert(name, BucketPlan { drops_rows: true, changes });
@@ -176,9 +175,9 @@ impl Target<'_> {
         }
         // The new rows are not compacted yet. The server does that when it starts.
         let marks = &mut plan.entry(bucket::META.to_owned()).or_default().changes;
-        let finished = from.row(bucket::META, meta::FINISHED_COMPACT)?;
+        let finished = old.row(bucket::META, meta::FINISHED_COMPACT)?;
         marks.insert(meta::FINISHED_COMPACT.to_vec(), finished.map(|mark| mark.to_vec()));
-        let main = compacted.max(to.compact_revision);
+        let main = compacted.max(target.compact_revision);
         let scheduled = (main > 0).then(|| Revision { main, sub: 0 }.encode().to_vec());
         marks.insert(meta::SCHEDULED_COMPACT.to_vec(), scheduled);
         plan.insert(bucket::KEY.to_owned(), keys);

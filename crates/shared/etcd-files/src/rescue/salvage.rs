@@ -1,8 +1,8 @@
 //! Opens a member whose files may be damaged, and exports whatever can be recovered.
 //!
-//! The first of these that the log can bring up to date is used: the database, its previous
-//! transaction, or an empty database. All three lose nothing. Otherwise the readable part of the
-//! database is used, and `fill` repairs it as far as it can.
+//! A bbolt file has two *versions*, one for each of its last two transactions. The salvage uses the
+//! newest version, the previous one or an empty database, whichever the log can first bring up to
+//! date without loss. Otherwise it uses the readable rows, and `fill` repairs what it can.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -33,7 +33,7 @@ pub struct SalvageOptions {
     pub is_outline: bool,
     /// A snapshot file of the same history, from which to fill gaps.
     pub backup: Option<PathBuf>,
-    /// Set if the database is a copy of Quorate's state.
+    /// Set if the member is Quorate's, whose database was first copied to a bbolt file.
     pub staged: Option<Staged>,
 }
 
@@ -84,8 +84,8 @@ impl Salvage {
         let log = SalvagedLog::read(&data_dir.wal())?;
         let (mut versions, mut damage) = read_database(data_dir, &log, &options)?;
         let applied = versions.first().map_or(0, |(_, index)| *index);
-        // The newest undamaged transaction from which the log reaches the last applied entry.
-        let whole = versions.iter().enumerate().position(|(age, (version, index))| {
+        // The newest undamaged version from which the log reaches the last applied entry.
+        let intact = versions.iter().enumerate().position(|(age, (version, index))| {
             version.gaps.is_empty() && (age == 0 || log.covers(*index, applied))
         });
         let file = match versions.first() {
@@ -99,7 +99,7 @@ impl Salvage {
                 .flat_map(Database::scavenge)
                 .any(|(key, _)| RevisionKey::decode(&key).is_some())
         };
-        let (Readable { database, gaps, .. }, index) = match whole {
+        let (Readable { database, gaps, .. }, index) = match intact {
             Some(age) => versions.swap_remove(age),
             None if log.is_complete(applied) => (empty_database(&options.scratch, &[])?, 0),
             None if !versions.is_empty() => versions.swap_remove(0),
@@ -136,7 +136,7 @@ impl Salvage {
             + entries.map(|entry| u64::from(entry.position.length)).sum::<u64>()
     }
 
-    /// Says which writes may be lost with the end of the log, if any.
+    /// Describes the writes that damage to the log may have lost, if any.
     pub fn lost(&self) -> Option<String> {
         self.log.lost_after(self.survivor.consistent_index())
     }
@@ -180,7 +180,7 @@ fn damaged(path: &Path, what: &str) -> String {
     format!("{} is damaged: {what}", path.display())
 }
 
-/// The usable transactions with their consistent indexes, newest first, and the damage.
+/// The usable versions with their consistent indexes, newest first, and the damage.
 type Versions = (Vec<(Readable, u64)>, Vec<String>);
 
 fn read_database(
@@ -211,7 +211,7 @@ fn read_database(
     Ok((versions, staged.damage.clone().or_else(unknown).into_iter().collect()))
 }
 
-/// Reads a database file's transactions, newest first, up to the first one that is undamaged.
+/// Reads a database file's versions, newest first, up to the first one that is undamaged.
 fn read_file(path: &Path, log: &SalvagedLog, options: &SalvageOptions) -> Result<Versions> {
     let transactions = match Database::transactions(path) {
         Ok(transactions) => transactions,
@@ -236,10 +236,10 @@ fn read_file(path: &Path, log: &SalvagedLog, options: &SalvageOptions) -> Result
                 continue;
             }
         };
-        let is_whole = version.gaps.is_empty();
+        let is_intact = version.gaps.is_empty();
         damage = damage.or_else(|| version.damage.as_ref().map(|error| describe(path, error)));
         versions.push((version, index));
-        if is_whole {
+        if is_intact {
             break;
         }
     }
@@ -257,15 +257,15 @@ fn describe(path: &Path, error: &Error) -> String {
     }
 }
 
-/// Fails if the transaction's position in the log is unknown.
+/// Also returns the version's consistent index, and fails if that is unknown.
 fn read_version(
     database: &Database,
-    unchecked: Option<&str>,
+    unchecked_bucket: Option<&str>,
     log: &SalvagedLog,
 ) -> Result<(Readable, u64)> {
     let path = database.path();
     let mut version =
-        database.readable(unchecked, |name, key, value| check_row(path, name, key, value))?;
+        database.readable(unchecked_bucket, |name, key, value| check_row(path, name, key, value))?;
     let index = consistent_index(&version.database)?;
     if version.gaps.contains_key(bucket::META) || (index == 0 && !log.is_complete(0)) {
         let empty = || Error::unsupported(path, "it records no position in the log");

@@ -29,7 +29,7 @@ pub(super) struct State<'a> {
     keys: Bucket,
     pub(super) live: BTreeMap<Bytes, Live>,
     pub(super) leases: BTreeMap<i64, leasepb::Lease>,
-    /// Alarms raised by any member, as `AlarmType` numbers.
+    /// Raised alarms, each an `AlarmType` number and a member ID.
     pub(super) alarms: BTreeSet<(i32, u64)>,
     pub(super) auth: Auth,
     /// Keys of the v2 API.
@@ -195,7 +195,6 @@ impl<'a> State<'a> {
         found.map(|(key, live)| (key.clone(), *live)).collect()
     }
 
-    /// True when an alarm of this type is raised by any member.
     pub(super) fn has_alarm(&self, alarm: etcdserverpb::AlarmType) -> bool {
         self.alarms.iter().any(|(raised, _)| *raised == alarm as i32)
     }

@@ -83,9 +83,9 @@ impl ScannedRecord {
     }
 }
 
-/// The evidence for a hole collected so far.
+/// Whether records 1 and 2 of the module comment have been seen.
 #[derive(Clone, Copy, Default)]
-struct Proof {
+struct Evidence {
     has_entry: bool,
     is_batch_over: bool,
 }
@@ -153,18 +153,18 @@ impl Reader {
     /// offset of the record that proves a hole, if there is one.
     fn follow(&mut self, start: u64, loses_entry: bool) -> Result<(u64, Option<u64>)> {
         let Some(first) = self.record_at(start)? else { return Ok((start + ALIGNMENT, None)) };
-        let mut proof = Proof { has_entry: loses_entry, is_batch_over: false };
-        proof.take(first.kind);
+        let mut evidence = Evidence { has_entry: loses_entry, is_batch_over: false };
+        evidence.add(first.kind);
         let (mut crc, mut at, mut end) = (first.crc, start + first.frame_len, start + ALIGNMENT);
         while let Some(seen) = self.record_at(at)? {
             if !seen.follows(crc) {
                 break;
             }
             // Any segment but the last was synced completely.
-            if proof.is_batch_over || !self.is_last() {
+            if evidence.is_batch_over || !self.is_last() {
                 return Ok((at, Some(at)));
             }
-            proof.take(seen.kind);
+            evidence.add(seen.kind);
             crc = seen.crc;
             at += seen.frame_len;
             end = at;
@@ -191,8 +191,8 @@ impl Reader {
     }
 }
 
-impl Proof {
-    fn take(&mut self, kind: u8) {
+impl Evidence {
+    fn add(&mut self, kind: u8) {
         if kind == Kind::Entry as u8 {
             self.has_entry = true;
         } else if kind == Kind::HardState as u8 && self.has_entry {

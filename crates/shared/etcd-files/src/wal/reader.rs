@@ -117,7 +117,7 @@ impl Reader {
             match decode(record.clone(), self.crc) {
                 Ok((decoded, crc)) => {
                     let position = self.position(frame_len)?;
-                    self.check(&decoded)?;
+                    self.check_continuity(&decoded)?;
                     self.crc = crc;
                     self.offset += frame_len;
                     return Ok(Some((decoded, position)));
@@ -128,7 +128,7 @@ impl Reader {
                 {
                     let is_entry = record.starts_with(&[0x08, Kind::Entry as u8]);
                     let proof = self.find_proof(self.offset + frame_len, is_entry)?;
-                    self.end_in_hole(proof);
+                    self.set_hole_if_proven(proof);
                     self.is_torn = true;
                     self.is_done = true;
                 }
@@ -138,9 +138,9 @@ impl Reader {
         Ok(None)
     }
 
-    /// Skips the damage at the current position. Returns the maximum number of entries that the
-    /// damage can hide, and whether the segment itself is intact and only fails to continue the
-    /// previous segment's checksums.
+    /// Skips the damage at the current position. Returns `(n_hidden, is_start_intact)`: the most
+    /// entries that the damage can hide, and whether the segment's start is readable and only fails
+    /// to continue the previous segment's checksums.
     pub(super) fn resume(&mut self) -> (u64, bool) {
         (self.is_done, self.is_torn, self.hole) = (false, false, None);
         let start = self.offset;
@@ -152,9 +152,9 @@ impl Reader {
         let is_foreign = damaged
             .as_ref()
             .is_some_and(|record| record.kind == Kind::Metadata as u8 && record.follows(self.crc));
-        // A read error ends the segment too.
-        if let Some((at, anchor)) = self.find_chain(start).ok().flatten().filter(|_| !is_foreign) {
-            (self.offset, self.crc) = (at + anchor.frame_len, anchor.crc);
+        // Skip the rest of the segment if it is another member's, has no chain, or cannot be read.
+        if let Some((at, first)) = self.find_chain(start).ok().flatten().filter(|_| !is_foreign) {
+            (self.offset, self.crc) = (at + first.frame_len, first.crc);
             return (if at == start { n_hidden } else { UNBOUNDED }, at == 0);
         }
         if !self.is_last() {
@@ -182,7 +182,7 @@ impl Reader {
         if proof.is_some() && self.has_grown()? {
             return Ok(());
         }
-        self.end_in_hole(proof);
+        self.set_hole_if_proven(proof);
         if self.hole.is_some() || self.is_last() {
             self.is_done = true;
         } else {
@@ -198,13 +198,13 @@ impl Reader {
         Ok(header.iter().any(|byte| *byte != 0))
     }
 
-    fn end_in_hole(&mut self, proof: Option<u64>) {
+    fn set_hole_if_proven(&mut self, proof: Option<u64>) {
         let path = self.segments[self.current].path.clone();
         self.hole = proof.map(|proof| Hole { path, offset: self.offset, proof });
     }
 
     /// Checks the rules that span segments: a continuous checksum chain and identical metadata.
-    fn check(&mut self, record: &Record) -> Result<()> {
+    fn check_continuity(&mut self, record: &Record) -> Result<()> {
         match record {
             Record::Crc(crc) if self.crc != 0 && *crc != self.crc => Err(self.damaged(format!(
                 "checksum chain mismatch: computed {:08x}, stored {crc:08x}",

@@ -32,7 +32,7 @@ const BLOCK: u64 = 4096;
 pub(crate) struct Run {
     pub(crate) replay: Replay,
     /// The damaged file that ends the run, and the most entries that the damage can hide.
-    cut: Option<(PathBuf, u64)>,
+    gap: Option<(PathBuf, u64)>,
 }
 
 /// What is left of a log.
@@ -53,21 +53,21 @@ pub(crate) struct SalvagedLog {
 
 impl Run {
     fn new() -> Run {
-        Run { replay: Replay { first_index: 1, is_purged: true, ..Replay::default() }, cut: None }
+        Run { replay: Replay { first_index: 1, is_purged: true, ..Replay::default() }, gap: None }
     }
 
     fn last_term(&self) -> u64 {
         self.replay.entries.last().map_or(0, |entry| entry.term)
     }
 
-    /// Whether `entry` extends or overwrites this run. Damage may hide entries that overwrote the
-    /// one before it, unless that one is committed or comes from the same leader.
+    /// Whether `entry` extends or overwrites this run. After damage, its predecessor must be
+    /// committed or from the same term, or else a hidden entry may have overwritten it.
     fn is_continued_by(&self, entry: &raftpb::Entry) -> bool {
         let before = entry.index() - 1;
         let Some(previous) = self.replay.entry_ref(before) else {
             return self.replay.entries.is_empty() || before < self.replay.first_index;
         };
-        self.cut.as_ref().is_none_or(|(_, n_hidden)| *n_hidden == 0)
+        self.gap.as_ref().is_none_or(|(_, n_hidden)| *n_hidden == 0)
             || previous.term == entry.term()
             || before <= self.replay.hard_state.commit()
     }
@@ -95,7 +95,7 @@ impl SalvagedLog {
             may_be_restored: false,
         };
         if segments.is_empty() {
-            log.note(dir, "it has no segment (was --wal-dir set?)", UNBOUNDED);
+            log.add_damage(dir, "it has no segment (was --wal-dir set?)", UNBOUNDED);
         } else {
             log.read_records(&mut Reader::of_segments(&disk, segments))?;
         }
@@ -113,7 +113,7 @@ impl SalvagedLog {
                     for empty in
                         &reader.segments()[previous.map_or(0, |at| at + 1).min(current)..current]
                     {
-                        self.note(&empty.path, "it has no readable record", UNBOUNDED);
+                        self.add_damage(&empty.path, "it has no readable record", UNBOUNDED);
                     }
                     previous = Some(current);
                     self.push(record, position, &reader.segments()[current].path);
@@ -130,14 +130,14 @@ impl SalvagedLog {
             match current.checked_sub(1).map(|before| &reader.segments()[before]) {
                 // The checksums do not continue those of the segment before.
                 Some(before) if is_start_intact && before.sequence + 1 == segment.sequence => {
-                    self.note(&before.path, "its end is missing", UNBOUNDED);
+                    self.add_damage(&before.path, "its end is missing", UNBOUNDED);
                 }
                 Some(_) if is_start_intact => {
                     let what =
                         format!("segment {:016x} is missing", segment.sequence.saturating_sub(1));
-                    self.note(&self.dir.clone(), &what, UNBOUNDED);
+                    self.add_damage(&self.dir.clone(), &what, UNBOUNDED);
                 }
-                _ => self.note(&segment.path, &format!("{what} (offset {offset})"), n_hidden),
+                _ => self.add_damage(&segment.path, &format!("{what} (offset {offset})"), n_hidden),
             }
             if reader.is_done() {
                 return Ok(());
@@ -152,22 +152,22 @@ impl SalvagedLog {
         let length = std::fs::metadata(path).map_err(Error::io("stat", path))?.len();
         let has_no_room = length < tail.offset + HEADER as u64;
         if tail.offset == 0 {
-            self.note(path, "it has no readable record", UNBOUNDED);
+            self.add_damage(path, "it has no readable record", UNBOUNDED);
         } else if length < SEGMENT_BYTES && (tail.is_torn || (has_no_room && length % BLOCK == 0)) {
-            self.note(path, &format!("it is truncated at {length} bytes"), UNBOUNDED);
+            self.add_damage(path, &format!("it is truncated at {length} bytes"), UNBOUNDED);
         } else if length >= SEGMENT_BYTES && has_no_room {
             let what = format!("segment {:016x} is missing", tail.segment.sequence + 1);
-            self.note(&self.dir.clone(), &what, UNBOUNDED);
+            self.add_damage(&self.dir.clone(), &what, UNBOUNDED);
         }
         Ok(())
     }
 
     /// Records damage in `path` that can hide up to `n_hidden` entries after the current run.
-    fn note(&mut self, path: &Path, what: &str, n_hidden: u64) {
+    fn add_damage(&mut self, path: &Path, what: &str, n_hidden: u64) {
         self.damage.entry(path.to_owned()).or_insert_with(|| what.to_owned());
         // The damage may hide the snapshot record that a restore writes in term 1.
         self.may_be_restored |= self.earlier.is_empty() && self.last.last_term() <= 1;
-        let (_, total) = self.last.cut.get_or_insert_with(|| (path.to_owned(), 0));
+        let (_, total) = self.last.gap.get_or_insert_with(|| (path.to_owned(), 0));
         *total = total.saturating_add(n_hidden);
     }
 
@@ -176,12 +176,12 @@ impl SalvagedLog {
             Record::Entry(entry)
                 if entry.index() == 0 || !(1..TERM_MAX).contains(&entry.term()) =>
             {
-                self.note(path, "a record has the wrong type", 0);
+                self.add_damage(path, "a record has the wrong type", 0);
             }
             Record::Entry(entry) => {
                 if !self.last.is_continued_by(&entry) {
-                    if self.last.cut.is_none() {
-                        self.note(
+                    if self.last.gap.is_none() {
+                        self.add_damage(
                             path,
                             &format!("entries before {} are missing", entry.index()),
                             UNBOUNDED,
@@ -189,21 +189,21 @@ impl SalvagedLog {
                     }
                     self.begin_run();
                 }
-                (self.last.cut, self.last.replay.hard_state) = (None, self.hard_state);
+                (self.last.gap, self.last.replay.hard_state) = (None, self.hard_state);
                 if let Err(what) = self.last.replay.index_entry(&entry, position) {
-                    self.note(path, &what, UNBOUNDED);
+                    self.add_damage(path, &what, UNBOUNDED);
                 }
             }
             Record::HardState(hard_state) => {
                 self.hard_state = hard_state;
                 // A later leader may have committed entries that replaced those of this run.
-                if self.last.cut.is_none() || hard_state.term() == self.last.last_term() {
+                if self.last.gap.is_none() || hard_state.term() == self.last.last_term() {
                     self.last.replay.hard_state = hard_state;
                 }
             }
             Record::Snapshot(snapshot) => {
                 self.may_be_restored |= snapshot.index() > 0 && snapshot.term() <= 1;
-                if self.last.cut.is_some() && snapshot.index() > self.last.replay.last_index() {
+                if self.last.gap.is_some() && snapshot.index() > self.last.replay.last_index() {
                     self.begin_run();
                 }
                 self.last.replay.record_snapshot(snapshot);
@@ -214,8 +214,8 @@ impl SalvagedLog {
     }
 
     fn begin_run(&mut self) {
-        let cut = self.last.cut.clone().map(|(path, _)| (path, UNBOUNDED));
-        self.earlier.push(std::mem::replace(&mut self.last, Run { cut, ..Run::new() }));
+        let gap = self.last.gap.clone().map(|(path, _)| (path, UNBOUNDED));
+        self.earlier.push(std::mem::replace(&mut self.last, Run { gap, ..Run::new() }));
     }
 
     /// The runs, oldest first.
@@ -253,13 +253,13 @@ impl SalvagedLog {
         let run = self.run_after(index);
         let end = run.map_or(0, |run| run.replay.last_index());
         let last = end.max(index);
-        let cut = run.and_then(|run| run.cut.as_ref());
-        let written = end.saturating_add(cut.map_or(0, |(_, n_hidden)| *n_hidden));
+        let gap = run.and_then(|run| run.gap.as_ref());
+        let written = end.saturating_add(gap.map_or(0, |(_, n_hidden)| *n_hidden));
         let known = self.last.replay.last_index().max(self.hard_state.commit());
         if run.is_some() && written == last && known <= last {
             return None;
         }
-        let file = match cut.map(|(path, _)| path).or(self.damage.keys().next_back()) {
+        let file = match gap.map(|(path, _)| path).or(self.damage.keys().next_back()) {
             Some(path) => format!("{} is damaged", path.display()),
             None => format!("the log in {} is incomplete", self.dir.display()),
         };

@@ -108,7 +108,7 @@ impl Writer {
         writer.push_header();
         writer.append_snapshot(&walpb::Snapshot::default());
         fill(&mut writer);
-        writer.put_buffer()?;
+        writer.write_buffer()?;
         writer.file.sync_data().map_err(Error::io("sync", &building.path))?;
         let disk = &writer.disk;
         disk.sync_dir(&temporary).map_err(Error::io("sync", &temporary))?;
@@ -234,7 +234,7 @@ impl Writer {
     /// Writes the buffered records, without syncing. An error poisons the log.
     pub fn write(&mut self) -> Result<()> {
         self.guard(|writer| {
-            writer.put_buffer()?;
+            writer.write_buffer()?;
             writer.preallocate();
             Ok(())
         })
@@ -322,7 +322,7 @@ impl Writer {
 
     /// Writes the buffer so that a concurrent reader sees all of it or none. The first length field
     /// makes the rest visible, so it is written last.
-    fn put_buffer(&mut self) -> Result<()> {
+    fn write_buffer(&mut self) -> Result<()> {
         if self.buffer.is_empty() {
             return Ok(());
         }
@@ -384,7 +384,7 @@ impl Writer {
         self.write_end = WriteEnd::default();
         self.set_offset(0);
         self.push_header();
-        self.put_buffer()?;
+        self.write_buffer()?;
         self.file.sync_data().map_err(Error::io("sync", &temporary))?;
         let disk = &self.disk;
         disk.rename(&temporary, &segment.path).map_err(Error::io("rename", &temporary))?;
