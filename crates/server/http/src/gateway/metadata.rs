@@ -45,14 +45,14 @@ const RESERVED: [&str; 5] = ["content-type", "te", "grpc-timeout", "grpc-encodin
 pub fn to_metadata(headers: &HeaderMap) -> HeaderMap {
     let mut metadata = HeaderMap::with_capacity(headers.len() + 3);
     for (name, value) in headers {
-        let http_name = name.as_str();
+        let own_name = name.as_str();
         if name == AUTHORIZATION {
             metadata.append(AUTHORIZATION, value.clone());
         }
-        let key = if PERMANENT.contains(&http_name) {
+        let key = if PERMANENT.contains(&own_name) {
             Some(format!("{PERMANENT_PREFIX}{own_name}"))
         } else {
-            http_name.strip_prefix(METADATA_PREFIX).map(str::to_owned)
+            own_name.strip_prefix(METADATA_PREFIX).map(str::to_owned)
         };
         let Some(key) = key.filter(|key| !RESERVED.contains(&key.as_str())) else {
             continue;
