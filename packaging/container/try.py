@@ -9,8 +9,16 @@ import time
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
+SETTINGS = """
+[containers]
 # A host that is itself a container may not be allowed to raise these limits.
-SETTINGS = '[containers]\ndefault_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]\n[engine]\nruntime = "runc"\n'
+default_ulimits = ["nofile=4096:4096", "nproc=4096:4096"]
+[engine]
+runtime = "runc"
+[network]
+# With aardvark-dns, this backend resolves the names of compose services.
+network_backend = "netavark"
+"""
 
 
 def run(*words: str, errors: int | None = None) -> str:

@@ -10,7 +10,7 @@ use anyhow::{Result, bail};
 use crate::repo;
 use crate::test::{self, Prerequisite};
 
-const PREREQUISITES: [Prerequisite; 9] = [
+const PREREQUISITES: [Prerequisite; 12] = [
     crate::hosts::DEBOOTSTRAP,
     Prerequisite {
         program: "systemd-nspawn",
@@ -25,6 +25,17 @@ const PREREQUISITES: [Prerequisite; 9] = [
         package: "runc",
         why: "a container runtime that supports hybrid cgroups",
     },
+    Prerequisite {
+        program: "/usr/lib/podman/netavark",
+        package: "netavark",
+        why: "container networks",
+    },
+    Prerequisite {
+        program: "/usr/lib/podman/aardvark-dns",
+        package: "aardvark-dns",
+        why: "resolving the names of containers",
+    },
+    Prerequisite { program: "iptables", package: "iptables", why: "publishing container ports" },
     Prerequisite { program: "docker-compose", package: "docker-compose", why: "the compose files" },
     Prerequisite { program: "ip", package: "iproute2", why: "a network namespace for podman" },
     Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
