@@ -268,10 +268,16 @@ enum Command {
 /// Parses the arguments and the config file. Exits the process for help, usage errors and `--print-config`.
 pub fn read_command_line() -> Result<CommandLine> {
     let arguments: Vec<_> = std::env::args_os().collect();
-    adopt_settings(&CommandLine::command(), &arguments)?;
     let mut command = CommandLine::command();
     let laid_out = with_layout(command.clone(), &arguments);
-    let Some(settings) = Settings::resolve(&command, &arguments)? else {
+    let mut settings = Settings::resolve(&command, &arguments)?;
+    if let Some(own) = &settings
+        && adopt_settings(&command, own)?
+    {
+        // The service's variables can name a config file, which is one more layer.
+        settings = Settings::resolve(&command, &arguments)?;
+    }
+    let Some(settings) = settings else {
         // Bypasses `Settings::parse`, which strips the environment variables that the help must list.
         laid_out.try_get_matches().expect_err("the arguments ask for help").exit()
     };

@@ -5,7 +5,6 @@
 //! command names another cluster.
 
 use std::collections::BTreeMap;
-use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::{Command, FromArgMatches};
@@ -106,30 +105,30 @@ pub fn variables(service: &ServiceSettings) -> Result<BTreeMap<String, String>> 
     Ok(variables)
 }
 
-/// Adds the service's variables to the environment, if they apply. The caller's own variables and flags still win.
+/// Adds the service's variables to the environment, and returns true, if they apply. The caller's own variables and
+/// flags still win.
 ///
 /// The service may set any variable, such as `AWS_PROFILE`, `HTTPS_PROXY`, `SSL_CERT_FILE` or `TZ`, and the libraries that use those
 /// read only the environment. Call this before any thread starts, because changing the environment is not thread-safe.
-pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
-    let Some(settings) = &Settings::resolve(command, arguments)? else { return Ok(()) };
+pub fn adopt_settings(command: &Command, settings: &Settings) -> Result<bool> {
     let is_set = |name: &str| std::env::var(name).is_ok_and(|value| !tidy(&value).value.is_empty());
     let store_flags = ["store", "config"];
     if store_flags.iter().any(|flag| settings.is_given(flag) || is_set(&variable(flag)))
         || !uses_settings(command, settings)
     {
-        return Ok(());
+        return Ok(false);
     }
     let service = match read() {
         Ok(service) => service,
         Err(problem) => {
             eprintln!("warning: the settings of {UNIT} are not used: {problem}");
-            return Ok(());
+            return Ok(false);
         }
     };
     let mut variables = variables(&service)?;
     let is_other_cluster = remove_other_cluster(&mut variables, &named_endpoints(settings))?;
     if !store_flags.iter().any(|flag| variables.contains_key(&variable(flag))) {
-        return Ok(());
+        return Ok(false);
     }
     variables.retain(|name, _| !is_set(name));
     // A password file would take precedence over the caller's password.
@@ -145,7 +144,8 @@ pub fn adopt_settings(command: &Command, arguments: &[OsString]) -> Result<()> {
     dotenvy::from_read_override(as_dotenv(&variables).as_bytes()).map_err(|_| {
         let what = format!("cannot use the variables of {UNIT}");
         AgentError::configuration(what, "Pass --store or --config.")
-    })
+    })?;
+    Ok(true)
 }
 
 /// Formats the variables as a dotenv file. Skips those that systemd would not pass to the service either.
