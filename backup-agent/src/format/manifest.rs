@@ -4,6 +4,7 @@
 //! object, so a modified or truncated manifest is rejected. A newer format version is rejected too.
 
 use jiff::Timestamp;
+use quorate_cluster::model::MemberId;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use sha2::{Digest, Sha256};
@@ -189,8 +190,9 @@ pub struct MemberFacts {
 }
 
 impl MemberFacts {
-    pub fn numeric_id(&self) -> u64 {
-        u64::from_str_radix(&self.id, 16).unwrap_or_default()
+    /// A malformed ID yields 0, which no member has.
+    pub fn member_id(&self) -> MemberId {
+        self.id.parse().unwrap_or(MemberId(0))
     }
 }
 

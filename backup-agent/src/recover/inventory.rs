@@ -160,7 +160,7 @@ impl SurvivorFacts {
     }
 
     pub fn is_own(&self, member: &MemberFacts) -> bool {
-        self.member_id == Some(MemberId(member.numeric_id()))
+        self.member_id == Some(member.member_id())
     }
 
     /// The highest revision that replaying the log may reach.

@@ -114,7 +114,7 @@ impl RecoverRequest {
         self.in_place.as_ref().is_some_and(|in_place| in_place.first().is_pod())
     }
 
-    /// The members of the recovered cluster, including those that join by themselves.
+    /// The members of the recovered cluster, including those that join automatically.
     pub fn final_members(&self) -> impl Iterator<Item = &MemberTarget> {
         self.members.iter().chain(self.in_place.iter().flat_map(|in_place| &in_place.pods))
     }

@@ -2,7 +2,7 @@
 
 use futures::future::join_all;
 use quorate_cluster::membership::{Membership, is_majority};
-use quorate_cluster::model::{ClusterId, MemberId, MemberState};
+use quorate_cluster::model::{ClusterId, MemberState};
 use quorate_host::moved_client_url;
 
 use crate::error::{AgentError, Result};
@@ -101,7 +101,7 @@ pub async fn split_members(
     let observed = Membership::new(access.connect([endpoint]).await?).observe().await;
     let (mut remaining, mut removed, mut failed) = (Vec::new(), Vec::new(), Vec::new());
     for member in members {
-        let state = observed.member(MemberId(member.numeric_id())).map(|member| &member.state);
+        let state = observed.member(member.member_id()).map(|member| &member.state);
         let is_here = own.shares_peer_url(&member.peer_urls);
         let is_replaced =
             is_here || member.name == own.name || named.iter().any(|name| is_named(member, name));

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use quorate_cluster::audit::compare_voters;
 use quorate_cluster::findings::Agreement;
-use quorate_cluster::model::{Collector, MemberId};
+use quorate_cluster::model::Collector;
 use quorate_host::is_loopback;
 
 use super::cluster::{LiveCluster, find_cluster, known_members, split_members};
@@ -180,7 +180,7 @@ async fn compare_remaining(
     let client = access.connect([&rejoin.endpoint]).await?;
     let collector = Collector::start_once(client.config().clone(), &[], COMPARE_TIMEOUT);
     let cluster = Box::pin(compare_voters(&client, &collector)).await;
-    let removed: Vec<_> = rejoin.removed.iter().map(|old| MemberId(old.numeric_id())).collect();
+    let removed: Vec<_> = rejoin.removed.iter().map(|old| old.member_id()).collect();
     let is_known = !cluster.members.is_empty();
     match if is_known { Agreement::of(&cluster, &removed) } else { Agreement::Unknown } {
         Agreement::Different => {

@@ -237,7 +237,7 @@ impl<'a> Run<'a> {
     }
 
     async fn remove(self, old: &MemberFacts) -> Result<String> {
-        let (membership, id) = (self.membership().await?, MemberId(old.numeric_id()));
+        let (membership, id) = (self.membership().await?, old.member_id());
         let waiting = self.waiting("the cluster to remove a member");
         retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
         Ok(format!("removed member {}", describe(old)))
@@ -270,7 +270,7 @@ impl<'a> Run<'a> {
         let (member, membership) = (&self.rejoin.member, self.membership().await?);
         let name = member.name();
         let removed = || AgentError::Cluster { what: format!("{name} has been removed again") };
-        let id = MemberId(self.rejoin.added(self.access).await?.ok_or_else(removed)?.numeric_id());
+        let id = self.rejoin.added(self.access).await?.ok_or_else(removed)?.member_id();
         let goal = format!("{name} to catch up (its log: {})", member.supervisor().commands().log);
         retry(self.waiting(&goal), async || Ok(membership.promote(id).await?)).await?;
         let mut waiting = self.waiting(&goal);

@@ -59,8 +59,8 @@ pub async fn member_list(client: &Client) -> Result<(ClusterId, Vec<MemberFacts>
     Ok((ClusterId(list.header.unwrap_or_default().cluster_id), members.collect()))
 }
 
-/// The step that adds, starts and promotes the member at `index`. `start` is told whether the
-/// member has already run in the new cluster, and returns the command that shows the member's log.
+/// The step that adds, starts and promotes the member at `index`. The argument of `start` is true if the
+/// member has already run in the new cluster. `start` returns the command that shows the member's log.
 pub fn join<'a>(
     workspace: &'a Workspace,
     index: usize,
@@ -146,7 +146,7 @@ pub async fn check_dropped(workspace: &Workspace) -> Result<()> {
 async fn remove_dropped(workspace: &Workspace) -> Result<()> {
     for member in dropped_members(workspace).await? {
         let membership = Membership::new(workspace.first_client().await?);
-        let (id, urls) = (MemberId(member.numeric_id()), member.peer_urls.join(","));
+        let (id, urls) = (member.member_id(), member.peer_urls.join(","));
         let waiting = workspace.waiting(format!("the removal of the member at {urls}"));
         retry(waiting, async || Ok(membership.remove_failed(id).await?)).await?;
         print_line(&format!("  ✓ removed the member at {urls}, which was left out"));
@@ -191,7 +191,7 @@ pub fn confirm(workspace: &Workspace) -> Step<'_> {
     step.equivalent(commands.map(|command| format!("etcdctl {command}")))
 }
 
-/// The pods of a Helm release join by themselves, as soon as the first member serves.
+/// The pods of a Helm release join automatically, as soon as the first member serves.
 pub fn wait_for_pods<'a>(workspace: &'a Workspace, pods: &'a [MemberTarget]) -> Step<'a> {
     let check = "every pod is a voter, and has the same HashKV at one revision";
     Step::new(StepId::Confirm, "wait for the other pods to join", check, async move {

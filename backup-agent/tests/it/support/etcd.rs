@@ -107,7 +107,7 @@ impl Cluster {
         urls.join(",")
     }
 
-    /// Builds the command line anew, so a restart drops earlier extra flags and picks up another binary.
+    /// Rebuilds the command line, so a restart drops earlier extra flags and picks up another binary.
     fn spawn(&mut self, index: usize, extra: &[&str]) {
         let Member { name, data_dir, client_url, peer_url, .. } = &self.members[index];
         self.members[index] =
