@@ -38,7 +38,7 @@ pub struct AuditLine {
     pub error: Option<String>,
 }
 
-#[derive(Debug, Clone)]
+#[derive(Debug, Clone, Default)]
 pub struct Audit {
     path: Option<PathBuf>,
     by: String,

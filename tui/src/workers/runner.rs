@@ -64,8 +64,7 @@ impl Runner {
             self.prepare(id, &plan, world);
         let metrics_urls = self.metrics_urls.clone();
         tokio::spawn(async move {
-            let last = plan.steps.len().saturating_sub(1);
-            let failed = |reason: String| Progress::Stopped { step: last, reason };
+            let failed = |reason: String| Progress::Stopped { step: 0, reason };
             let client = match Client::connect(config).await {
                 Ok(client) => client,
                 Err(error) => {
@@ -313,5 +312,34 @@ fn without_value(step: &plan::Step) -> String {
     match &step.action {
         plan::Action::Put { key, .. } => format!("etcdctl put -- {}", shell_word(key)),
         _ => step.command.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use quorate_cluster::model::{Collector, CollectorOptions, samples};
+
+    use super::*;
+    use crate::app::Settings;
+    use crate::style::{Appearance, Colours, ThemeName};
+
+    #[tokio::test]
+    async fn a_plan_that_cannot_start_fails_at_its_first_step() {
+        let (config, second) = (Config::new([testbed::free_url()]), Duration::from_secs(1));
+        let collector = Collector::start(CollectorOptions::new(config.clone(), second, second));
+        let (to_app, mut messages) = mpsc::channel(1);
+        let client = Client::connect(config).await.unwrap();
+        let mut runner = Runner::new(client, Vec::new(), to_app, collector.recorder().clone());
+        runner.audit = Audit::default();
+        let defragment = plan::Operation::Defragment { members: Vec::new() };
+        let plan = plan::plan(&samples::healthy(), &defragment);
+        assert!(plan.steps.len() > 1);
+        // This world has no endpoints.
+        let look = Appearance::new(ThemeName::Plain, Colours::Sixteen, true);
+        runner.begin(1, plan, &World::new(Settings::new(Vec::new()), look, Timestamp::now()));
+        let Some(Message::Operation { progress, .. }) = messages.recv().await else { panic!() };
+        assert!(matches!(progress, Progress::Stopped { step: 0, .. }), "{progress:?}");
     }
 }
