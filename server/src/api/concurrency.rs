@@ -36,7 +36,7 @@ use tonic::{Extensions, Request, Status};
 /// TTL in seconds of the lease granted to a caller without one (`concurrency.defaultSessionTTL`).
 const SESSION_TTL: i64 = 60;
 /// Attempts to delete the key of a cancelled request. If all of them fail, the key expires with its lease.
-const RELEASE_TRIES: u32 = 5;
+const LEAVE_TRIES: u32 = 5;
 /// Maximum number of cancelled `Lock` and `Campaign` requests that may be deleting their keys at the same time. They need a
 /// separate limit, because a cancelled request no longer counts against `--max-concurrent-streams`.
 const ABANDONED_MAX: usize = 4096;
@@ -255,11 +255,11 @@ impl Caller {
         let key: Bytes = [prefix, lease_hex(lease).as_bytes()].concat().into();
         let put = PutRequest { key: key.clone(), value, lease, ..PutRequest::default() };
         let own = RangeRequest { key: key.clone(), ..RangeRequest::default() };
-        let oldest = first_created(prefix);
+        let first = first_created(prefix);
         let request = TxnRequest {
             compare: vec![created_at(&key, 0)],
-            success: ops(vec![Op::RequestPut(put), Op::RequestRange(oldest.clone())]),
-            failure: ops(vec![Op::RequestRange(own), Op::RequestRange(oldest)]),
+            success: ops(vec![Op::RequestPut(put), Op::RequestRange(first.clone())]),
+            failure: ops(vec![Op::RequestRange(own), Op::RequestRange(first)]),
         };
         let response = self.txn(request).await?;
         let oldest = pairs(&response, 1).first().map_or(0, |pair| pair.create_revision);
@@ -278,23 +278,23 @@ impl Caller {
         revision: i64,
     ) -> Result<(), Status> {
         // Each waiter watches only its immediate predecessor, so a deletion wakes just one waiter.
-        let before = RangeRequest {
+        let find_predecessor = RangeRequest {
             sort_order: SortOrder::Descend as i32,
             max_create_revision: revision - 1,
             keys_only: true,
             ..first_created(prefix)
         };
         loop {
-            let reply = match self.range(before.clone()).await {
+            let reply = match self.range(find_predecessor.clone()).await {
                 Err(status) if status.message() == EtcdError::LeaderChanged.text() => {
                     tokio::time::sleep(RETRY_PAUSE).await;
                     continue;
                 }
                 reply => reply?,
             };
-            let Some(other) = reply.kvs.into_iter().next() else { return Ok(()) };
-            let revision = reply.header.map_or(0, |header| header.revision);
-            let mut watch = self.watch(&other.key, &Bytes::new(), revision, true).await?;
+            let Some(ahead) = reply.kvs.into_iter().next() else { return Ok(()) };
+            let read_revision = reply.header.map_or(0, |header| header.revision);
+            let mut watch = self.watch(&ahead.key, &Bytes::new(), read_revision, true).await?;
             // A compaction may have discarded the delete event, so the keys are read again however the wait ends.
             watch.next().await?;
         }
@@ -313,7 +313,7 @@ impl Caller {
         Ok(is_same.then_some(reply.header))
     }
 
-    /// Watches an interval that the caller has just read.
+    /// Watches a key or key range that the caller has just read.
     pub(super) async fn watch(
         &self,
         key: &Bytes,
@@ -340,7 +340,7 @@ impl Caller {
         Ok(KeyWatch { context: self.context.clone(), stream, auth })
     }
 
-    /// Replaces the value of a queue entry. Returns `None` if the entry no longer exists.
+    /// Replaces the value of the queue entry created at `revision`. Returns the header, or `None` if the entry is gone.
     pub(super) async fn replace(
         &self,
         key: &Bytes,
@@ -358,7 +358,7 @@ impl Caller {
         Ok(response.succeeded.then_some(response.header))
     }
 
-    /// Deletes a queue entry. A missing entry is not an error.
+    /// Deletes the queue entry created at `revision`. A missing entry is not an error.
     pub(super) async fn leave(
         &self,
         key: &Bytes,
@@ -375,7 +375,7 @@ impl Caller {
 
     /// Deletes the entry of a cancelled request, with retries. The deletion is idempotent.
     pub(super) async fn leave_with_retries(&self, queue_entry: &QueueEntry) {
-        for _ in 0..RELEASE_TRIES {
+        for _ in 0..LEAVE_TRIES {
             match self.leave(&queue_entry.key, queue_entry.revision).await {
                 Err(status) if is_transient(&status) => tokio::time::sleep(RETRY_PAUSE).await,
                 Err(status) => {

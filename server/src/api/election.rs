@@ -50,24 +50,24 @@ async fn campaign(
 ) -> Result<CampaignResponse, Status> {
     let prefix = prefix(&request.name);
     let lease = caller.lease(request.lease).await?;
-    let place = caller.enqueue(&prefix, lease, request.value.clone()).await?;
+    let entry = caller.enqueue(&prefix, lease, request.value.clone()).await?;
     let outcome = tokio::select! {
-        outcome = wait(&caller, &prefix, &place, lease, &request.value) => outcome,
+        outcome = wait(&caller, &prefix, &entry, lease, &request.value) => outcome,
         () = cancellation.cancelled() => Err(Status::cancelled("context canceled")),
     };
-    let is_abandoned = cancellation.is_cancelled() && place.found_value.is_none();
+    let is_abandoned = cancellation.is_cancelled() && entry.found_value.is_none();
     match outcome {
         Ok(()) if !is_abandoned => {
-            let (name, rev) = (request.name, place.revision);
-            let leader = Some(LeaderKey { name, key: place.key, rev, lease });
-            Ok(CampaignResponse { header: place.header, leader })
+            let (name, rev) = (request.name, entry.revision);
+            let leader = Some(LeaderKey { name, key: entry.key, rev, lease });
+            Ok(CampaignResponse { header: entry.header, leader })
         }
         Ok(()) => {
-            caller.leave_with_retries(&place).await;
+            caller.leave_with_retries(&entry).await;
             Err(Status::cancelled("context canceled"))
         }
         Err(status) => {
-            caller.leave_with_retries(&place).await;
+            caller.leave_with_retries(&entry).await;
             Err(status)
         }
     }
@@ -77,16 +77,16 @@ async fn campaign(
 async fn wait(
     caller: &Caller,
     prefix: &Bytes,
-    place: &QueueEntry,
+    entry: &QueueEntry,
     lease: i64,
     value: &Bytes,
 ) -> Result<(), Status> {
-    if place.found_value.as_ref().is_some_and(|found| found != value) {
-        let replaced = caller.replace(&place.key, place.revision, lease, value.clone()).await?;
+    if entry.found_value.as_ref().is_some_and(|found| found != value) {
+        let replaced = caller.replace(&entry.key, entry.revision, lease, value.clone()).await?;
         replaced.ok_or_else(not_leader)?;
     }
-    caller.wait_until_first(prefix, place.revision).await?;
-    caller.still_holds(place).await?.map(drop).ok_or_else(not_leader)
+    caller.wait_until_first(prefix, entry.revision).await?;
+    caller.still_holds(entry).await?.map(drop).ok_or_else(not_leader)
 }
 
 /// One observer of an election.
@@ -117,11 +117,11 @@ impl Observer {
 
     /// Sends the current leader and its updates until its key is deleted.
     async fn follow_leader(&self) -> Result<(), Break> {
-        let answer = self.or_close(self.caller.oldest(&self.prefix).await).await?;
-        let (header, kv) = match answer.kvs.into_iter().next() {
-            Some(kv) => (answer.header, kv),
+        let oldest = self.or_close(self.caller.oldest(&self.prefix).await).await?;
+        let (header, kv) = match oldest.kvs.into_iter().next() {
+            Some(kv) => (oldest.header, kv),
             None => {
-                let read_revision = answer.header.map_or(0, |header| header.revision);
+                let read_revision = oldest.header.map_or(0, |header| header.revision);
                 let kv = self.first_put(read_revision).await?;
                 (self.caller.header(kv.mod_revision), kv)
             }
@@ -133,7 +133,7 @@ impl Observer {
         let mut watch = self.or_close(watch).await?;
         loop {
             for event in self.events(&mut watch).await? {
-                let Some(kv) = put(event) else { return Ok(()) };
+                let Some(kv) = put_pair(event) else { return Ok(()) };
                 self.send(self.caller.header(kv.mod_revision), kv).await?;
             }
         }
@@ -145,7 +145,7 @@ impl Observer {
             self.or_close(self.caller.watch_prefix(&self.prefix, read_revision).await).await?;
         loop {
             let events = self.events(&mut watch).await?;
-            if let Some(kv) = events.into_iter().find_map(put) {
+            if let Some(kv) = events.into_iter().find_map(put_pair) {
                 return Ok(kv);
             }
         }
@@ -172,7 +172,7 @@ impl Observer {
 }
 
 /// The key-value pair of a put event; `None` for a delete.
-fn put(event: Event) -> Option<KeyValue> {
+fn put_pair(event: Event) -> Option<KeyValue> {
     let is_put = event.r#type() == EventType::Put;
     event.kv.filter(|_| is_put)
 }
@@ -208,9 +208,9 @@ impl Election for ElectionApi {
         request: Request<LeaderRequest>,
     ) -> Result<Response<LeaderResponse>, Status> {
         let caller = Caller::of(&self.context, &request);
-        let answer = caller.oldest(&prefix(&request.into_inner().name)).await?;
-        match answer.kvs.into_iter().next() {
-            Some(kv) => Ok(Response::new(LeaderResponse { header: answer.header, kv: Some(kv) })),
+        let oldest = caller.oldest(&prefix(&request.into_inner().name)).await?;
+        match oldest.kvs.into_iter().next() {
+            Some(kv) => Ok(Response::new(LeaderResponse { header: oldest.header, kv: Some(kv) })),
             None => Err(Status::unknown("election: no leader")),
         }
     }
@@ -226,10 +226,10 @@ impl Election for ElectionApi {
         let prefix = prefix(&request.into_inner().name);
         let (sender, receiver) = mpsc::channel(OBSERVE_QUEUE);
         tokio::spawn(async move {
-            let closed = sender.clone();
+            let client = sender.clone();
             tokio::select! {
                 () = Observer { caller, prefix, responses: sender }.run() => {}
-                () = closed.closed() => {}
+                () = client.closed() => {}
             }
         });
         Ok(Response::new(Box::pin(ReceiverStream::new(receiver))))

@@ -95,7 +95,7 @@ async fn send_request(
         return serve_forwarded(context, kind, body).await;
     }
     match context.raft.forward(leader, kind as u32, body, context.limits.request_timeout).await {
-        Ok(answer) => Ok(answer),
+        Ok(response) => Ok(response),
         Err(ForwardError::Refused(refusal)) => match decode_status(&refusal) {
             // The leader is stopping, not this member, so the request should be retried.
             status if status.message() == EtcdError::Stopped.text() => {
@@ -134,11 +134,11 @@ pub(super) fn is_transient(status: &Status) -> bool {
 /// The member does not support v2 or does not respond. The message includes a remedy.
 pub async fn check_v2_support(context: &Context, member: MemberId) -> Result<(), String> {
     let kind = ForwardKind::KnowsV2 as u32;
-    let answer = context.raft.forward(member, kind, Bytes::new(), PROBE_TIMEOUT).await;
-    let is_unknown = |refusal: &Bytes| decode_status(refusal).code() == Code::Unimplemented;
-    match answer {
+    let response = context.raft.forward(member, kind, Bytes::new(), PROBE_TIMEOUT).await;
+    let is_unsupported = |refusal: &Bytes| decode_status(refusal).code() == Code::Unimplemented;
+    match response {
         Ok(_) => Ok(()),
-        Err(ForwardError::Refused(refusal)) if is_unknown(&refusal) => Err(format!(
+        Err(ForwardError::Refused(refusal)) if is_unsupported(&refusal) => Err(format!(
             "member {member:x} runs a release without the v2 API: upgrade it, then try again"
         )),
         Err(_) => Err(format!(
@@ -169,20 +169,20 @@ async fn serve_forwarded(
     kind: ForwardKind,
     body: Bytes,
 ) -> Result<Bytes, Status> {
-    let damaged = |error| status::from_decode(&error);
+    let malformed = |error| status::from_decode(&error);
     match kind {
         ForwardKind::LeaseKeepAlive => {
-            let request = LeaseKeepAliveRequest::decode(body).map_err(damaged)?;
+            let request = LeaseKeepAliveRequest::decode(body).map_err(malformed)?;
             let ttl = lease::renew_on_leader(context, request.id).await?;
             let response = LeaseKeepAliveResponse { header: None, id: request.id, ttl };
             Ok(response.encode_to_vec().into())
         }
         ForwardKind::LeaseTimeToLive => {
-            let request = LeaseTimeToLiveRequest::decode(body).map_err(damaged)?;
+            let request = LeaseTimeToLiveRequest::decode(body).map_err(malformed)?;
             Ok(lease::time_to_live_on_leader(context, &request).await?.encode_to_vec().into())
         }
         ForwardKind::MemberPromote => {
-            let request = MemberPromoteRequest::decode(body).map_err(damaged)?;
+            let request = MemberPromoteRequest::decode(body).map_err(malformed)?;
             // Boxed, so that this large future does not enlarge every renewal's.
             Box::pin(cluster::promote_on_leader(context, request.id)).await?;
             Ok(Bytes::new())

@@ -25,7 +25,7 @@ impl HealthApi {
     }
 }
 
-fn serving(context: &SharedContext) -> HealthCheckResponse {
+fn current_status(context: &SharedContext) -> HealthCheckResponse {
     let is_defragmenting =
         context.limits.stops_service_on_defrag && context.metrics.disk.defrag_inflight.get() > 0;
     let is_serving = !*context.stop.borrow() && !is_defragmenting;
@@ -42,7 +42,7 @@ impl Health for HealthApi {
         if !request.get_ref().service.is_empty() {
             return Err(Status::not_found("unknown service"));
         }
-        Ok(Response::new(serving(&self.context)))
+        Ok(Response::new(current_status(&self.context)))
     }
 
     type WatchStream =
@@ -64,11 +64,11 @@ impl Health for HealthApi {
             }
             let mut last = None;
             loop {
-                let now = serving(&context);
-                if last != Some(now) && sender.send(Ok(now)).await.is_err() {
+                let current = current_status(&context);
+                if last != Some(current) && sender.send(Ok(current)).await.is_err() {
                     return;
                 }
-                last = Some(now);
+                last = Some(current);
                 tokio::select! {
                     () = tokio::time::sleep(WATCH_INTERVAL) => {}
                     () = sender.closed() => return,

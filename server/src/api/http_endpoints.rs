@@ -35,8 +35,8 @@ pub async fn handle(context: &SharedContext, request: &Parts) -> Response<Bytes>
 
 /// Go's response to an HTTP/1.1 request without exactly one `Host` header. It closes the connection.
 pub fn without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
-    let hosts = request.headers().get_all(HOST).iter().count();
-    let text = match hosts {
+    let n_hosts = request.headers().get_all(HOST).iter().count();
+    let text = match n_hosts {
         _ if request.version() != http::Version::HTTP_11 => return None,
         0 => "400 Bad Request: missing required Host header",
         1 => return None,
@@ -52,14 +52,14 @@ pub fn without_host<B>(request: &Request<B>) -> Option<Response<Bytes>> {
 pub fn reject_unserved<B>(
     request: &Request<B>,
     serves: Serves,
-    is_method: bool,
+    is_rpc_path: bool,
 ) -> Option<Response<Bytes>> {
     let path = request.uri().path();
     let is_http2 = request.version() == http::Version::HTTP_2;
     let is_metrics = matches!(path, "/metrics" | "/health") || Probe::from_path(path).is_some();
     match serves {
         Serves::Metrics if !is_metrics => Some(not_found()),
-        Serves::Grpc | Serves::All if serves == Serves::Grpc || (is_method && is_http2) => {
+        Serves::Grpc | Serves::All if serves == Serves::Grpc || (is_rpc_path && is_http2) => {
             let kind = request.headers().get(CONTENT_TYPE).and_then(|value| value.to_str().ok());
             let text = format!("invalid gRPC request content-type {:?}", kind.unwrap_or_default());
             Some(text_page(StatusCode::UNSUPPORTED_MEDIA_TYPE, text))

@@ -130,8 +130,8 @@ impl Jwt {
             return Ok(Jwt { method, signer, verifier, ttl, clock });
         }
         let verification = verification(&method).ok_or_else(|| JwtError::Method(method.clone()))?;
-        let signer = private_key.map(|pem| signer(&method, &pem)).transpose()?;
-        let given = public_key.map(|pem| public(&method, verification, &pem)).transpose()?;
+        let signer = private_key.map(|pem| parse_signer(&method, &pem)).transpose()?;
+        let given = public_key.map(|pem| parse_public(&method, verification, &pem)).transpose()?;
         let bad = |_| JwtError::BadKey("private", method.clone(), "wrong key type");
         let key = match (&signer, given) {
             (_, Some(given)) => given,
@@ -305,28 +305,28 @@ fn pem_block(pem: &[u8], labels: &[&str]) -> Option<(String, Vec<u8>)> {
 }
 
 /// Parses a PEM private key for an RSA, ECDSA or `EdDSA` signing method.
-fn signer(method: &str, pem: &[u8]) -> Result<Signer, JwtError> {
+fn parse_signer(method: &str, pem: &[u8]) -> Result<Signer, JwtError> {
     let bad = |reason: &'static str| JwtError::BadKey("private", method.to_owned(), reason);
     let (label, der) = pem_block(pem, &["PRIVATE KEY", "RSA PRIVATE KEY", "EC PRIVATE KEY"])
         .ok_or_else(|| bad("it has no PRIVATE KEY block"))?;
-    let other_kind = |_| bad("wrong key type");
+    let wrong_type = |_| bad("wrong key type");
     if let Some(padding) = rsa_padding(method) {
         let key = match label.as_str() {
             "RSA PRIVATE KEY" => RsaKeyPair::from_der(&der),
             _ => RsaKeyPair::from_pkcs8(&der),
         };
-        return Ok(Signer::Rsa(padding, Box::new(key.map_err(other_kind)?)));
+        return Ok(Signer::Rsa(padding, Box::new(key.map_err(wrong_type)?)));
     }
     if let Some(algorithm) = ecdsa_signing(method) {
         let key = EcdsaKeyPair::from_private_key_der(algorithm, &der);
-        return Ok(Signer::Ecdsa(key.map_err(other_kind)?));
+        return Ok(Signer::Ecdsa(key.map_err(wrong_type)?));
     }
     let key = Ed25519KeyPair::from_pkcs8_maybe_unchecked(&der);
-    Ok(Signer::Ed25519(key.map_err(other_kind)?))
+    Ok(Signer::Ed25519(key.map_err(wrong_type)?))
 }
 
 /// Parses a PEM public key, or extracts it from a PEM certificate.
-fn public(
+fn parse_public(
     method: &str,
     verification: &'static dyn VerificationAlgorithm,
     pem: &[u8],

@@ -58,7 +58,7 @@ impl KvApi {
         stats.set_request(1, bytes);
         validation::check_put(request)?;
         let cost = put_cost(request);
-        let _held = self.context.request_budget.reserve_write(cost)?;
+        let _reservation = self.context.request_budget.reserve_write(cost)?;
         self.context.admit(cost).await?;
         match self.context.propose_as(&credentials, received.into()).await? {
             Reply::Put(mut response) => {
@@ -85,6 +85,7 @@ impl KvApi {
         let mut stats = RequestStats::of(&request, request.get_ref().message());
         let txn = request.get_ref().message();
         let measure = |ops: &[RequestOp]| (ops.len(), ops.iter().map(Message::encoded_len).sum());
+        // The operation count and the bytes of each branch.
         let (success, failure) = (measure(&txn.success), measure(&txn.failure));
         let (key, bytes) = (first_key(txn).unwrap_or_default(), success.1 + failure.1);
         let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
@@ -113,7 +114,7 @@ impl KvApi {
     ) -> Result<Response<TxnResponse>, Status> {
         let request = received.message();
         let cost = txn_cost(request);
-        let _held = self.context.request_budget.reserve_write(cost)?;
+        let _reservation = self.context.request_budget.reserve_write(cost)?;
         self.context.admit(cost).await?;
         let permit = self.read_permit(returned_values(request) > RETURNED_VALUES_MAX).await?;
         match self.context.propose_as(credentials, received.into()).await? {
@@ -187,7 +188,7 @@ impl KvApi {
         }
     }
 
-    async fn check_read(&self, request: &RangeRequest) -> Result<(), Status> {
+    async fn validate_and_linearize(&self, request: &RangeRequest) -> Result<(), Status> {
         validation::check_range(request)?;
         self.wait_for_read_index(request).await
     }
@@ -306,8 +307,7 @@ fn is_read_only(request: &TxnRequest) -> bool {
     ops(request).all(|op| matches!(op.request, Some(Op::RequestRange(_))))
 }
 
-/// Estimates how many values a write's response may contain. Each single-key operation that returns a value counts as one,
-/// and one that returns a key range counts as more than `RETURNED_VALUES_MAX`.
+/// Estimates the values in a write's response. A returned key range counts as more than `RETURNED_VALUES_MAX`.
 fn returned_values(request: &TxnRequest) -> usize {
     let count = |returns: bool, range_end: &bytes::Bytes| match (returns, range_end.is_empty()) {
         (false, _) => 0,
@@ -374,7 +374,7 @@ impl Kv for KvApi {
         let (key, bytes) = (&request.get_ref().key, request.get_ref().encoded_len());
         let mut meter = self.context.load.meter(&request, &credentials, key, bytes);
         let request = request.into_inner();
-        self.check_read(&request).await?;
+        self.validate_and_linearize(&request).await?;
         let caller = self.authorize_read(&credentials, &request).await?;
         super::range_stream::check(&request)?;
         if super::range_stream::needs_full_sort(&request) {
@@ -383,8 +383,8 @@ impl Kv for KvApi {
             meter.succeed(range.get_ref());
             // `map` keeps the extensions, which hold the memory reservation.
             return Ok(range.map(|range| -> Self::RangeStreamStream {
-                let answer = RangeStreamResponse { range_response: Some(range) };
-                Box::pin(tokio_stream::once(Ok(answer)))
+                let response = RangeStreamResponse { range_response: Some(range) };
+                Box::pin(tokio_stream::once(Ok(response)))
             }));
         }
         let (stream, shares) = super::range_stream::start(&self.context, request, caller);
@@ -439,10 +439,10 @@ impl Kv for KvApi {
         let (revision, is_physical) = (request.revision, request.physical);
         let proposal =
             InternalRaftRequest { compaction: Some(request), ..Default::default() }.into();
-        let now = self.context.propose_done_as(&credentials, proposal).await?;
+        let store_revision = self.context.propose_done_as(&credentials, proposal).await?;
         if is_physical {
             let mut compacted = self.context.compacted.clone();
-            let done = compacted.wait_for(|done| *done >= revision).await;
+            let done = compacted.wait_for(|up_to| *up_to >= revision).await;
             done.map_err(|_| Status::from(EtcdError::Stopped))?;
             let backend = self.context.state.backend.clone();
             let flushed = quorate_threads::spawn_blocking(move || backend.flush()).await;
@@ -450,7 +450,7 @@ impl Kv for KvApi {
                 .map_err(|error| Status::internal(error.to_string()))?
                 .map_err(|error| status::from_storage(&error))?;
         }
-        Ok(Response::new(CompactionResponse { header: self.context.header(now) }))
+        Ok(Response::new(CompactionResponse { header: self.context.header(store_revision) }))
     }
 }
 

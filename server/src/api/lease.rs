@@ -72,8 +72,8 @@ pub(super) async fn renew_on_leader(context: &Context, id: i64) -> Result<i64, S
             Renewal::NotLeading => return Err(EtcdError::NotLeader.into()),
             Renewal::Pending => tokio::time::sleep(PENDING_POLL).await,
             Renewal::Checkpointed => {
-                let clear = checkpoint_request(&[(id, 0)]).into();
-                let cleared = context.raft.propose_as_leader(term, clear).await;
+                let clear_checkpoint = checkpoint_request(&[(id, 0)]).into();
+                let cleared = context.raft.propose_as_leader(term, clear_checkpoint).await;
                 cleared.map_err(|error| status::from_propose(&error))??;
             }
         }
@@ -87,12 +87,12 @@ pub(super) async fn time_to_live_on_leader(
 ) -> Result<LeaseTimeToLiveResponse, Status> {
     let (lessor, id) = (&context.state.lessor, request.id);
     let term = Some(context.confirm_leadership().await?);
-    let tracked_deadlines = lessor.term() == term;
-    let (shared, with_keys) = (lessor.clone(), request.keys);
+    let was_tracking = lessor.term() == term;
+    let (owned_lessor, with_keys) = (lessor.clone(), request.keys);
     let n_keys = if with_keys { lessor.n_keys(id) } else { 0 };
-    let info = context.visit(n_keys, move || shared.info(id, with_keys)).await?;
+    let info = context.visit(n_keys, move || owned_lessor.info(id, with_keys)).await?;
     // The remaining TTL is valid only if this member tracked the deadlines of that term throughout the read.
-    if !tracked_deadlines || lessor.term() != term {
+    if !was_tracking || lessor.term() != term {
         return Err(EtcdError::NotLeader.into());
     }
     Ok(match info {
@@ -146,7 +146,7 @@ async fn keep_alive_stream(
             () = context.stopped() => Err(EtcdError::Stopped.into()),
             () = responses.closed() => return,
         };
-        let answer = match request {
+        let response = match request {
             Ok(None) => return,
             Ok(Some(request)) => {
                 // etcd takes the header before the renewal.
@@ -159,8 +159,8 @@ async fn keep_alive_stream(
             }
             Err(status) => Err(status),
         };
-        let has_failed = answer.is_err();
-        if responses.send(answer).await.is_err() || has_failed {
+        let has_failed = response.is_err();
+        if responses.send(response).await.is_err() || has_failed {
             return;
         }
     }
@@ -268,7 +268,7 @@ impl Lease for LeaseApi {
         let caller = self.context.authorize_keys(&credentials, None, decide).await?;
         self.context.check_unchanged(&caller)?;
         let leases = ids.iter().map(|&id| LeaseStatus { id }).collect();
-        let answer = LeaseLeasesResponse { header: self.context.current_header(), leases };
-        self.context.response_budget.attach_share(answer).await
+        let response = LeaseLeasesResponse { header: self.context.current_header(), leases };
+        self.context.response_budget.attach_share(response).await
     }
 }

@@ -262,8 +262,8 @@ impl MaintenanceApi {
         };
         self.context.linearize().await?;
         let cluster = &self.context.state.cluster;
-        let now = cluster.version();
-        let Some((major, minor)) = now.as_deref().and_then(major_minor) else {
+        let current = cluster.version();
+        let Some((major, minor)) = current.as_deref().and_then(major_minor) else {
             return Err(EtcdError::ClusterVersionUnavailable.into());
         };
         if Some(target) != minor.checked_sub(1).map(|minor| (major, minor)) {

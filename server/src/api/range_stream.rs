@@ -18,7 +18,7 @@ use tonic::Status;
 /// Chunks buffered in addition to the one being sent.
 const CHUNK_QUEUE: usize = 1;
 
-/// A large chunk is stored inside its memory reservation (`Share`), which holds a response until it is sent.
+/// A chunk that waits to be sent. A large one is stored inside its memory reservation (`Share`).
 enum Chunk {
     Small(RangeStreamResponse),
     Reserved(Share),
@@ -26,7 +26,7 @@ enum Chunk {
 
 /// The stream of chunks. It passes each reservation on to the connection, which holds it until the chunk is sent.
 struct Chunks {
-    waiting: mpsc::Receiver<Result<Chunk, Status>>,
+    queue: mpsc::Receiver<Result<Chunk, Status>>,
     shares: Shares,
 }
 
@@ -34,14 +34,14 @@ impl Stream for Chunks {
     type Item = Result<RangeStreamResponse, Status>;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut TaskContext<'_>) -> Poll<Option<Self::Item>> {
-        Poll::Ready(match ready!(self.waiting.poll_recv(cx)) {
+        Poll::Ready(match ready!(self.queue.poll_recv(cx)) {
             None => None,
             Some(Err(status)) => Some(Err(status)),
-            Some(Ok(Chunk::Small(answer))) => Some(Ok(answer)),
+            Some(Ok(Chunk::Small(response))) => Some(Ok(response)),
             Some(Ok(Chunk::Reserved(share))) => {
-                let answer = share.take_chunk();
+                let response = share.take_chunk();
                 self.shares.push(share);
-                Some(answer)
+                Some(response)
             }
         })
     }
@@ -71,7 +71,7 @@ pub fn start(
             }
         }
     });
-    (Chunks { waiting: receiver, shares: shares.clone() }, shares)
+    (Chunks { queue: receiver, shares: shares.clone() }, shares)
 }
 
 /// Reads the next chunk off the serving thread.
@@ -88,12 +88,12 @@ async fn next(
     };
     // End the stream if permissions have changed.
     context.check_unchanged(caller)?;
-    let answer = response(context, chunk);
-    let share = read_permit.share_of(answer.encoded_len(), last_read.clone()).await?;
+    let response = to_response(context, chunk);
+    let share = read_permit.share_of(response.encoded_len(), last_read.clone()).await?;
     let chunk = match share {
-        None => Chunk::Small(answer),
+        None => Chunk::Small(response),
         Some(share) => {
-            share.keep_chunk(answer);
+            share.keep_chunk(response);
             Chunk::Reserved(share)
         }
     };
@@ -124,7 +124,7 @@ pub fn check(request: &RangeRequest) -> Result<(), Status> {
     Ok(())
 }
 
-fn response(context: &Context, chunk: RangeChunk) -> RangeStreamResponse {
+fn to_response(context: &Context, chunk: RangeChunk) -> RangeStreamResponse {
     let mut range = RangeResponse { kvs: chunk.kvs, ..RangeResponse::default() };
     if let Some(end) = chunk.end {
         range.header = context.header(end.revision);

@@ -32,9 +32,8 @@ use tower::Service;
 
 use super::services::{Encoding, GRPC_OVERHEAD_BYTES, Services};
 
-/// Routing information for one gRPC method.
 #[derive(Debug)]
-struct Entry {
+struct Route {
     shape: Shape,
     /// Whether a learner may serve the method.
     on_learner: bool,
@@ -43,7 +42,7 @@ struct Entry {
     fast_path: Option<FastCall>,
 }
 
-/// The service that every client connection gets a clone of.
+/// Each client connection gets a clone, which also holds that connection's listener type, TLS identity and address.
 #[derive(Clone)]
 pub struct Router {
     inner: Arc<Inner>,
@@ -59,7 +58,7 @@ struct Inner {
     /// The services for gzip-compressed requests.
     gzip: Services,
     fast_path: Handlers,
-    methods: HashMap<&'static str, Arc<Entry>>,
+    methods: HashMap<&'static str, Arc<Route>>,
     access: Access,
     /// None with `--enable-grpc-gateway=false`.
     gateway: Option<Arc<Gateway>>,
@@ -71,23 +70,23 @@ impl Router {
     /// # Errors
     /// The protobuf descriptors do not match the gateway's routes, which is a build defect.
     pub fn new(context: SharedContext) -> Result<Router, SchemaError> {
-        let entry = |method: &'static Method| {
+        let route = |method: &'static Method| {
             let counters =
                 Arc::new(CallCounters::new(&context.metrics, &context.request_budget, method));
             let fast_path = FastCall::of(method.path);
             let (shape, on_learner) = (method.shape, method.on_learner);
-            let entry = Entry { shape, on_learner, counters, fast_path };
-            (method.path, Arc::new(entry))
+            let route = Route { shape, on_learner, counters, fast_path };
+            (method.path, Arc::new(route))
         };
-        let methods = METHODS.iter().map(entry).collect();
+        let methods = METHODS.iter().map(route).collect();
         let services = Services::new(&context, Encoding::Identity);
         let gzip = Services::new(&context, Encoding::Gzip);
         let fast_path = Handlers::new(&context);
         let limits = &context.limits;
-        let receive = limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
+        let message_max = limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
         let gateway = match context.http.has_gateway {
             true => Some(Arc::new(Gateway::new(
-                receive,
+                message_max,
                 limits.concurrent_streams_max,
                 &context.request_budget,
             )?)),
@@ -127,33 +126,33 @@ impl ClientService for Router {
         if let Some(name) = &self.certificate_name {
             request.extensions_mut().insert(name.clone());
         }
-        let is_call = serves.accepts_rpcs()
+        let is_rpc = serves.accepts_rpcs()
             && request.version() == Version::HTTP_2
             && is_grpc(request.headers());
-        if is_call && let Err((code, status)) = validate_rpc(request.method(), request.headers()) {
+        if is_rpc && let Err((code, status)) = validate_rpc(request.method(), request.headers()) {
             let mut response = refusal(&status);
             *response.status_mut() = code;
             return Box::pin(ready(response));
         }
-        let known = inner.methods.get(request.uri().path()).filter(|_| is_call);
+        let known = inner.methods.get(request.uri().path()).filter(|_| is_rpc);
         match known.cloned() {
-            Some(entry) => inner.serve_grpc(entry, request.map(RequestBody::incoming), remote),
-            None if is_call => reject_unknown(request.uri().path()),
+            Some(route) => inner.serve_grpc(route, request.map(RequestBody::incoming), remote),
+            None if is_rpc => reject_unknown(request.uri().path()),
             None if request.body().is_end_stream() => Box::pin(async move {
                 inner.serve_http(request.map(RequestBody::incoming), serves, is_tls, remote).await
             }),
             None => Box::pin(async move {
                 let (parts, body) = request.into_parts();
-                let (body, rest) = RequestBody::tracked(body);
+                let (body, unread) = RequestBody::tracked(body);
                 let request = Request::from_parts(parts, body);
-                // With `Expect: 100-continue`, do not drain the request body. Reading it would make the client send a body
-                // that is not needed.
+                // Drain what the handler leaves of the request body, except with `Expect: 100-continue`: reading would
+                // then make the client send a body that is not needed.
                 let expects_continue = request.headers().contains_key(http::header::EXPECT);
-                let answer = inner.serve_http(request, serves, is_tls, remote).await;
+                let response = inner.serve_http(request, serves, is_tls, remote).await;
                 if !expects_continue {
-                    rest.settled().await;
+                    unread.settled().await;
                 }
-                answer.map(|body| rest.before(body))
+                response.map(|body| unread.before(body))
             }),
         }
     }
@@ -161,27 +160,27 @@ impl ClientService for Router {
     /// The request size limit if this RPC can take the fast path (`reply`); `None` if it must go through `call`.
     fn message_max(&self, head: &RequestHead) -> Option<usize> {
         let headers = head.headers();
-        let is_ours = self.serves.accepts_rpcs() && head.is_valid_rpc();
-        let entry = self.inner.methods.get(head.path()).filter(|_| is_ours)?;
-        let is_plain = headers.get("grpc-encoding").is_none_or(|name| name == "identity");
+        let is_rpc = self.serves.accepts_rpcs() && head.is_valid_rpc();
+        let route = self.inner.methods.get(head.path()).filter(|_| is_rpc)?;
+        let is_uncompressed = headers.get("grpc-encoding").is_none_or(|name| name == "identity");
         let limit = self.inner.context.limits.request_bytes_max + GRPC_OVERHEAD_BYTES;
-        (entry.fast_path.is_some() && is_plain).then_some(limit)
+        (route.fast_path.is_some() && is_uncompressed).then_some(limit)
     }
 
     /// Serves a unary RPC on the fast path, from its complete request message.
     fn reply(&self, head: &RequestHead, message: Bytes, deadline: Option<Deadline>) -> ReplyFuture {
         let known = self.inner.methods.get(head.path());
-        let known = known.and_then(|entry| Some((entry, entry.fast_path?)));
-        let Some((entry, method)) = known else {
+        let known = known.and_then(|route| Some((route, route.fast_path?)));
+        let Some((route, method)) = known else {
             return Box::pin(ready(Err(Status::unimplemented(unknown_method(head.path())))));
         };
         let bytes = message.len() - PREFIX_BYTES;
-        let call = CallTracker::begin(entry.counters.start(deadline), bytes);
-        if let Err(status) = self.inner.admit(entry, head.headers()) {
+        let call = CallTracker::begin(route.counters.start(deadline), bytes);
+        if let Err(status) = self.inner.admit(route, head.headers()) {
             return Box::pin(ready(call.end(Err(status))));
         }
         let (inner, mut caller) = (self.inner.clone(), self.caller(head));
-        let rpc = inner.rpc(entry, self.remote);
+        let rpc = inner.rpc(route, self.remote);
         let stats = rpc.track(&mut caller.extensions);
         let meter = RouterMeter::start(&inner.context, rpc, &mut caller.extensions, bytes);
         Box::pin(async move {
@@ -233,7 +232,7 @@ struct GatewayCalls {
 impl Calls for GatewayCalls {
     fn call(self: Arc<Self>, request: Request<RequestBody>) -> ResponseFuture {
         match self.inner.methods.get(request.uri().path()).cloned() {
-            Some(entry) => self.inner.clone().serve_grpc(entry, request, self.remote),
+            Some(route) => self.inner.clone().serve_grpc(route, request, self.remote),
             None => reject_unknown(request.uri().path()),
         }
     }
@@ -243,7 +242,7 @@ impl Inner {
     /// Serves an RPC on the regular path, through its tonic service.
     fn serve_grpc(
         self: Arc<Self>,
-        entry: Arc<Entry>,
+        route: Arc<Route>,
         mut request: Request<RequestBody>,
         remote: Option<SocketAddr>,
     ) -> ResponseFuture {
@@ -251,19 +250,19 @@ impl Inner {
             Ok(encoding) => encoding,
             Err(status) => return Box::pin(ready(refusal(&status))),
         };
-        let mut call = entry.counters.start(request.extensions().get().copied());
-        if let Err(status) = self.admit(&entry, request.headers()) {
+        let mut call = route.counters.start(request.extensions().get().copied());
+        if let Err(status) = self.admit(&route, request.headers()) {
             call.finish(status.code());
             return Box::pin(ready(refusal(&status)));
         }
-        let leaderless = self.leaderless(&entry, request.headers());
-        let rpc = self.rpc(&entry, remote);
-        let stats = (entry.shape == Shape::Unary).then(|| rpc.track(request.extensions_mut()));
+        let leaderless = self.leaderless(&route, request.headers());
+        let rpc = self.rpc(&route, remote);
+        let stats = (route.shape == Shape::Unary).then(|| rpc.track(request.extensions_mut()));
         let meter = RouterMeter::start(&self.context, rpc, request.extensions_mut(), 0);
-        let request = request.map(|body| body.metered(entry.counters.clone()));
-        let answer = self.route(entry.counters.path(), encoding, request);
+        let request = request.map(|body| body.metered(route.counters.clone()));
+        let pending = self.dispatch(route.counters.path(), encoding, request);
         Box::pin(async move {
-            let response = answer.await.unwrap_or_else(|never| match never {});
+            let response = pending.await.unwrap_or_else(|never| match never {});
             drop(stats);
             if let Some(meter) = meter {
                 // Only a failed RPC has its status in the headers. The body has not been encoded yet.
@@ -281,9 +280,9 @@ impl Inner {
         is_tls: bool,
         remote: Option<SocketAddr>,
     ) -> Response<ResponseBody> {
-        let is_method = self.methods.contains_key(request.uri().path());
+        let is_rpc_path = self.methods.contains_key(request.uri().path());
         let refused = http_endpoints::without_host(&request)
-            .or_else(|| http_endpoints::reject_unserved(&request, serves, is_method));
+            .or_else(|| http_endpoints::reject_unserved(&request, serves, is_rpc_path));
         if let Some(page) = refused {
             return page.map(ResponseBody::page);
         }
@@ -293,7 +292,7 @@ impl Inner {
         let has_auth = self.context.state.auth.is_enabled();
         let cors = match self.access.admit(&mut request, is_tls, has_auth) {
             Ok(cors) => cors,
-            Err(answer) => return answer.map(ResponseBody::page),
+            Err(response) => return response.map(ResponseBody::page),
         };
         let mut response = match &self.gateway {
             Some(gateway) if request.uri().path().starts_with("/v3/") => {
@@ -316,14 +315,14 @@ impl Inner {
         http_endpoints::handle(&self.context, &parts).await.map(ResponseBody::page)
     }
 
-    fn rpc(&self, entry: &Entry, remote: Option<SocketAddr>) -> Rpc {
-        let (path, slow) = (entry.counters.path(), self.context.limits.slow_request_threshold);
+    fn rpc(&self, route: &Route, remote: Option<SocketAddr>) -> Rpc {
+        let (path, slow) = (route.counters.path(), self.context.limits.slow_request_threshold);
         Rpc { path, remote, started: Instant::now(), slow }
     }
 
     /// A stream that requires a leader ends if there is none for too long.
-    fn leaderless(&self, entry: &Entry, headers: &HeaderMap) -> Option<Leaderless> {
-        let is_stream = entry.shape != Shape::Unary;
+    fn leaderless(&self, route: &Route, headers: &HeaderMap) -> Option<Leaderless> {
+        let is_stream = route.shape != Shape::Unary;
         (is_stream && needs_leader(headers)).then(|| {
             let context = self.context.clone();
             Leaderless::new(context.limits.election, move || context.raft.leader().is_some())
@@ -331,22 +330,22 @@ impl Inner {
     }
 
     /// The checks that etcd's interceptors make before a handler runs (`etcd:server/etcdserver/api/v3rpc/interceptor.go`).
-    fn admit(&self, entry: &Entry, headers: &HeaderMap) -> Result<(), Status> {
-        if !entry.on_learner && self.context.state.cluster.is_local_learner() {
+    fn admit(&self, route: &Route, headers: &HeaderMap) -> Result<(), Status> {
+        if !route.on_learner && self.context.state.cluster.is_local_learner() {
             return Err(EtcdError::NotSupportedForLearner.into());
         }
         let version = headers.get("client-api-version").map(HeaderValue::as_bytes);
         if version.is_some_and(|version| std::str::from_utf8(version).is_err()) {
             return Err(EtcdError::InvalidClientApiVersion.into());
         }
-        self.context.metrics.grpc.versions.count(entry.counters.is_stream(), version);
+        self.context.metrics.grpc.versions.count(route.counters.is_stream(), version);
         if needs_leader(headers) && self.context.raft.leader().is_none() {
             return Err(EtcdError::NoLeader.into());
         }
         Ok(())
     }
 
-    fn route(&self, path: &str, encoding: Encoding, request: Request<RequestBody>) -> Handled {
+    fn dispatch(&self, path: &str, encoding: Encoding, request: Request<RequestBody>) -> Pending {
         let services = match encoding {
             Encoding::Identity => &self.services,
             Encoding::Gzip => &self.gzip,
@@ -369,7 +368,7 @@ impl Inner {
 }
 
 /// A handler's pending response.
-type Handled =
+type Pending =
     Pin<Box<dyn Future<Output = Result<Response<tonic::body::Body>, Infallible>> + Send>>;
 
 /// Reads the request's compression. An unknown one is rejected with grpc-go's message before any other check.
@@ -468,9 +467,9 @@ fn to_grpc_go_error(status: &Status) -> Option<Status> {
         };
         return Some(Status::internal(text));
     }
-    let is_unnamed =
+    let lacks_encoding =
         status_message.starts_with("protocol error: received message with compressed-flag");
-    is_unnamed
+    lacks_encoding
         .then(|| Status::internal("grpc: compressed flag set with identity or empty encoding"))
 }
 

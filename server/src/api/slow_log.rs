@@ -59,7 +59,7 @@ impl RequestStats {
         self.request = (count as i64, bytes as i64);
     }
 
-    /// Measures the response only if the RPC is slow.
+    /// Measures the response if the RPC is slow. Otherwise the RPC will not be logged.
     pub(super) fn set_response(&mut self, count: i64, response: &impl prost::Message) {
         if self.rpc.is_some_and(|rpc| rpc.started.elapsed() > rpc.slow) {
             self.response = (count, response.encoded_len() as i64);

@@ -100,10 +100,9 @@ impl FastCall {
         message: Bytes,
     ) -> Result<Reply, Status> {
         let Handlers { kv, lease } = handlers;
-        let encoding = match self {
+        let job = match self {
             FastCall::Range => encoded(kv.range(caller.request(message)?).await),
-            // Boxed like the other handlers, so that the futures of `Put` and `Txn` do not enlarge every RPC's
-            // future.
+            // Boxed, as `async_trait` boxes the others, so that `Put` and `Txn` do not enlarge every RPC's future.
             FastCall::Put => encoded(Box::pin(kv.put_received(caller.received(message)?)).await),
             FastCall::Txn => encoded(Box::pin(kv.txn_received(caller.received(message)?)).await),
             FastCall::DeleteRange => encoded(kv.delete_range(caller.request(message)?).await),
@@ -115,9 +114,9 @@ impl FastCall {
             }
             FastCall::LeaseLeases => encoded(lease.lease_leases(caller.request(message)?).await),
         };
-        match encoding? {
-            Encoding::Done(reply) => Ok(reply),
-            Encoding::Running(task) => {
+        match job? {
+            EncodeJob::Done(reply) => Ok(reply),
+            EncodeJob::Running(task) => {
                 task.await.map_err(|error| Status::internal(error.to_string()))
             }
         }
@@ -125,7 +124,7 @@ impl FastCall {
 }
 
 /// A response that is encoded, or is being encoded on the blocking pool.
-enum Encoding {
+enum EncodeJob {
     Done(Reply),
     Running(BoxFuture<'static, Result<Reply, Interrupted>>),
 }
@@ -133,7 +132,7 @@ enum Encoding {
 /// Encodes a response for the wire, together with its memory reservation.
 fn encoded<T: Message + 'static>(
     response: Result<Response<T>, Status>,
-) -> Result<Encoding, Status> {
+) -> Result<EncodeJob, Status> {
     let mut response = response?;
     let share = response.extensions_mut().remove::<Share>();
     let response = response.into_inner();
@@ -145,8 +144,8 @@ fn encoded<T: Message + 'static>(
     }
     let encode = move || Reply::new(&response, share);
     Ok(match length <= INLINE_ENCODING_BYTES_MAX {
-        true => Encoding::Done(encode()),
-        false => Encoding::Running(Box::pin(quorate_threads::spawn_blocking(encode))),
+        true => EncodeJob::Done(encode()),
+        false => EncodeJob::Running(Box::pin(quorate_threads::spawn_blocking(encode))),
     })
 }
 

@@ -112,7 +112,7 @@ enum Input {
     Request(Option<WatchRequest>),
     ProgressTick,
     AuthChanged,
-    End,
+    Stopped,
 }
 
 /// Waits until `stop` turns true; a dropped sender counts as true.
@@ -190,7 +190,7 @@ impl Session {
             Input::AuthChanged => {}
             Input::Request(None) => self.is_request_side_open = false,
             Input::ProgressTick => self.stream.tick_progress().await,
-            Input::End => return Err(EtcdError::Stopped.into()),
+            Input::Stopped => return Err(EtcdError::Stopped.into()),
         }
         Ok(())
     }
@@ -212,7 +212,7 @@ impl Session {
             request = self.requests.message(), if accepts_requests => Input::Request(request?),
             _ = self.progress.tick() => Input::ProgressTick,
             () = self.auth.changed() => Input::AuthChanged,
-            () = stopped(&mut self.stop) => Input::End,
+            () = stopped(&mut self.stop) => Input::Stopped,
         })
     }
 

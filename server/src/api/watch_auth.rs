@@ -25,8 +25,8 @@ pub struct WatchAuth {
     context: SharedContext,
     credentials: Credentials,
     owner: Option<Owner>,
-    /// The auth generation at which all watches were last checked.
-    checked: u64,
+    /// When all watches were last checked.
+    checked_generation: u64,
     changed: watch::Receiver<u64>,
     /// Watches that are being cancelled, with the reason.
     cancel_reasons: HashMap<i64, EtcdError>,
@@ -35,12 +35,12 @@ pub struct WatchAuth {
 impl WatchAuth {
     pub fn new(context: SharedContext, credentials: Credentials) -> WatchAuth {
         let changed = context.state.auth.changed();
-        let checked = context.state.auth.generation();
+        let checked_generation = context.state.auth.generation();
         WatchAuth {
             context,
             credentials,
             owner: None,
-            checked,
+            checked_generation,
             changed,
             cancel_reasons: HashMap::new(),
         }
@@ -94,10 +94,10 @@ impl WatchAuth {
     pub async fn refresh(&mut self, stream: &AsyncWatchStream) {
         let auth = self.context.state.auth.clone();
         let generation = auth.generation();
-        if generation == self.checked {
+        if generation == self.checked_generation {
             return;
         }
-        self.checked = generation;
+        self.checked_generation = generation;
         if !auth.is_enabled() {
             return;
         }

@@ -84,7 +84,7 @@ pub(super) fn read(
     let mut loader = ConfigLoader { path, values, warnings };
     match document {
         Value::Null => Ok(()),
-        Value::Mapping(_) => loader.top(&document),
+        Value::Mapping(_) => loader.load_document(&document),
         _ => Err(failed("expected a map of keys".to_owned())),
     }
 }
@@ -102,45 +102,44 @@ fn entries(value: &Value) -> impl Iterator<Item = (&str, &Value)> {
 }
 
 impl ConfigLoader<'_> {
-    /// Loads the whole document: top-level keys and sections.
-    fn top(&mut self, document: &Value) -> Result<(), ConfigError> {
+    fn load_document(&mut self, document: &Value) -> Result<(), ConfigError> {
         // Top-level keys first, so that sections override them.
-        let (nested, plain): (Vec<_>, Vec<_>) =
+        let (sections, top_level): (Vec<_>, Vec<_>) =
             entries(document).partition(|(key, _)| SECTIONS.contains(key));
-        for (key, value) in plain {
-            self.plain(key, value)?;
+        for (key, value) in top_level {
+            self.load_top_level_key(key, value)?;
         }
-        for (key, value) in nested {
+        for (key, value) in sections {
             match key {
                 _ if value.is_null() => {}
                 _ if !value.is_mapping() => {
                     return Err(self.wrong_type(key, "a section with indented keys"));
                 }
                 "client-transport-security" => {
-                    self.nested_if(key, value, CLIENT_SECURITY, |key| {
+                    self.load_keys_if(key, value, CLIENT_SECURITY, |key| {
                         key != SKIP_SAN_VERIFICATION_KEY
                     })?
                 }
-                "peer-transport-security" => self.nested(key, value, PEER_SECURITY)?,
-                "socket-options" => self.nested(key, value, SOCKET_OPTIONS)?,
-                "discovery-config" => self.discovery(value)?,
+                "peer-transport-security" => self.load_keys(key, value, PEER_SECURITY)?,
+                "socket-options" => self.load_keys(key, value, SOCKET_OPTIONS)?,
+                "discovery-config" => self.load_discovery(value)?,
                 _ => {}
             }
         }
         Ok(())
     }
 
-    fn discovery(&mut self, map: &Value) -> Result<(), ConfigError> {
-        self.nested_if("discovery-config", map, DISCOVERY, |key| key != "client")?;
+    fn load_discovery(&mut self, map: &Value) -> Result<(), ConfigError> {
+        self.load_keys_if("discovery-config", map, DISCOVERY, |key| key != "client")?;
         let Some(client) = self.section("discovery-config: client", map.get("client"))? else {
             return Ok(());
         };
-        let is_plain = |key: &str| key != "secure" && key != "auth";
-        self.nested_if("discovery-config: client", client, DISCOVERY_CLIENT, is_plain)?;
+        let is_leaf = |key: &str| key != "secure" && key != "auth";
+        self.load_keys_if("discovery-config: client", client, DISCOVERY_CLIENT, is_leaf)?;
         for (key, keys) in [("secure", DISCOVERY_SECURE), ("auth", DISCOVERY_AUTH)] {
             let name = format!("discovery-config: client: {key}");
             if let Some(map) = self.section(&name, client.get(key))? {
-                self.nested(key, map, keys)?;
+                self.load_keys(key, map, keys)?;
             }
         }
         Ok(())
@@ -159,30 +158,30 @@ impl ConfigLoader<'_> {
         }
     }
 
-    fn nested(&mut self, name: &str, map: &Value, keys: Keys) -> Result<(), ConfigError> {
-        self.nested_if(name, map, keys, |_| true)
+    fn load_keys(&mut self, name: &str, map: &Value, keys: Keys) -> Result<(), ConfigError> {
+        self.load_keys_if(name, map, keys, |_| true)
     }
 
-    /// Sets the flags for the keys of section `name`, and warns about unknown keys. Keys for which `is_in_section`
+    /// Sets the flags for the keys of section `name`, and warns about unknown keys. Keys for which `is_included`
     /// returns false are skipped silently.
-    fn nested_if(
+    fn load_keys_if(
         &mut self,
         name: &str,
         map: &Value,
         keys: Keys,
-        is_in_section: impl Fn(&str) -> bool,
+        is_included: impl Fn(&str) -> bool,
     ) -> Result<(), ConfigError> {
-        for (key, value) in entries(map).filter(|(key, _)| is_in_section(key)) {
+        for (key, value) in entries(map).filter(|(key, _)| is_included(key)) {
             match keys.iter().find(|(known, _)| *known == key) {
                 Some((_, flag)) => self.set(flag, value)?,
-                None => self.unknown(&format!("{name}: {key}")),
+                None => self.warn_unknown(&format!("{name}: {key}")),
             }
         }
         Ok(())
     }
 
-    /// Loads a top-level key: a flag name, a deprecated flag name, or else a key that is ignored.
-    fn plain(&mut self, key: &str, value: &Value) -> Result<(), ConfigError> {
+    /// `key` is a flag name, a deprecated flag name, or else a key that is ignored.
+    fn load_top_level_key(&mut self, key: &str, value: &Value) -> Result<(), ConfigError> {
         if let Some(flag) =
             FLAGS.iter().find(|flag| flag.name == key && key != "discovery-fallback")
         {
@@ -204,12 +203,12 @@ impl ConfigLoader<'_> {
         if is_retired(key) && has_value {
             self.warnings.push(format!("{key} in the configuration file has no effect"));
         } else if has_value && !is_retired(key) {
-            self.unknown(key);
+            self.warn_unknown(key);
         }
         Ok(())
     }
 
-    fn unknown(&mut self, key: &str) {
+    fn warn_unknown(&mut self, key: &str) {
         let path = self.path.display();
         self.warnings.push(format!("unknown key {key} in {path} is ignored; check its spelling"));
     }

@@ -14,8 +14,8 @@ pub async fn handle(context: &Context, request: &Parts) -> Response<Bytes> {
     let metadata = MetadataMap::from_headers(request.headers.clone());
     let credentials = Credentials::of(&metadata, &request.extensions);
     if let Err(status) = context.require_root(&credentials).await {
-        let is_known = status.code() == Code::PermissionDenied;
-        let code = if is_known { StatusCode::FORBIDDEN } else { StatusCode::UNAUTHORIZED };
+        let is_logged_in = status.code() == Code::PermissionDenied;
+        let code = if is_logged_in { StatusCode::FORBIDDEN } else { StatusCode::UNAUTHORIZED };
         let reason = status.message();
         let hint = "send root's token in the Authorization header, or use root's certificate";
         return text_page(code, format!("{reason}: {hint}\n"));

@@ -102,7 +102,7 @@ pub struct RouterMeter {
 }
 
 impl RouterMeter {
-    /// `None` if the handler measures the method, or if monitoring tools poll it.
+    /// `None` if the handler measures the method, or monitoring tools poll it. Adds to `extensions` what the handler needs.
     pub fn start(
         context: &SharedContext,
         rpc: Rpc,

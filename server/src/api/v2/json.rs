@@ -74,9 +74,9 @@ fn begin_node(path: &[u8], node: &Node, ttl: i64, out: &mut String) {
     if node.is_directory {
         out.push_str("\"dir\":true,");
     }
-    if let Some(end) = node.expires_at {
+    if let Some(expires_at) = node.expires_at {
         out.push_str("\"expiration\":");
-        write_time(end, out);
+        write_time(expires_at, out);
         out.push(',');
     }
     if ttl != 0 {
@@ -109,23 +109,23 @@ pub fn listing(listing: &Listing, now: i64) -> Bytes {
     let mut out = String::from("{\"action\":\"get\",\"node\":");
     let top = &listing.node;
     begin_node(&top.path, top, seconds_left(top.expires_at, now), &mut out);
-    let depth = quorate_v2::Path::new(&top.path).depth();
+    let top_depth = quorate_v2::Path::new(&top.path).depth();
     // The stack of nodes whose JSON object is still open. The flag is true once a child of the node has been written.
     let mut open = vec![(top, false)];
     let end_last = |open: &mut Vec<(&Node, bool)>, out: &mut String| {
-        let Some((node, has_nodes)) = open.pop() else { return };
-        if has_nodes {
+        let Some((node, has_children)) = open.pop() else { return };
+        if has_children {
             out.pop();
             out.push_str("],");
         }
         end_node(node, out);
     };
     for (path, node) in &listing.below {
-        while open.len() > path.depth() - depth {
+        while open.len() > path.depth() - top_depth {
             end_last(&mut open, &mut out);
         }
-        if let Some((_, has_nodes)) = open.last_mut()
-            && !std::mem::replace(has_nodes, true)
+        if let Some((_, has_children)) = open.last_mut()
+            && !std::mem::replace(has_children, true)
         {
             out.push_str("\"nodes\":[");
         }

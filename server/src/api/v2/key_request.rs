@@ -41,9 +41,9 @@ impl Parameters<'_> {
 
     fn number(&self, name: &str, code: Code) -> Result<Option<u64>, V2Error> {
         let Some(value) = self.0.get(name) else { return Ok(None) };
-        let is_plain = value.iter().all(u8::is_ascii_digit);
+        let is_digits = value.iter().all(u8::is_ascii_digit);
         let number = std::str::from_utf8(value).ok().and_then(|value| value.parse().ok());
-        let number = number.filter(|_| is_plain);
+        let number = number.filter(|_| is_digits);
         number.map(Some).ok_or_else(|| refused(code, format!("invalid value for {name:?}")))
     }
 
@@ -70,16 +70,16 @@ impl Parameters<'_> {
 /// # Errors
 /// The first invalid parameter.
 pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRequest, V2Error> {
-    let read = Parameters(form);
-    let prev_index = read.number("prevIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
-    let since = read.number("waitIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
-    let recursive = read.boolean("recursive")?;
-    read.boolean("sorted")?;
+    let params = Parameters(form);
+    let prev_index = params.number("prevIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
+    let since = params.number("waitIndex", Code::IndexIsNoNumber)?.unwrap_or(0);
+    let recursive = params.boolean("recursive")?;
+    params.boolean("sorted")?;
     let [is_wait, is_directory, is_quorum, is_stream] = [
-        read.boolean("wait")?,
-        read.boolean("dir")?,
-        read.boolean("quorum")?,
-        read.boolean("stream")?,
+        params.boolean("wait")?,
+        params.boolean("dir")?,
+        params.boolean("quorum")?,
+        params.boolean("stream")?,
     ];
     if is_wait && method != Method::GET {
         return Err(refused(Code::InvalidField, "\"wait\" can only be used with GET requests"));
@@ -87,11 +87,11 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRe
     if form.get("prevValue").is_some_and(<[u8]>::is_empty) {
         return Err(refused(Code::PrevValueRequired, "\"prevValue\" cannot be empty"));
     }
-    let omits_values = read.boolean("noValueOnSuccess")?;
+    let omits_values = params.boolean("noValueOnSuccess")?;
     let has_ttl = form.get("ttl").is_some_and(|ttl| !ttl.is_empty());
-    let ttl = if has_ttl { read.number("ttl", Code::TtlIsNoNumber)? } else { None };
-    let prev_exist = read.optional_bool("prevExist", "")?;
-    let refresh = read.optional_bool("refresh", "")?;
+    let ttl = if has_ttl { params.number("ttl", Code::TtlIsNoNumber)? } else { None };
+    let prev_exist = params.optional_bool("prevExist", "")?;
+    let refresh = params.optional_bool("refresh", "")?;
     if refresh == Some(true) {
         if form.get("value").is_some_and(|value| !value.is_empty()) {
             let cause = "A value was provided on a refresh";
@@ -120,9 +120,9 @@ pub fn read(method: &Method, path: &[u8], form: &Form, now: i64) -> Result<KeyRe
     let request = Request {
         method: method.as_str().to_owned(),
         path: path.to_entry(),
-        value: read.text("value"),
+        value: params.text("value"),
         is_directory,
-        prev_value: read.text("prevValue"),
+        prev_value: params.text("prevValue"),
         prev_index,
         prev_exist,
         expires_at: ttl.map_or(0, |ttl| expiry_time(now, ttl)),

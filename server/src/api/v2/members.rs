@@ -32,7 +32,7 @@ struct MemberRequest {
     peer_urls: Vec<String>,
 }
 
-fn write_member(id: u64, name: &str, peer: &[String], client: &[String], out: &mut String) {
+fn write_fields(id: u64, name: &str, peer: &[String], client: &[String], out: &mut String) {
     out.push_str(&format!("{{\"id\":\"{id:x}\",\"name\":"));
     write_text(name.as_bytes(), out);
     for (field, urls) in [("peerURLs", peer), ("clientURLs", client)] {
@@ -42,8 +42,8 @@ fn write_member(id: u64, name: &str, peer: &[String], client: &[String], out: &m
     out.push('}');
 }
 
-fn write_member_fields(member: &Member, out: &mut String) {
-    write_member(member.id, &member.name, &member.peer_urls, &member.client_urls, out);
+fn write_member(member: &Member, out: &mut String) {
+    write_fields(member.id, &member.name, &member.peer_urls, &member.client_urls, out);
 }
 
 /// All client URLs in one line.
@@ -54,7 +54,7 @@ pub fn machines(context: &SharedContext) -> HttpResponse {
     page(context, StatusCode::OK, "text/plain; charset=utf-8", urls.join(", ").into())
 }
 
-/// Serves `/v2/members` and its subpaths.
+/// Serves `/v2/members` and its subpaths. `name`, here and below, is the subpath: a member ID in hex, `leader`, or empty.
 pub async fn handle(
     context: &SharedContext,
     parts: &mut Parts,
@@ -62,7 +62,7 @@ pub async fn handle(
     rest: &[u8],
 ) -> HttpResponse {
     let name = String::from_utf8_lossy(rest.strip_prefix(b"/").unwrap_or_default()).into_owned();
-    let answered = match parts.method {
+    let result = match parts.method {
         Method::GET => read(context, parts, &name).await,
         Method::POST => add(context, parts, body).await,
         Method::PUT | Method::DELETE if name.is_empty() => {
@@ -72,7 +72,7 @@ pub async fn handle(
         Method::DELETE => remove(context, parts, &name).await,
         _ => return route::not_allowed("GET,POST,DELETE,PUT"),
     };
-    let (status, body) = answered.unwrap_or_else(|ApiError(status, message)| {
+    let (status, body) = result.unwrap_or_else(|ApiError(status, message)| {
         let mut out = String::from("{\"message\":");
         write_text(message.as_bytes(), &mut out);
         out.push('}');
@@ -99,7 +99,7 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResu
             out.push_str("{\"members\":[");
             for (n, member) in cluster.members().iter().enumerate() {
                 out.push_str(if n > 0 { "," } else { "" });
-                write_member_fields(member, &mut out);
+                write_member(member, &mut out);
             }
             out.push_str("]}\n");
         }
@@ -108,7 +108,7 @@ async fn read(context: &SharedContext, parts: &mut Parts, name: &str) -> ApiResu
             let during_election = || "During election".to_owned();
             let leader = leader
                 .ok_or_else(|| ApiError(StatusCode::SERVICE_UNAVAILABLE, during_election()))?;
-            write_member_fields(&leader, &mut out);
+            write_member(&leader, &mut out);
             out.push('\n');
         }
         _ => return Err(ApiError(StatusCode::NOT_FOUND, "Not found".to_owned())),
@@ -155,7 +155,7 @@ async fn add(context: &SharedContext, parts: &mut Parts, body: RequestBody) -> A
     let member =
         added.map_err(|status| api_error(&status))?.into_inner().member.unwrap_or_default();
     let mut out = String::new();
-    write_member(member.id, &member.name, &member.peer_ur_ls, &member.client_ur_ls, &mut out);
+    write_fields(member.id, &member.name, &member.peer_ur_ls, &member.client_ur_ls, &mut out);
     out.push('\n');
     Ok((StatusCode::CREATED, out))
 }

@@ -9,9 +9,9 @@ use http::StatusCode;
 use quorate_v2::Action;
 use std::time::Duration;
 
-/// The Unix time in nanoseconds, `time` ago.
-fn ago(context: &SharedContext, time: Duration) -> i64 {
-    now(context).saturating_sub(i64::try_from(time.as_nanos()).unwrap_or(i64::MAX))
+/// The Unix time in nanoseconds, `elapsed` ago.
+fn ago(context: &SharedContext, elapsed: Duration) -> i64 {
+    now(context).saturating_sub(i64::try_from(elapsed.as_nanos()).unwrap_or(i64::MAX))
 }
 
 /// Formats a duration as Go does.
@@ -61,9 +61,9 @@ pub fn leader_stats(context: &SharedContext) -> HttpResponse {
     let followers = members.iter().filter(|member| member.id != id).map(|member| {
         let stats = context.raft.peer_stats(member.id);
         let id = format!("{:x}", member.id);
-        let trips = context.metrics.network.peer_round_trip.with_label_values(&[&id]);
-        let count = trips.get_sample_count();
-        let average = trips.get_sample_sum() * 1000.0 / (count.max(1) as f64);
+        let rtt = context.metrics.network.peer_round_trip.with_label_values(&[&id]);
+        let count = rtt.get_sample_count();
+        let average = rtt.get_sample_sum() * 1000.0 / (count.max(1) as f64);
         let last = stats.round_trip.unwrap_or_default().as_secs_f64() * 1000.0;
         let (least, most) = (last.min(average), last.max(average));
         format!(

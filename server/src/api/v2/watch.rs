@@ -49,11 +49,11 @@ pub fn handle(
     let watch = context.state.v2.watch(watch_options)?;
     let index = watch.index;
     let context = context.clone();
-    let waiting =
+    let events =
         EventLines { context: context.clone(), credentials, watch, is_stream, is_finished: false };
-    let lines = futures::stream::unfold(waiting, |mut waiting| async move {
-        let line = waiting.next().await?;
-        Some((Ok::<_, Status>(Frame::data(line)), waiting))
+    let lines = futures::stream::unfold(events, |mut events| async move {
+        let line = events.next().await?;
+        Some((Ok::<_, Status>(Frame::data(line)), events))
     });
     let body = ResponseBody::plain(tonic::body::Body::new(StreamBody::new(lines)));
     Ok(success(&context, StatusCode::OK, index, body))
