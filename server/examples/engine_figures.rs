@@ -128,10 +128,10 @@ fn load(backend: &Backend, first: u64, n_rows: u64) -> anyhow::Result<(Duration,
     let value = Bytes::from(vec![7; VALUE_BYTES]);
     let mut longest = Duration::ZERO;
     let start = Instant::now();
-    for first in (first..first + n_rows).step_by(ROWS_PER_BATCH as usize) {
-        let end = (first + ROWS_PER_BATCH).min(first + n_rows);
+    for batch_first in (first..first + n_rows).step_by(ROWS_PER_BATCH as usize) {
+        let end = (batch_first + ROWS_PER_BATCH).min(first + n_rows);
         let mut batch = Batch::applied(AppliedMark { term: 1, index: end, leader_member_id: 1 });
-        (first..end).for_each(|main| batch.put(Keyspace::Key, key(main), value.clone()));
+        (batch_first..end).for_each(|main| batch.put(Keyspace::Key, key(main), value.clone()));
         let start = Instant::now();
         backend.write(batch)?;
         longest = longest.max(start.elapsed());
