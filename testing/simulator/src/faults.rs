@@ -141,7 +141,7 @@ impl Active {
     }
 }
 
-/// The source of a run's random faults.
+/// The source of a run's random faults. The name is Jepsen's.
 #[derive(Clone)]
 pub struct Nemesis {
     /// Only a few kinds per run, because all of them together would mostly keep the cluster down.
@@ -165,7 +165,7 @@ impl Nemesis {
         }
     }
 
-    /// Sometimes injects a fault within the next milliseconds, to hit an operation that `target` takes part in.
+    /// Sometimes injects a fault within the next 30 ms, to hit an operation that `target` takes part in.
     pub fn maybe_inject(&self, target: &'static Machine) {
         if chance(40) {
             self.inject_after(pick(&[pick(&self.kinds), Fault::Pause]), target, between(0..=30));

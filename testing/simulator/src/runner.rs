@@ -1,7 +1,7 @@
-//! Runs each seed in a separate process, one per CPU.
+//! Runs each seed in a separate process, one at a time on each CPU.
 //!
-//! A simulated crash abandons the member's threads and tasks without running a destructor, as `kill -9` does. Only the end
-//! of the process reclaims them.
+//! A simulated crash abandons the member's threads and tasks without running a destructor, as `kill -9` does. They are
+//! reclaimed only when the process exits.
 
 use std::ops::Range;
 use std::process::{Command, ExitCode};

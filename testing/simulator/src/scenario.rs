@@ -34,7 +34,7 @@ pub async fn run() {
     check::history();
 }
 
-/// Returns once all members serve.
+/// Starts a cluster, and waits until all members serve.
 pub async fn start(size: usize, settings: Settings) -> Result<&'static Cluster> {
     let cluster = Cluster::create(size, settings)?;
     tokio::spawn(cluster.supervise());
@@ -73,7 +73,7 @@ pub async fn recovered(cluster: &Cluster) -> Result<Vec<&'static Machine>> {
 pub async fn finish(cluster: &Cluster, clients: Clients) -> Result<()> {
     trace::milestone("stopping the clients".to_owned());
     clients.stop_writing().await;
-    eventually("the cluster did not settle", || is_settled(cluster)).await
+    eventually("the cluster did not settle", || check_settled(cluster)).await
 }
 
 /// Retries `attempt` for [`RECOVERY`].
@@ -115,8 +115,8 @@ async fn serving_voters(cluster: &Cluster) -> Result<Vec<&'static Machine>> {
     Ok(voters)
 }
 
-/// Whether all leases have expired, all watchers are up to date, all queues are empty and all members hold the same data.
-async fn is_settled(cluster: &Cluster) -> Result<()> {
+/// Checks that all leases have expired, all watchers are up to date, all queues are empty and all members hold the same data.
+async fn check_settled(cluster: &Cluster) -> Result<()> {
     let mut hashes = Vec::new();
     for (machine, is_voter) in members(cluster).await? {
         let name = format!("m{}", machine.number);

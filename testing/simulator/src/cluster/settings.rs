@@ -18,7 +18,7 @@ pub struct Settings {
     pub wal_limits: WalLimits,
     pub unflushed_bytes_max: usize,
     pub has_clock_drift: bool,
-    /// The first members start from a restored database, which their logs cannot rebuild.
+    /// The initial members start from a restored database, which their logs cannot rebuild.
     pub is_restored: bool,
 }
 
@@ -57,7 +57,7 @@ impl Settings {
         settings.with(&["--backend-batch-interval=100ms"])
     }
 
-    /// Keeps only the last few entries, unless the leader holds the log for a member.
+    /// Keeps only the last few entries, unless the leader retains more for a lagging follower.
     pub fn with_short_log(self) -> Settings {
         self.with(&[
             "--snapshot-count=5",

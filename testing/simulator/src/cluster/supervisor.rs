@@ -22,7 +22,7 @@ const PENDING_MAX: usize = 200;
 
 pub struct Cluster {
     pub(super) initial: InitialCluster,
-    /// For the paths, which are the same on every machine.
+    /// Used only for its paths, which are the same on every machine.
     pub config: Config,
     pub(super) settings: Settings,
     machines: Mutex<Vec<&'static Machine>>,
@@ -86,9 +86,9 @@ impl Cluster {
         }
     }
 
-    /// Creates machines for the members that `witness` lists and that have none yet.
-    fn provision_added(&self, witness: &Machine) -> Result<()> {
-        let Some(context) = witness.context() else { return Ok(()) };
+    /// Creates machines for the members that `source` lists and that have none yet.
+    fn provision_added(&self, source: &Machine) -> Result<()> {
+        let Some(context) = source.context() else { return Ok(()) };
         for member in context.state.cluster.members() {
             // The random delay leaves time for a fault between adding a member and starting it.
             if self.machine(member.id).is_none() && random::chance(15) {

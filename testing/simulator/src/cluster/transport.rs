@@ -36,7 +36,7 @@ pub(super) struct Transport {
     watch_removed: watch::Sender<bool>,
 }
 
-/// The calling end of a stream.
+/// The caller of a stream. `founding` tells apart clusters that were bootstrapped with the same IDs.
 #[derive(Clone)]
 struct Origin {
     member_id: u64,
@@ -51,7 +51,7 @@ fn flatten<T>(received: Result<Result<T, PeerError>, Reset>) -> Result<T, PeerEr
     received.unwrap_or_else(|Reset| Err(unreachable("connection reset")))
 }
 
-/// Opens a stream. The first message in each direction is `None` and stands for the headers.
+/// Opens a stream, for which `serve` runs on `to`. The first message in each direction is `None` and stands for the headers.
 fn open<Request: Send + 'static, Response: Send + 'static>(
     from: &Origin,
     to: Option<&'static Machine>,
@@ -59,7 +59,7 @@ fn open<Request: Send + 'static, Response: Send + 'static>(
     serve: impl FnOnce(Handler, Caller, Requests<Request>) -> ResponseStream<Response> + Send + 'static,
 ) -> Call<ResponseStream<Response>> {
     let Some(to) = to else { return ready(Err(unreachable("no such host"))).boxed() };
-    let caller = Caller { id: from.member_id, founding: from.founding.get().map(|own| own()) };
+    let caller = Caller { id: from.member_id, founding: from.founding.get().map(|get| get()) };
     let requests = stream::once(ready(None)).chain(requests.map(Some));
     let accept = async move |mut requests: net::Receiver<Option<Request>>| {
         flatten(requests.next().await.unwrap_or(Err(Reset)).map(Ok))?;

@@ -1,6 +1,6 @@
 //! One member loses some or all of its files while clients write, and is then replaced.
 //!
-//! It may refuse to start, exit later or recover. Whatever it does serve is checked with the rest of the history.
+//! The member may refuse to start, exit later or recover. Whatever it does serve is checked with the rest of the history.
 
 use anyhow::{Context, Result};
 use quorate_proto::etcdserverpb::MemberRemoveRequest;
@@ -25,7 +25,7 @@ pub async fn run() -> Result<()> {
     let mut healthy = cluster.machines();
     let victim = healthy.remove(between(0..=2) as usize);
     let down = Active::inject(pick(&[Fault::Kill, Fault::PowerLoss]), victim);
-    // Raft is not safe if a member that has forgotten its log takes part in an election.
+    // Raft is not safe if a member that has forgotten its log takes part in an election, so wait for a leader first.
     for machine in &healthy {
         scenario::eventually("the majority did not serve", || async {
             Ok(workload::write_and_read(machine).await?)

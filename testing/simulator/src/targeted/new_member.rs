@@ -1,4 +1,5 @@
-//! A member joins over a slow link while clients write. Its snapshot takes longer than the leader would keep its log.
+//! A member joins over a slow link while clients write. The snapshot transfer outlasts the leader's normal log
+//! retention, yet one snapshot must be enough.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -14,10 +15,10 @@ use crate::world::net::{self, NetFault};
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, now, trace};
 
-/// Milliseconds. Several times what the snapshot and the entries behind it take.
+/// Milliseconds. Several times as long as it takes to send the snapshot and the entries after it.
 const CATCH_UP: u64 = 25_000;
-/// A member has caught up when it is at most this many milliseconds behind.
-const LAG: u64 = 300;
+/// A member has caught up when it is at most this far behind.
+const LAG_MAX_MS: u64 = 300;
 
 pub async fn run() -> Result<()> {
     let mut settings = Settings::steady().with_short_log();
@@ -63,7 +64,7 @@ pub(super) async fn add(
         loop {
             let committed =
                 cluster.leader().and_then(status).context("there is no leader")?.commit_index;
-            world::sleep(LAG).await;
+            world::sleep(LAG_MAX_MS).await;
             if cluster
                 .machine(id)
                 .and_then(status)

@@ -11,17 +11,17 @@ use crate::world::disk::DiskFault;
 use crate::world::random::{between, chance, pick};
 use crate::world::{self, now};
 
-/// Milliseconds. More is written in this time than either limit below allows.
-const DURATION: u64 = 12_000;
+/// Long enough for the clients to write more than `WAL_BYTES_MAX` or `WAL_CAPACITY`.
+const FAULT_MS: u64 = 12_000;
 const BYTES_PER_SECOND: u64 = 80 << 10;
 const HELD_BYTES_MAX: u64 = 64 << 10;
-/// The held bytes, the segments that `--max-wals` retains, and what is written while a purge waits for a flush.
+/// Covers `HELD_BYTES_MAX`, the segments that `--max-wals` retains, and what is written while a purge waits for a flush.
 const WAL_BYTES_MAX: u64 = 512 << 10;
 /// The size of the WAL's device in runs where only the lack of space makes the leader purge.
 const WAL_CAPACITY: u64 = 768 << 10;
 
 /// Faults for followers only, because a leader may keep leading with them. A slow link is listed twice: such a follower
-/// makes progress, so the leader holds its log up to the limit.
+/// makes progress, so the leader retains entries for it up to `held_bytes_max`.
 const FOLLOWER_FAULTS: [Fault; 7] = [
     Fault::Disk(DiskFault::Hung, BOTH),
     Fault::SlowLink,
@@ -63,16 +63,16 @@ pub async fn run() -> Result<()> {
     let faults: Vec<_> = sick.iter().map(|machine| Active::inject(fault, machine)).collect();
     let bytes_max = if has_small_disks { WAL_CAPACITY } else { WAL_BYTES_MAX };
     tokio::select! {
-        () = world::sleep(DURATION) => {}
+        () = world::sleep(FAULT_MS) => {}
         failed = keep_serving(&healthy, grace) => failed?,
-        failed = stay_bounded(cluster, &healthy, bytes_max) => failed?,
+        failed = monitor_wal_size(cluster, &healthy, bytes_max) => failed?,
     }
     drop(faults);
     scenario::recovered(cluster).await?;
     scenario::finish(cluster, clients).await
 }
 
-/// Returns when one of the members fails a request, later than `grace` milliseconds from now.
+/// Waits `grace` milliseconds, then probes the members with writes and reads. Returns only if a probe fails.
 pub(super) async fn keep_serving(healthy: &[&'static Machine], grace: u64) -> Result<()> {
     world::sleep(grace).await;
     loop {
@@ -84,7 +84,7 @@ pub(super) async fn keep_serving(healthy: &[&'static Machine], grace: u64) -> Re
     }
 }
 
-async fn stay_bounded(cluster: &Cluster, healthy: &[&Machine], bytes_max: u64) -> Result<()> {
+async fn monitor_wal_size(cluster: &Cluster, healthy: &[&Machine], bytes_max: u64) -> Result<()> {
     let start = now();
     loop {
         for machine in healthy {

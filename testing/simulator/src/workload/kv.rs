@@ -37,8 +37,7 @@ pub(super) async fn run() {
     }
 }
 
-/// # Errors
-/// The member did not serve a put and a linearizable read promptly.
+/// Checks that the member promptly serves a put and a linearizable read.
 pub async fn write_and_read(machine: &'static Machine) -> Result<(), Status> {
     perform(machine, KvRequest::Put(pick(&KEYS)), SHORT_TIMEOUT).await?;
     perform(machine, KvRequest::Read, SHORT_TIMEOUT).await
@@ -46,9 +45,9 @@ pub async fn write_and_read(machine: &'static Machine) -> Result<(), Status> {
 
 async fn perform(machine: &'static Machine, request: KvRequest, limit: u64) -> Result<(), Status> {
     let id = HISTORY.lock().begin_kv(request);
-    let sent = send(machine, request, value_of(id), limit);
+    let reply = send(machine, request, value_of(id), limit);
     let summary = |outcome: &KvOutcome| (outcome.revision, outcome.has_written);
-    let outcome = traced(machine, format!("#{id} {request:?}"), sent, summary).await?;
+    let outcome = traced(machine, format!("#{id} {request:?}"), reply, summary).await?;
     HISTORY.lock().complete_kv(id, outcome);
     Ok(())
 }

@@ -20,7 +20,7 @@ pub(super) async fn run() {
         let stay = Duration::from_millis(between(300..=2500));
         let machine = CLUSTER.wait().any();
         let ended = tokio::time::timeout(stay, follow(machine, &mut next)).await;
-        // A simulated member never shuts down gracefully, so a snapshot must have ended the stream.
+        // A simulated member never shuts down gracefully, so this error means that installing a snapshot wrongly ended the stream.
         if matches!(ended, Ok(Err(status)) if status.message() == "etcdserver: server stopped") {
             trace::fail(&format!("m{} ended a watch, although it is not stopping", machine.number));
         }
@@ -28,7 +28,7 @@ pub(super) async fn run() {
     }
 }
 
-/// `next` is the first revision that has not been received.
+/// Watches on `machine` and records the events. Advances `next`, the first revision that has not been received.
 async fn follow(machine: &'static Machine, next: &mut i64) -> Result<(), Status> {
     trace::note(format!("client: watch from revision {next} on m{}", machine.number));
     let (key, range_end) = key_range();

@@ -76,9 +76,9 @@ impl SimulatedDisk {
         files.iter().filter_map(|path| self.files.open(path).ok()?.len().ok()).sum()
     }
 
-    /// Makes a file or a directory disappear for good.
+    /// Removes a file or a directory durably.
     pub fn lose(&self, path: &Path) -> io::Result<()> {
-        // The underlying disk cannot remove a directory.
+        // Rename it instead, because the underlying disk cannot remove a directory.
         self.files.rename(path, Path::new(&format!("/lost-{:x}", random::next())))?;
         self.files.sync_dir(Path::new("/"))
     }
@@ -187,7 +187,7 @@ struct SimulatedFile {
 
 impl SimulatedFile {
     /// Fails if the device has no room for the file to reach `length`.
-    fn grow(&self, length: u64) -> io::Result<()> {
+    fn check_room(&self, length: u64) -> io::Result<()> {
         let growth = length.saturating_sub(self.file.len()?);
         match growth > 0 && self.disk.room(self.device).is_some_and(|room| room < growth) {
             true => Err(io::ErrorKind::StorageFull.into()),
@@ -207,7 +207,7 @@ impl File for SimulatedFile {
     }
 
     fn write_all_at(&self, data: &[u8], offset: u64) -> io::Result<()> {
-        self.grow(offset + data.len() as u64)?;
+        self.check_room(offset + data.len() as u64)?;
         if let Err(error) = self.disk.allocate(self.device) {
             // A write that runs out of space can be partial.
             let written = random::between(0..=data.len() as u64) as usize / 512 * 512;
@@ -223,7 +223,7 @@ impl File for SimulatedFile {
     }
 
     fn set_len(&self, length: u64) -> io::Result<()> {
-        self.grow(length)?;
+        self.check_room(length)?;
         self.disk.allocate(self.device)?;
         self.file.set_len(length)
     }

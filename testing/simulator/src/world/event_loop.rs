@@ -29,7 +29,7 @@ pub fn wake_at(time: u64, waker: Waker) {
     TIMERS.lock().entry(time).or_default().push(waker);
 }
 
-/// Runs `scenario` in a simulated process on machine 0, and exits with the result.
+/// Runs `scenario` in a simulated process on machine 0, whose clock does not drift, and exits with the result.
 pub fn run(
     seed: u64,
     prints_trace: bool,

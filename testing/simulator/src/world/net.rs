@@ -17,13 +17,13 @@ use super::{Process, now, random, sleep, wake_at};
 
 /// Messages in flight per direction before the sender waits, like a flow-control window.
 const WINDOW: usize = 32;
-/// Milliseconds for which a throttled stream waits before it sends its next share of bytes.
+/// Milliseconds for which a throttled stream waits between two batches of bytes.
 const THROTTLE_STEP: u64 = 20;
 
 static FAULTS: Mutex<Vec<NetFault>> = Mutex::new(Vec::new());
 static STREAMS: Mutex<Vec<Weak<Link>>> = Mutex::new(Vec::new());
 
-/// Machines are given by number.
+/// Machines are given by number. Machine 0 runs the clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NetFault {
     /// Nothing that `from` sends arrives at `to`.
@@ -65,7 +65,7 @@ pub fn can_call(from: usize, to: usize) -> bool {
     !blocks.into_iter().any(has)
 }
 
-/// Delays messages to machine `to` for as long as their `size` takes at the current bandwidth.
+/// Delays messages to machine `to` by their transfer time. Bytes that do not fill a step are charged to the next message.
 pub fn throttled<T: Send + 'static>(
     to: usize,
     messages: BoxStream<'static, T>,
@@ -116,7 +116,7 @@ fn links() -> Vec<Arc<Link>> {
     streams.iter().filter_map(Weak::upgrade).collect()
 }
 
-/// State shared by both directions of a stream.
+/// State shared by both directions of a stream: 0 carries the requests, and 1 the responses.
 struct Link {
     caller: &'static Process,
     callee: &'static Process,
@@ -182,7 +182,7 @@ struct Pipe<T> {
     wakers: Arc<Wakers>,
     /// Messages with their times of arrival. `None` ends the stream.
     in_flight: Mutex<VecDeque<(u64, Option<T>)>>,
-    is_abandoned: AtomicBool,
+    is_receiver_gone: AtomicBool,
 }
 
 impl<T> Pipe<T> {
@@ -194,7 +194,7 @@ impl<T> Pipe<T> {
             to: ends[1 - direction],
             wakers: link.directions[direction].clone(),
             in_flight: Mutex::default(),
-            is_abandoned: AtomicBool::new(false),
+            is_receiver_gone: AtomicBool::new(false),
         })
     }
 
@@ -214,7 +214,7 @@ impl<T> Pipe<T> {
         poll_fn(|cx| {
             self.wakers.writer.register(cx.waker());
             let is_cancelled =
-                self.is_abandoned.load(Relaxed) && self.link.carries(self.to, self.from);
+                self.is_receiver_gone.load(Relaxed) && self.link.carries(self.to, self.from);
             if is_cancelled || self.link.is_broken_for(self.from, self.to) {
                 return Poll::Ready(());
             }
@@ -272,7 +272,7 @@ impl<T> Stream for Receiver<T> {
 
 impl<T> Drop for Receiver<T> {
     fn drop(&mut self) {
-        self.pipe.is_abandoned.store(true, Relaxed);
+        self.pipe.is_receiver_gone.store(true, Relaxed);
         self.pipe.wakers.writer.wake();
     }
 }

@@ -10,7 +10,7 @@ use tokio::task::JoinHandle;
 
 use super::{net, now};
 
-/// An idle runtime checks its timers this often, so they fire up to this late.
+/// Milliseconds. An idle runtime checks its timers this often, so they fire up to this late.
 const TIMER_RESOLUTION: u64 = 10;
 
 static LIVE: Mutex<Vec<&'static Process>> = Mutex::new(Vec::new());
@@ -26,7 +26,7 @@ pub struct Process {
     pub machine: usize,
     runtime: Runtime,
     started: u64,
-    /// Speed of its clock in thousandths of true time.
+    /// The speed of the process's clock in thousandths: 1000 keeps true time.
     rate: u64,
     /// The true time to which the runtime's clock has been advanced.
     stepped: AtomicU64,
@@ -82,10 +82,10 @@ impl Process {
 
     /// The reading of its monotonic clock.
     pub fn uptime(&self) -> Duration {
-        self.local(self.stepped.load(Relaxed))
+        self.uptime_at(self.stepped.load(Relaxed))
     }
 
-    fn local(&self, time: u64) -> Duration {
+    fn uptime_at(&self, time: u64) -> Duration {
         Duration::from_millis((time - self.started) * self.rate / 1000)
     }
 
@@ -100,7 +100,7 @@ impl Process {
         self.runtime.enter()
     }
 
-    /// Steps the process if its clock is behind the true time.
+    /// Advances the clock and runs the ready tasks, if the clock is behind the true time.
     pub(super) fn catch_up(&'static self) {
         if self.stepped.load(Relaxed) < now() {
             self.step();
@@ -109,7 +109,7 @@ impl Process {
 
     /// Advances the clock to the present and runs tasks until all of them wait.
     fn step(&'static self) {
-        let elapsed = self.local(now()) - self.local(self.stepped.swap(now(), Relaxed));
+        let elapsed = self.uptime_at(now()) - self.uptime_at(self.stepped.swap(now(), Relaxed));
         let metrics = self.runtime.metrics();
         CURRENT.set(Some(self));
         self.runtime.block_on(async {

@@ -77,10 +77,10 @@ impl fmt::Display for Line {
 pub(super) fn install(seed: u64, prints_all: bool) {
     SETTINGS.get_or_init(|| (seed, prints_all));
     tracing::subscriber::set_global_default(MemberLogs).expect("installed only here");
-    std::panic::set_hook(Box::new(|panic| fail(&format!("{} {panic}", machine()))));
+    std::panic::set_hook(Box::new(|panic| fail(&format!("{} {panic}", machine_name()))));
 }
 
-fn machine() -> String {
+fn machine_name() -> String {
     format!("m{}", Process::current().map_or(0, |process| process.machine))
 }
 
@@ -99,7 +99,7 @@ impl Subscriber for MemberLogs {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut text = Text(format!("{}:", machine()));
+        let mut text = Text(format!("{}:", machine_name()));
         event.record(&mut text);
         // Leave out this warning, because whether it is logged depends on real time.
         if !text.0.contains("slow fdatasync") {
