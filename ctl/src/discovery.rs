@@ -24,8 +24,8 @@ pub async fn endpoints(flags: &Global) -> Outcome<Vec<String>> {
 ///
 /// # Errors
 /// Both SRV lookups failed.
-pub async fn look_up(domain: &str, name: &str, takes_insecure: bool) -> Outcome<Vec<String>> {
-    let found = quorate_cluster::connection::discover(domain, name, takes_insecure).await;
+pub async fn look_up(domain: &str, name: &str, allow_insecure: bool) -> Outcome<Vec<String>> {
+    let found = quorate_cluster::connection::discover(domain, name, allow_insecure).await;
     let found = found.map_err(|text| Failure::new(exit::ERROR, text))?;
     for endpoint in &found.ignored {
         print_error(format!("ignoring discovered insecure endpoint {endpoint:?}"));

@@ -4,7 +4,6 @@ use crate::failure::{Failure, exit};
 use crate::terminal::log;
 use quorate_storage::{Exported, StoppedError};
 
-/// Logs a warning if the export found that the write-ahead log has lost entries.
 pub fn warn_of_lost_entries(exported: &Exported) {
     if let Some(lost) = &exported.lost {
         let text = "the write-ahead log has lost entries; using the remaining ones";

@@ -12,7 +12,6 @@ pub fn unsigned(text: &str) -> Result<u64, String> {
     crate::go::parse_uint(text, 0)
 }
 
-/// A duration such as `5s`.
 pub fn duration(text: &str) -> Result<Duration, String> {
     crate::go::parse_duration(text)
 }

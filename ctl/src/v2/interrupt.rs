@@ -2,7 +2,6 @@
 
 use super::error::Outcome;
 
-/// Runs `work` until it finishes or the user presses Ctrl-C.
 pub async fn until_interrupted(work: impl Future<Output = Outcome>) -> Outcome {
     tokio::select! {
         outcome = work => outcome,

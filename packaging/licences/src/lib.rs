@@ -10,8 +10,8 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use serde::Deserialize;
 
-/// Prefixes of licence file names, matched case-insensitively.
-const NAMES: [&str; 5] = ["license", "licence", "copying", "notice", "unlicense"];
+/// How licence file names start, matched case-insensitively.
+const FILE_PREFIXES: [&str; 5] = ["license", "licence", "copying", "notice", "unlicense"];
 
 #[derive(Deserialize)]
 struct Metadata {
@@ -56,6 +56,7 @@ struct Dependency {
 
 #[derive(Deserialize)]
 struct DependencyKind {
+    /// `None` for a normal dependency, otherwise `dev` or `build`.
     kind: Option<String>,
 }
 
@@ -82,20 +83,20 @@ impl Licences {
         let mut page =
             String::from("Third-party crates in these binaries, and their licences:\n\n");
         let mut texts: BTreeMap<String, Vec<String>> = BTreeMap::new();
-        for found in self.linked(programs) {
-            let name = format!("{} {}", found.name, found.version);
-            let terms = found.license.as_deref().unwrap_or("see its text");
+        for krate in self.linked(programs) {
+            let name = format!("{} {}", krate.name, krate.version);
+            let terms = krate.license.as_deref().unwrap_or("see its text");
             let dir =
-                Path::new(&found.manifest_path).parent().context("manifest path has no parent")?;
-            let (own, carried) = (texts_in(dir)?, texts_below(dir)?);
+                Path::new(&krate.manifest_path).parent().context("manifest path has no parent")?;
+            let (own, vendored) = (texts_in(dir)?, texts_below(dir)?);
             if own.is_empty() {
                 // The crate ships no licence text, so name its authors. The standard text of its licence is listed
                 // further down, because other crates ship it.
-                writeln!(page, "{name}: {terms}, by {}", found.authors.join(", "))?;
+                writeln!(page, "{name}: {terms}, by {}", krate.authors.join(", "))?;
             } else {
                 writeln!(page, "{name}: {terms}")?;
             }
-            for text in BTreeSet::from_iter(own.into_iter().chain(carried)) {
+            for text in BTreeSet::from_iter(own.into_iter().chain(vendored)) {
                 texts.entry(text).or_default().push(name.clone());
             }
         }
@@ -111,22 +112,22 @@ impl Licences {
         let nodes: BTreeMap<&str, &Node> =
             resolve.nodes.iter().map(|node| (node.id.as_str(), node)).collect();
         let crates: BTreeMap<&str, &Crate> =
-            packages.iter().map(|found| (found.id.as_str(), found)).collect();
-        let is_root = |found: &&Crate| found.source.is_none() && programs.contains(&&*found.name);
+            packages.iter().map(|krate| (krate.id.as_str(), krate)).collect();
+        let is_root = |krate: &&Crate| krate.source.is_none() && programs.contains(&&*krate.name);
         let mut next: Vec<&str> =
-            packages.iter().filter(is_root).map(|found| found.id.as_str()).collect();
+            packages.iter().filter(is_root).map(|krate| krate.id.as_str()).collect();
         let mut seen = BTreeSet::new();
         while let Some(id) = next.pop() {
             // Proc macros and their dependencies are not linked.
-            let is_linked = crates.get(id).is_some_and(|found| !found.is_macro());
+            let is_linked = crates.get(id).is_some_and(|krate| !krate.is_macro());
             if is_linked && seen.insert(id) {
                 let needed = nodes.get(id).into_iter().flat_map(|node| &node.deps);
-                next.extend(needed.filter(|one| one.is_linked()).map(|one| one.pkg.as_str()));
+                next.extend(needed.filter(|dep| dep.is_linked()).map(|dep| dep.pkg.as_str()));
             }
         }
         let mut linked: Vec<&Crate> =
             seen.iter().filter_map(|id| crates.get(id).copied()).collect();
-        linked.retain(|found| found.source.is_some());
+        linked.retain(|krate| krate.source.is_some());
         linked.sort_by(|a, b| (&a.name, &a.version).cmp(&(&b.name, &b.version)));
         linked
     }
@@ -162,7 +163,7 @@ fn texts_in(dir: &Path) -> Result<Vec<String>> {
     for entry in fs::read_dir(dir).with_context(|| dir.display().to_string())? {
         let path = entry?.path();
         let name = path.file_name().unwrap_or_default().to_string_lossy().to_lowercase();
-        if path.is_file() && NAMES.iter().any(|begins| name.starts_with(begins)) {
+        if path.is_file() && FILE_PREFIXES.iter().any(|prefix| name.starts_with(prefix)) {
             paths.push(path);
         }
     }
@@ -185,10 +186,10 @@ mod tests {
     fn a_program_has_its_crates_and_texts() {
         let licences = Licences::of_this_tree().unwrap();
         let page = licences.page(&["quorate-server"]).unwrap();
-        for there in
+        for present in
             ["\nopenraft 0.", "\nredb ", "\nrustls ", "Permission is hereby granted", "Jason Evans"]
         {
-            assert!(page.contains(there), "{there:?}");
+            assert!(page.contains(present), "{present:?}");
         }
         for absent in ["\nproptest ", "\nserde_derive ", "\nratatui", "\nquorate-"] {
             assert!(!page.contains(absent), "{absent:?}");

@@ -4,6 +4,6 @@
 use libfuzzer_sys::fuzz_target;
 
 fuzz_target!(|data: &[u8]| {
-    let Some((piece, data)) = data.split_first() else { return };
-    quorate_http::fuzzing::feed(data, usize::from(*piece) * 8);
+    let Some((chunk_size, data)) = data.split_first() else { return };
+    quorate_http::fuzzing::feed(data, usize::from(*chunk_size) * 8);
 });

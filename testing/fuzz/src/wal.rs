@@ -22,7 +22,7 @@ fuzz_target!(|data: &[u8]| {
     let cut = if mode & 2 == 0 { bytes.len() } else { bytes.len() * usize::from(mode >> 2) / 64 };
     let (first, second) = bytes.split_at(cut.min(bytes.len()));
     let dir = Path::new("wal");
-    let name = |n: usize, first: u64| -> PathBuf { dir.join(format!("{n:016x}-{first:016x}.wal")) };
+    let name = |n: usize, index: u64| -> PathBuf { dir.join(format!("{n:016x}-{index:016x}.wal")) };
     let mut files = vec![(name(0, 0), Arc::new(MemoryFile(first.to_vec())))];
     if mode & 2 != 0 {
         files.push((name(1, 2), Arc::new(MemoryFile(second.to_vec()))));
@@ -47,13 +47,14 @@ fuzz_target!(|data: &[u8]| {
 /// Fixes the CRC chain of all decodable records, because the fuzzer cannot guess CRCs.
 fn fix_checksums(data: &[u8]) -> Vec<u8> {
     let (mut out, mut rest, mut crc) = (Vec::new(), data, 0);
-    while let Some((field, behind)) = rest.split_first_chunk::<8>() {
-        let field = u64::from_le_bytes(*field);
-        let length = usize::try_from(field & 0x00ff_ffff_ffff_ffff).unwrap_or(usize::MAX);
-        let padding = if field >> 63 == 1 { (field >> 56 & 7) as usize } else { 0 };
-        let Some(body) = behind.get(..length) else { break };
+    while let Some((header, tail)) = rest.split_first_chunk::<8>() {
+        let header = u64::from_le_bytes(*header);
+        let length = usize::try_from(header & 0x00ff_ffff_ffff_ffff).unwrap_or(usize::MAX);
+        let padding = if header >> 63 == 1 { (header >> 56 & 7) as usize } else { 0 };
+        let Some(body) = tail.get(..length) else { break };
         let Ok(mut record) = walpb::Record::decode(body) else { break };
         match record.r#type {
+            // A CRC record repeats the running CRC and adds nothing to it.
             4 => crc = if out.is_empty() { 0 } else { crc },
             _ => crc = crc32c::crc32c_append(crc, record.data.as_deref().unwrap_or_default()),
         }
@@ -67,7 +68,7 @@ fn fix_checksums(data: &[u8]) -> Vec<u8> {
         out.extend((body.len() as u64 | flag).to_le_bytes());
         out.extend(body);
         out.resize(out.len() + pad, 0);
-        rest = behind.get(length + padding..).unwrap_or_default();
+        rest = tail.get(length + padding..).unwrap_or_default();
     }
     out.extend(rest);
     out

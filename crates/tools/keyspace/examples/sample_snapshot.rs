@@ -29,7 +29,7 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     write_file(&file, path, |image| {
         image.begin_bucket(bucket::KEY).map_err(Error::io("write", path))?;
         while rows % BATCH != 0 || file.metadata().map_err(Error::io("read", path))?.len() < size {
-            let row = pair(rows, value_bytes).encode_to_vec();
+            let row = key_value(rows, value_bytes).encode_to_vec();
             let revision = Revision { main: rows + 2, sub: 0 }.encode();
             image.push(&revision, &row).map_err(Error::io("write", path))?;
             rows += 1;
@@ -44,19 +44,19 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     Ok(())
 }
 
-fn pair(row: i64, value_bytes: usize) -> KeyValue {
-    let created = if row % 5 == 4 { row - 4 } else { row };
-    let resource = RESOURCES[created as usize % RESOURCES.len()];
+fn key_value(row: i64, value_bytes: usize) -> KeyValue {
+    let first_row = if row % 5 == 4 { row - 4 } else { row };
+    let resource = RESOURCES[first_row as usize % RESOURCES.len()];
     // Hexadecimal text, which compresses about as well as real objects do.
     let noise = |at: usize| {
         (row as u64 * 4099 + at as u64).wrapping_pow(5).wrapping_mul(0x9e37_79b9_7f4a_7c15)
     };
     KeyValue {
-        key: format!("/registry/{resource}/ns-{}/{created:x}", created / 8 % 100).into(),
+        key: format!("/registry/{resource}/ns-{}/{first_row:x}", first_row / 8 % 100).into(),
         value: (0..value_bytes).map(|at| b"0123456789abcdef"[(noise(at) >> 60) as usize]).collect(),
-        create_revision: created + 2,
+        create_revision: first_row + 2,
         mod_revision: row + 2,
-        version: if created == row { 1 } else { 2 },
+        version: if first_row == row { 1 } else { 2 },
         lease: 0,
     }
 }

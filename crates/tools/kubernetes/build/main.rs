@@ -54,7 +54,7 @@ fn schema_sources() -> Result<PathBuf> {
     Ok(Path::new(manifest.ok_or("k8s-pb is not a dependency")?).with_file_name("src"))
 }
 
-/// Returns the `apiVersion` of each package that has one.
+/// Sets the JSON names and rules in `messages`. Returns the `apiVersion` of each package that has one.
 fn apply_rules<'a>(rules: &'a str, messages: &mut Messages) -> Result<BTreeMap<&'a str, &'a str>> {
     let (mut package, mut api_versions) = ("", BTreeMap::new());
     for line in rules.lines().filter(|line| !line.starts_with('#')) {

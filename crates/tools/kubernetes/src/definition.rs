@@ -4,7 +4,7 @@
 
 use serde_json::{Map, Value};
 
-/// Members of `spec` that apply to all versions in `v1beta1`, with their name in each version of `v1`.
+/// The fields that `v1beta1` has once in `spec`, and their names in `v1`, which repeats them in each of `spec.versions`.
 const SHARED: [(&str, &str); 4] = [
     ("validation", "schema"),
     ("subresources", "subresources"),

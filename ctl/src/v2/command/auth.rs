@@ -6,12 +6,12 @@ use crate::v2::error::Outcome;
 use crate::v2::session::Session;
 use http::{Method, StatusCode};
 
-pub async fn run(session: &Session, is_on: bool) -> Outcome {
+pub async fn run(session: &Session, enable: bool) -> Outcome {
     session.expect_args(0, "No arguments accepted")?;
     let mut client = session.client().await?;
-    let method = if is_on { Method::PUT } else { Method::DELETE };
+    let method = if enable { Method::PUT } else { Method::DELETE };
     let response = client.call(&HttpRequest::new(method, &["v2", "auth", "enable"])).await?;
     response.expect_with_message(&[StatusCode::OK, StatusCode::CREATED])?;
-    print_line(if is_on { "Authentication Enabled" } else { "Authentication Disabled" });
+    print_line(if enable { "Authentication Enabled" } else { "Authentication Disabled" });
     Ok(())
 }

@@ -32,10 +32,10 @@ pub async fn run(session: &Session) -> Outcome {
 }
 
 /// Appends the keys of all descendants, one per line.
-fn list(node: &Node, has_slashes: bool, text: &mut String) {
+fn list(node: &Node, mark_dirs: bool, text: &mut String) {
     for child in node.nodes.iter().flatten() {
-        let slash = if child.dir && has_slashes { "/" } else { "" };
+        let slash = if child.dir && mark_dirs { "/" } else { "" };
         text.push_str(&format!("{}{slash}\n", child.key));
-        list(child, has_slashes, text);
+        list(child, mark_dirs, text);
     }
 }

@@ -89,7 +89,7 @@ impl History {
     }
 
     pub(super) fn check_kv(&self) {
-        // The revision that each acknowledged write created.
+        // Maps a revision to the acknowledged write that created it.
         let mut authors = BTreeMap::new();
         for (id, operation) in self.kv.iter().enumerate() {
             let Some((time, outcome)) = &operation.outcome else { continue };
@@ -109,7 +109,7 @@ impl History {
         }
         // Every other revision of these keys must come from a request that got no response, and
         // each such request can explain only one revision.
-        let mut unknown: Vec<_> =
+        let mut pending: Vec<_> =
             (0..self.kv.len()).filter(|id| self.kv[*id].outcome.is_none()).collect();
         for (number, revision) in (2..).zip(&self.revisions) {
             if authors.contains_key(&number)
@@ -117,11 +117,11 @@ impl History {
             {
                 continue;
             }
-            let Some(index) = unknown.iter().position(|id| self.could_create(*id, number)) else {
+            let Some(index) = pending.iter().position(|id| self.could_create(*id, number)) else {
                 let reason = format!("revision {number} was not requested, or repeats a write");
                 trace::fail_at(revision.applied_at, &reason);
             };
-            unknown.remove(index);
+            pending.remove(index);
         }
     }
 

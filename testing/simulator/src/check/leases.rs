@@ -21,7 +21,7 @@ pub fn lease_key(id: i64) -> Bytes {
 
 #[derive(Default)]
 pub struct LeaseRecord {
-    ttl: u64,
+    ttl_secs: u64,
     /// When each successful grant or renewal was sent.
     pub confirmed: Vec<u64>,
     /// The send time of each request whose response showed that the lease exists.
@@ -39,8 +39,8 @@ impl LeaseRecord {
 
     /// The time until which the holder may rely on the lease, allowing for clock drift and rounding.
     fn promised_until(&self) -> u64 {
-        let ttl = self.ttl * 1_000_000 / (1000 + CLOCK_DRIFT) - 2;
-        let promised = self.confirmed.iter().max().map_or(0, |sent| sent + ttl);
+        let ttl_ms = self.ttl_secs * 1_000_000 / (1000 + CLOCK_DRIFT) - 2;
+        let promised = self.confirmed.iter().max().map_or(0, |sent| sent + ttl_ms);
         promised.min(self.given_up_at.unwrap_or(u64::MAX))
     }
 }
@@ -56,7 +56,7 @@ pub(super) struct Hold {
 impl History {
     /// Returns the new lease's id.
     pub fn begin_lease(&mut self, ttl: i64) -> i64 {
-        self.leases.push(LeaseRecord { ttl: ttl.unsigned_abs(), ..Default::default() });
+        self.leases.push(LeaseRecord { ttl_secs: ttl.unsigned_abs(), ..Default::default() });
         self.leases.len() as i64
     }
 
@@ -92,8 +92,8 @@ impl History {
     pub(super) fn check_leases(&self) {
         for (id, lease) in (1..).zip(&self.leases) {
             let Some(ended_at) = lease.ended_at else { continue };
-            // A request that was sent in the millisecond in which the lease ended counts too, because it cannot have
-            // arrived before that.
+            // A request sent after the lease ended must not find it alive. That includes one sent in the same
+            // millisecond, because it cannot have arrived before the lease ended.
             if let Some(sent) =
                 lease.confirmed.iter().chain(&lease.seen_alive).find(|sent| **sent >= ended_at)
             {

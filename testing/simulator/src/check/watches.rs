@@ -21,7 +21,7 @@ impl History {
         self.deliveries.push(Delivery { time: now(), revisions, events });
     }
 
-    /// Returns the revision at which the watcher resumes.
+    /// Only checks that a compaction justifies cancelling a watch at `next`. Returns the revision to resume at.
     pub fn record_watch_compacted(&self, next: i64, compact_revision: i64) -> i64 {
         if compact_revision <= next || compact_revision > self.compacted {
             trace::fail(&format!(

@@ -17,15 +17,15 @@ use tonic::{Response, Status};
 use super::Machine;
 use crate::world::net::{self, Reset};
 
-/// Waits for a unary response for at most `limit` milliseconds.
+/// Waits for a unary response.
 ///
 /// # Errors
 /// The member's error, or `DEADLINE_EXCEEDED`.
 pub async fn call<T>(
-    limit: u64,
+    timeout_ms: u64,
     request: impl Future<Output = Result<Response<T>, Status>>,
 ) -> Result<T, Status> {
-    let response = tokio::time::timeout(Duration::from_millis(limit), request).await;
+    let response = tokio::time::timeout(Duration::from_millis(timeout_ms), request).await;
     Ok(response.map_err(|_| Status::deadline_exceeded("client deadline exceeded"))??.into_inner())
 }
 

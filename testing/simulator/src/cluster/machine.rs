@@ -35,13 +35,13 @@ pub struct Machine {
     /// The number of snapshot transfers that have reached the member.
     pub snapshots_received: AtomicU64,
     is_removed: AtomicBool,
-    condition: Mutex<Condition>,
+    dir_state: Mutex<DirState>,
     server: Mutex<Server>,
 }
 
 /// What has happened to the data directory.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Condition {
+enum DirState {
     Intact,
     /// The next start writes the restored database first.
     AwaitsRestore,
@@ -69,7 +69,8 @@ impl Machine {
         settings: &Settings,
     ) -> Result<&'static Machine> {
         let is_restored = settings.is_restored && !cluster.members.is_empty();
-        let condition = if is_restored { Condition::AwaitsRestore } else { Condition::Intact };
+        let dir_state = if is_restored { DirState::AwaitsRestore } else { DirState::Intact };
+        // A dead process is the placeholder until the first start.
         let process = Process::start(number, 1000);
         process.kill();
         let machine = Machine {
@@ -80,7 +81,7 @@ impl Machine {
             voted_in: AtomicU64::new(0),
             snapshots_received: AtomicU64::new(0),
             is_removed: AtomicBool::new(false),
-            condition: Mutex::new(condition),
+            dir_state: Mutex::new(dir_state),
             server: Mutex::new(Server { process, context: None, router: None }),
         };
         machine.create_directory(cluster, settings, is_restored)?;
@@ -103,12 +104,12 @@ impl Machine {
     /// Removes files of the member, which must be down.
     pub fn lose_files(&self, paths: &[PathBuf]) -> Result<()> {
         trace::milestone(format!("m{} loses {paths:?}", self.number));
-        *self.condition.lock() = Condition::Incomplete;
+        *self.dir_state.lock() = DirState::Incomplete;
         self.voted_in.store(0, Relaxed);
         Ok(paths.iter().try_for_each(|path| self.disk.lose(path))?)
     }
 
-    /// Gives the member, which must be down, what it would create in an empty directory with its original flags.
+    /// Replaces the data directory with a new one, as the member's original flags would create it. The member must be down.
     pub fn lose_directory(&self) -> Result<()> {
         let cluster = CLUSTER.wait();
         self.lose_files(std::slice::from_ref(&cluster.config.data_dir))?;
@@ -119,7 +120,7 @@ impl Machine {
     /// second cluster, so their revisions are no longer recorded.
     pub fn refound(&self) -> Result<()> {
         self.lose_directory()?;
-        *self.condition.lock() = Condition::Refounded;
+        *self.dir_state.lock() = DirState::Refounded;
         Ok(())
     }
 
@@ -166,7 +167,7 @@ impl Machine {
                 Err(error) if format!("{error:#}").contains("no storage space") => {
                     trace::note(format!("m{}: {error:#}", self.number));
                 }
-                Err(error) if *self.condition.lock() == Condition::Incomplete => {
+                Err(error) if *self.dir_state.lock() == DirState::Incomplete => {
                     trace::milestone(format!("m{}: {error:#}", self.number));
                     self.held_down.fetch_add(1, Relaxed);
                 }
@@ -195,17 +196,17 @@ impl Machine {
             cores: 2,
             metrics: Metrics::new(false),
         };
-        if *self.condition.lock() == Condition::AwaitsRestore {
+        if *self.dir_state.lock() == DirState::AwaitsRestore {
             let (config, options) = (config.clone(), platform.backend.clone());
             let restore = move || restore::write_database(&config, options, &cluster.initial);
             quorate_threads::spawn_blocking(restore).await??;
-            *self.condition.lock() = Condition::Intact;
+            *self.dir_state.lock() = DirState::Intact;
         }
         let login = LoginOptions { tokens: TokenKind::Simple, by_certificate: false };
         let member = Member::start(config, AutoCompaction::Off, login, platform).await?;
         let member = &*Box::leak(Box::new(member));
         let context = member.context().clone();
-        if *self.condition.lock() != Condition::Refounded {
+        if *self.dir_state.lock() != DirState::Refounded {
             tokio::spawn(record_revisions(self.number, context.state.clone()));
         }
         self.check_vote_survived(&context).await;
@@ -228,8 +229,7 @@ impl Machine {
         }
     }
 
-    /// Checks that a restarted member has not forgotten the term of its last vote. This must run
-    /// before any peer can reach the member, which would otherwise learn the term from that peer.
+    /// Must run before any peer can reach the restarted member, which could relearn a forgotten term from that peer.
     async fn check_vote_survived(&self, context: &SharedContext) {
         let voted_in = self.voted_in.load(Relaxed);
         // Raft publishes its term from a separate task, so let that task run first.

@@ -35,9 +35,9 @@ impl ChangeWriter {
     pub fn push(&mut self, kv: &KeyValue) -> Result<()> {
         let sub = if kv.mod_revision == self.last.main { self.last.sub + 1 } else { 0 };
         self.last = Revision { main: kv.mod_revision, sub };
-        let mut row = Vec::new();
-        RevisionKey { revision: self.last, is_tombstone: kv.version == 0 }.encode_to(&mut row);
-        self.image.push(&row, &kv.encode_to_vec()).map_err(Error::Scratch)
+        let mut row_key = Vec::new();
+        RevisionKey { revision: self.last, is_tombstone: kv.version == 0 }.encode_to(&mut row_key);
+        self.image.push(&row_key, &kv.encode_to_vec()).map_err(Error::Scratch)
     }
 
     /// Returns `snapshot` with the changes, as a view at `revision`. It is correct for the keys whose changes were all

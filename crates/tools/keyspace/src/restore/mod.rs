@@ -3,7 +3,8 @@
 //! 1. [`Plan::new`] compares the view with the cluster at one revision. It changes nothing.
 //! 2. [`Plan::review`] finds what would make the restore unsafe, and orders its writes.
 //! 3. [`Journal::create`] saves the plan with the old and new values, and syncs it. This is the undo file.
-//! 4. [`execute`] applies the journal, and checks that the keys last. Each write succeeds only if its key is still as the plan saw it.
+//! 4. [`execute`] applies the journal, and checks that no other client deletes the keys again.
+//!    Each write succeeds only if its key is still as the plan saw it.
 //!
 //! To resume, execute the journal again. To undo, [`Plan::undo`] turns the journal into a new plan.
 
