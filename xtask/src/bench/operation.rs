@@ -89,7 +89,7 @@ pub struct Client {
     value: Bytes,
     random: Random,
     /// The key that only this client compares and puts, and its last revision.
-    own: Bytes,
+    own_key: Bytes,
     own_revision: i64,
     /// Opened by the first renewal.
     session: Option<Session>,
@@ -112,7 +112,7 @@ impl Client {
             lease: LeaseClient::new(channel),
             value: value(),
             random: Random(n as u64 + 1),
-            own: format!("bench/txn/{now}/{n:08}").into(),
+            own_key: format!("bench/txn/{now}/{n:08}").into(),
             own_revision: 0,
             session: None,
         }
@@ -188,11 +188,11 @@ impl Client {
         let compare = Compare {
             result: CompareResult::Equal.into(),
             target: CompareTarget::Mod.into(),
-            key: self.own.clone(),
+            key: self.own_key.clone(),
             target_union: Some(TargetUnion::ModRevision(self.own_revision)),
             ..Compare::default()
         };
-        let put = Request::RequestPut(put(self.own.clone(), self.value.clone(), 0));
+        let put = Request::RequestPut(put(self.own_key.clone(), self.value.clone(), 0));
         let request = TxnRequest {
             compare: vec![compare],
             success: vec![RequestOp { request: Some(put) }],

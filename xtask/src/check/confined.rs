@@ -33,7 +33,7 @@ const SERVER: &[&str] = &[
     "crates/server/apply/src/",
     "crates/server/http/src/",
 ];
-const CRATES: &[&str] = &[
+const PRODUCT: &[&str] = &[
     "server/src/",
     "crates/shared/storage/src/",
     "crates/server/metrics/src/",
@@ -58,7 +58,7 @@ const MAINS: &[&str] =
 const RAFT_ONLY: &str =
     "openraft may be used only in crates/server/raft/src, so that it can be replaced";
 const CLOCK: &str = "the state machine must be deterministic. Let the proposer put the time or random value into the entry";
-const OUTSIDE: &str = "the state machine must not use files, sockets or the environment. Pass the value in from the caller";
+const NO_IO: &str = "the state machine must not use files, sockets or the environment. Pass the value in from the caller";
 const THREADS: &str = "use quorate_threads, so that the simulator can schedule it";
 /// The code that runs in the simulator.
 const SIMULATED: &[&str] = &[
@@ -98,18 +98,18 @@ const RESTRICTIONS: &[Restriction] = &[
     },
     Restriction {
         word: "anyhow",
-        within: CRATES,
+        within: PRODUCT,
         except: MAINS,
         why: "anyhow is for main.rs, xtask and tests. Give the module an error enum with thiserror",
     },
     Restriction { word: "Instant::now", within: DETERMINISTIC, except: &[], why: CLOCK },
     Restriction { word: "SystemTime", within: DETERMINISTIC, except: &[], why: CLOCK },
     Restriction { word: "rand", within: DETERMINISTIC, except: &[], why: CLOCK },
-    Restriction { word: "std::fs", within: DETERMINISTIC, except: &[], why: OUTSIDE },
-    Restriction { word: "std::net", within: DETERMINISTIC, except: &[], why: OUTSIDE },
-    Restriction { word: "std::env", within: DETERMINISTIC, except: &[], why: OUTSIDE },
-    Restriction { word: "tokio::net", within: DETERMINISTIC, except: &[], why: OUTSIDE },
-    Restriction { word: "tokio::fs", within: DETERMINISTIC, except: &[], why: OUTSIDE },
+    Restriction { word: "std::fs", within: DETERMINISTIC, except: &[], why: NO_IO },
+    Restriction { word: "std::net", within: DETERMINISTIC, except: &[], why: NO_IO },
+    Restriction { word: "std::env", within: DETERMINISTIC, except: &[], why: NO_IO },
+    Restriction { word: "tokio::net", within: DETERMINISTIC, except: &[], why: NO_IO },
+    Restriction { word: "tokio::fs", within: DETERMINISTIC, except: &[], why: NO_IO },
     Restriction {
         word: "task::spawn_blocking",
         within: SIMULATED,
@@ -122,26 +122,26 @@ const RESTRICTIONS: &[Restriction] = &[
         except: &["crates/server/mvcc/src/open.rs", "crates/server/mvcc/src/parallel.rs"],
         why: THREADS,
     },
-    Restriction { word: "unbounded_channel", within: CRATES, except: &[], why: UNBOUNDED },
-    Restriction { word: "mpsc::channel()", within: CRATES, except: &[], why: UNBOUNDED },
-    Restriction { word: "todo!", within: CRATES, except: &[], why: "finish it, or leave it out" },
+    Restriction { word: "unbounded_channel", within: PRODUCT, except: &[], why: UNBOUNDED },
+    Restriction { word: "mpsc::channel()", within: PRODUCT, except: &[], why: UNBOUNDED },
+    Restriction { word: "todo!", within: PRODUCT, except: &[], why: "finish it, or leave it out" },
     Restriction {
         word: "unimplemented!",
-        within: CRATES,
+        within: PRODUCT,
         except: &[],
         why: "finish it, or leave it out",
     },
 ];
 
 /// Storage engine crates, each of which may be used in only one file.
-const ONE_FILE: [&str; 2] = ["sled", "redb"];
+const ENGINES: [&str; 2] = ["sled", "redb"];
 
 pub fn check(sources: &[Source]) -> Vec<Violation> {
     let restrictions = RESTRICTIONS
         .iter()
         .flat_map(|restriction| sources.iter().flat_map(|source| violations(restriction, source)));
     restrictions
-        .chain(ONE_FILE.iter().flat_map(|engine| engine_violations(engine, sources)))
+        .chain(ENGINES.iter().flat_map(|engine| engine_violations(engine, sources)))
         .collect()
 }
 
@@ -163,7 +163,7 @@ fn engine_violations(engine: &str, sources: &[Source]) -> Vec<Violation> {
     let path = format!("{engine}::");
     let uses_engine = |source: &&Source| {
         SERVER.iter().any(|place| source.path.starts_with(place))
-            && source.product.lines().any(|line| names_crate(line, &path))
+            && source.product.lines().any(|line| uses_crate(line, &path))
     };
     let users: Vec<&Source> = sources.iter().filter(uses_engine).collect();
     let message = |source: &&Source| {
@@ -178,7 +178,7 @@ fn engine_violations(engine: &str, sources: &[Source]) -> Vec<Violation> {
     if users.len() > 1 { users.iter().map(message).collect() } else { Vec::new() }
 }
 
-fn names_crate(line: &str, path: &str) -> bool {
+fn uses_crate(line: &str, path: &str) -> bool {
     line.match_indices(path).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         // `engine::redb::Redb` and `self::redb::` are our own modules.

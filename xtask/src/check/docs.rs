@@ -31,6 +31,7 @@ pub fn dependencies(workspace: &str, table: &str) -> Vec<Violation> {
     found
 }
 
+/// The line number, crate name and purpose of each row.
 fn rows(table: &str) -> Vec<(usize, String, String)> {
     let mut found = Vec::new();
     for (n, line) in table.lines().enumerate() {
@@ -68,9 +69,9 @@ pub fn changelog(text: &str) -> Vec<Violation> {
 }
 
 /// Checks that the last cell of each invariant in `docs/ARCHITECTURE.md` cites, in backticks, tests that exist.
-pub fn invariants(plan: &str, sources: &[Source]) -> Vec<Violation> {
+pub fn invariants(page: &str, sources: &[Source]) -> Vec<Violation> {
     let path = "docs/ARCHITECTURE.md";
-    let part = plan.lines().enumerate().skip_while(|(_, line)| *line != "## Invariants").skip(1);
+    let part = page.lines().enumerate().skip_while(|(_, line)| *line != "## Invariants").skip(1);
     let part = part.take_while(|(_, line)| !line.starts_with("## "));
     let rows = part.filter(|(_, line)| line.starts_with("| ") && !line.starts_with("| #"));
     let mut found = Vec::new();

@@ -13,7 +13,7 @@ pub const OLD_SPELLINGS: &str = "server/src/config/deprecated.rs";
 
 pub fn check(flags: &str, old: &str, page: &str) -> Vec<Violation> {
     match make(flags, old) {
-        Ok(made) if made == page => Vec::new(),
+        Ok(expected) if expected == page => Vec::new(),
         Ok(_) => {
             let message = "this page is out of date. Run `cargo xtask flags`.";
             vec![Violation::new(PAGE, 0, message)]
@@ -33,7 +33,7 @@ pub struct FlagLine {
     pub help: String,
 }
 
-fn lines(flags: &str) -> impl Iterator<Item = Result<FlagLine>> {
+fn parse_flags(flags: &str) -> impl Iterator<Item = Result<FlagLine>> {
     calls(flags, "flag(").map(|line| match <[String; 6]>::try_from(arguments(line)) {
         Ok([group, name, _, default, support, help]) => {
             Ok(FlagLine { group, name, default, support, help })
@@ -44,7 +44,7 @@ fn lines(flags: &str) -> impl Iterator<Item = Result<FlagLine>> {
 
 /// The server's flags, in table order.
 pub fn server_flags() -> Result<Vec<FlagLine>> {
-    lines(&super::source::text(FLAGS)?).collect()
+    parse_flags(&super::source::text(FLAGS)?).collect()
 }
 
 /// Flag names from older etcd releases that are still accepted.
@@ -68,10 +68,10 @@ pub fn make(flags: &str, old: &str) -> Result<String> {
          An unknown flag makes the server exit with code 2.\n",
     );
     let mut group = String::new();
-    for line in lines(flags) {
-        let FlagLine { group: of, name, default, support, help } = line?;
-        if of != group {
-            group.clone_from(&of);
+    for line in parse_flags(flags) {
+        let FlagLine { group: section, name, default, support, help } = line?;
+        if section != group {
+            group.clone_from(&section);
             write!(
                 page,
                 "\n## {group}\n\n| Flag | Default | Status | Description |\n|---|---|---|---|\n"
@@ -108,15 +108,15 @@ fn calls<'a>(text: &'a str, function: &'a str) -> impl Iterator<Item = &'a str> 
 /// Splits argument text at commas, and unquotes string literals.
 fn arguments(call: &str) -> Vec<String> {
     let mut found = vec![String::new()];
-    let mut is_text = false;
+    let mut in_string = false;
     let mut characters = call.chars();
     while let Some(character) = characters.next() {
         let last = found.last_mut().expect("there is always one argument");
         match character {
-            '"' => is_text = !is_text,
-            '\\' if is_text => last.extend(characters.next()),
-            ',' if !is_text => found.push(String::new()),
-            ' ' if !is_text => {}
+            '"' => in_string = !in_string,
+            '\\' if in_string => last.extend(characters.next()),
+            ',' if !in_string => found.push(String::new()),
+            ' ' if !in_string => {}
             other => last.push(other),
         }
     }

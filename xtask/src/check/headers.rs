@@ -16,10 +16,10 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
 
 fn header(source: &Source) -> Option<Violation> {
     let first = source.text.lines().next().unwrap_or_default();
-    let message = first.strip_prefix("//!").map(str::trim);
-    let fault = match message {
+    let summary = first.strip_prefix("//!").map(str::trim);
+    let fault = match summary {
         None => "the file does not open with `//!`. Describe its purpose",
-        Some(message) if message.chars().count() < HEADER_MIN_CHARS => {
+        Some(summary) if summary.chars().count() < HEADER_MIN_CHARS => {
             "the `//!` comment is too short. Describe the file's purpose"
         }
         Some(_) => return None,
@@ -32,12 +32,12 @@ fn logic(source: &Source) -> Vec<Violation> {
     if !is_interface || source.path.contains("/tests/") {
         return Vec::new();
     }
-    let shown = strip::test_items(&source.code);
+    let without_tests = strip::test_items(&source.code);
     let is_logic = |line: &str| {
         let line = line.strip_prefix("pub(crate) ").or(line.strip_prefix("pub ")).unwrap_or(line);
         LOGIC.iter().any(|word| line.starts_with(word))
     };
-    let lines = shown.lines().enumerate().filter(|(_, line)| is_logic(line));
+    let lines = without_tests.lines().enumerate().filter(|(_, line)| is_logic(line));
     let message = "this file may hold only modules and re-exports. Move this item to a submodule.";
     lines.map(|(n, _)| Violation::new(&source.path, n + 1, message)).collect()
 }

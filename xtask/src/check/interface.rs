@@ -23,16 +23,16 @@ const TOOLS: [(&str, &str); 3] = [
 ];
 
 pub fn check() -> Result<()> {
-    let today = offered(None)?;
+    let current = public_names(None)?;
     let releases = repo::root().join("testing/released");
     let mut gone = Vec::new();
     for release in std::fs::read_dir(&releases).with_context(|| releases.display().to_string())? {
         let release = release?.path();
         let file = release.join("interface.txt");
-        let offered = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+        let listed = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
         let name = release.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        let is_gone = |line: &&str| !line.is_empty() && !today.contains(*line);
-        gone.extend(offered.lines().filter(is_gone).map(|line| format!("{name}: {line}")));
+        let is_gone = |line: &&str| !line.is_empty() && !current.contains(*line);
+        gone.extend(listed.lines().filter(is_gone).map(|line| format!("{name}: {line}")));
     }
     if !gone.is_empty() {
         let n = gone.len();
@@ -52,13 +52,13 @@ pub struct Options {
 }
 
 pub fn print(options: &Options) -> Result<()> {
-    offered(options.programs.clone())?.iter().for_each(|line| println!("{line}"));
+    public_names(options.programs.clone())?.iter().for_each(|line| println!("{line}"));
     Ok(())
 }
 
 /// Every command, flag, metric and JSON field, as the lines of `interface.txt`. Without `programs`,
 /// builds this checkout's binaries.
-fn offered(programs: Option<PathBuf>) -> Result<BTreeSet<String>> {
+fn public_names(programs: Option<PathBuf>) -> Result<BTreeSet<String>> {
     let programs = match programs {
         Some(programs) => programs,
         None => {
@@ -74,9 +74,9 @@ fn offered(programs: Option<PathBuf>) -> Result<BTreeSet<String>> {
         found.insert(format!("flag quorate-server --{name}"));
     }
     let dir = tempfile::tempdir()?;
-    for (tool, word) in TOOLS {
+    for (tool, generate) in TOOLS {
         let into = dir.path().join(tool);
-        repo::output(Command::new(programs.join(tool)).arg(word).arg(&into))?;
+        repo::output(Command::new(programs.join(tool)).arg(generate).arg(&into))?;
         let script = into.join("completions").join(format!("{tool}.bash"));
         let script =
             std::fs::read_to_string(&script).with_context(|| script.display().to_string())?;
@@ -125,8 +125,8 @@ fn runtime_interface(programs: &Path, dir: &Path) -> Result<Vec<String>> {
     };
     ctl(&["put", "greeting", "hello"])?;
     let metrics = repo::output(Command::new("curl").args(["-sSf", &format!("{url}/metrics")]))?;
-    let kinds = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
-    let mut found: Vec<String> = kinds.map(|name| format!("metric {name}")).collect();
+    let names = metrics.lines().filter_map(|line| line.strip_prefix("# TYPE ")?.split(' ').next());
+    let mut found: Vec<String> = names.map(|name| format!("metric {name}")).collect();
     let mut json = |name: &str, text: &str| -> Result<()> {
         let value: Value = serde_json::from_str(text).with_context(|| format!("{name}: {text}"))?;
         let mut paths = BTreeSet::new();

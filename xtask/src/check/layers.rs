@@ -1,4 +1,4 @@
-//! Checks imports between the server's components against the layering in `docs/ARCHITECTURE.md`.
+//! Checks imports between the server's components ("parts") against the layering in `docs/ARCHITECTURE.md`.
 //!
 //! `manifests` checks dependencies between crates. This rule also covers components that share a crate.
 
@@ -9,7 +9,7 @@ const LEAVES: [&str; 3] = ["types", "clock", "metrics"];
 /// Components that hold replicated state. They never import each other.
 const STATE: [&str; 6] = ["mvcc", "v2", "lease", "auth", "cluster", "alarm"];
 
-/// What each component may import, besides the leaves.
+/// What each component may import, besides the leaves. `"STATE"` stands for all components in `STATE`.
 const ALLOWED: [(&str, &[&str]); 21] = [
     ("main", &["cli", "config", "logging", "node"]),
     ("cli", &["config", "logging", "node"]),
@@ -39,16 +39,15 @@ const ALLOWED: [(&str, &[&str]); 21] = [
 ];
 
 /// Crates that contain several components, one per top-level module.
-const SHARED: [&str; 2] = ["server", "state"];
+const COMPOUND: [&str; 2] = ["server", "state"];
 /// Components that are whole crates. The server also imports `quorate_metrics` as `crate::metrics`.
 const CRATES: [&str; 8] = ["metrics", "storage", "tls", "mvcc", "v2", "raft", "apply", "http"];
 
 pub fn check(sources: &[Source]) -> Vec<Violation> {
-    sources.iter().flat_map(part).collect()
+    sources.iter().flat_map(violations).collect()
 }
 
-/// The violations in one file. In this module, a `part` is a server component.
-fn part(source: &Source) -> Vec<Violation> {
+fn violations(source: &Source) -> Vec<Violation> {
     let Some(part) = part_of(&source.path) else { return Vec::new() };
     let mut found = Vec::new();
     if !is_part(part) {
@@ -94,7 +93,7 @@ fn part_of(path: &str) -> Option<&str> {
     }
     let first = inside.split('/').next()?;
     let part = first.trim_end_matches(".rs");
-    (SHARED.contains(&dir) && part != "lib" && part != "bin").then_some(part)
+    (COMPOUND.contains(&dir) && part != "lib" && part != "bin").then_some(part)
 }
 
 /// `crates/server/raft/src/log/mod.rs` → (`raft`, `log/mod.rs`).
@@ -105,7 +104,7 @@ fn split_at_src(path: &str) -> Option<(&str, &str)> {
 
 /// Whether the file is the `lib.rs` of one of the server's crates.
 pub fn is_interface(path: &str) -> bool {
-    matches!(split_at_src(path), Some((name, "lib.rs")) if CRATES.contains(&name) || SHARED.contains(&name))
+    matches!(split_at_src(path), Some((name, "lib.rs")) if CRATES.contains(&name) || COMPOUND.contains(&name))
 }
 
 /// The directory that holds a file's submodules.
@@ -114,40 +113,40 @@ pub fn module_dir(path: &str) -> &str {
     ["/mod", "/lib", "/main"].iter().find_map(|name| stem.strip_suffix(name)).unwrap_or(stem)
 }
 
-/// The components that a file imports, with line numbers. An import is a crate name, a `crate::` path in a shared crate, or a
+/// The components that a file imports, with line numbers. An import is a crate name, a `crate::` path in a compound crate, or a
 /// chain of `super::` that leaves the file's component.
 fn imports(source: &Source) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    let mut roots: Vec<String> = SHARED.iter().map(|name| format!("quorate_{name}::")).collect();
+    let mut roots: Vec<String> = COMPOUND.iter().map(|name| format!("quorate_{name}::")).collect();
     let (dir, inside) = split_at_src(&source.path).unwrap_or_default();
-    if SHARED.contains(&dir) {
+    if COMPOUND.contains(&dir) {
         roots.push("crate::".to_owned());
         let depth = module_dir(inside).split('/').count();
         roots.push("super::".repeat(depth));
     }
     for root in roots {
-        for (at, line) in named(source, &root) {
+        for (at, line) in find_paths(source, &root) {
             let names = first_segments(&source.code[at + root.len()..]);
             found.extend(names.into_iter().map(|name| (line, name)));
         }
     }
     for part in CRATES {
-        let lines = named(source, &format!("quorate_{part}"));
+        let lines = find_paths(source, &format!("quorate_{part}"));
         found.extend(lines.into_iter().map(|(_, line)| (line, part.to_owned())));
     }
     found
 }
 
 /// The offset and line of each path that starts with `root`.
-fn named(source: &Source, root: &str) -> Vec<(usize, usize)> {
-    let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    let begins = |at: &usize| {
+fn find_paths(source: &Source, root: &str) -> Vec<(usize, usize)> {
+    let is_ident = |c: char| c.is_alphanumeric() || c == '_';
+    let is_match = |at: &usize| {
         let before = source.code[..*at].chars().next_back();
         let after = source.code[at + root.len()..].chars().next();
-        let goes_on = root.ends_with(is_part) && after.is_some_and(is_part);
-        !before.is_some_and(|c| is_part(c) || c == ':') && !goes_on
+        let is_longer_name = root.ends_with(is_ident) && after.is_some_and(is_ident);
+        !before.is_some_and(|c| is_ident(c) || c == ':') && !is_longer_name
     };
-    let places = source.code.match_indices(root).map(|(at, _)| at).filter(begins);
+    let places = source.code.match_indices(root).map(|(at, _)| at).filter(is_match);
     places.map(|at| (at, source.code[..at].matches('\n').count() + 1)).collect()
 }
 

@@ -56,9 +56,9 @@ fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec
             found.push(Violation::new(path, line, message));
         }
     }
-    let takes_lints = entries(text, "[lints]").iter().any(|(_, name)| name == "workspace");
+    let inherits_lints = entries(text, "[lints]").iter().any(|(_, name)| name == "workspace");
     let has_reason = text.lines().any(|line| line.starts_with(OWN_LINTS));
-    if !takes_lints && !has_reason {
+    if !inherits_lints && !has_reason {
         let message = format!(
             "the crate does not inherit the workspace's lints. Inherit them, or add a comment: `{OWN_LINTS} …`."
         );
@@ -68,12 +68,12 @@ fn crate_manifest(path: &str, text: &str, manifests: &[(String, String)]) -> Vec
 }
 
 /// Checks the dependency column of the crate table in `docs/ARCHITECTURE.md` against each `Cargo.toml`.
-pub fn plan(plan: &str, manifests: &[(String, String)]) -> Vec<Violation> {
+pub fn plan(architecture: &str, manifests: &[(String, String)]) -> Vec<Violation> {
     let short = |name: &str| name.trim_start_matches("quorate-").to_owned();
     let is_ours = |name: &String| name.starts_with("quorate-") || name == "testbed";
     let row = |dir: &str| {
         let begin = format!("| `{dir}` |");
-        plan.lines().enumerate().find(|(_, line)| line.starts_with(&begin))
+        architecture.lines().enumerate().find(|(_, line)| line.starts_with(&begin))
     };
     let mut found = Vec::new();
     for (path, text) in manifests.iter().filter(|(path, _)| !path.starts_with(THIRD_PARTY)) {

@@ -10,7 +10,7 @@ pub fn check(sources: &[Source]) -> Vec<Violation> {
 }
 
 fn path(source: &Source) -> Option<Violation> {
-    // That directory holds the crates that both products use, and is no module.
+    // `crates/shared` is exempt: it holds the crates that both products use, and is not a module.
     let stem = source.path.trim_start_matches("crates/shared/").trim_end_matches(".rs");
     let part = stem.split('/').find(|part| VAGUE_NAMES.contains(part))?;
     let message = format!("`{part}` is too vague. Name the file after its contents.");

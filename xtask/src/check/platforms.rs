@@ -23,7 +23,7 @@ const SYSTEMS: [System; 2] = [
 ];
 
 /// A fake C compiler that emits empty objects. It fails on `-?`, which is how build scripts rule out MSVC.
-const NO_COMPILER: &str = r#"#!/bin/sh
+const FAKE_COMPILER: &str = r#"#!/bin/sh
 output=
 for word in "$@"; do
     case "$previous" in -o) output=$word ;; esac
@@ -37,7 +37,7 @@ done
 pub fn check() -> Result<()> {
     let compiler = repo::target_dir().join("no-compiler");
     let shown = || compiler.display().to_string();
-    fs::write(&compiler, NO_COMPILER).with_context(shown)?;
+    fs::write(&compiler, FAKE_COMPILER).with_context(shown)?;
     fs::set_permissions(&compiler, fs::Permissions::from_mode(0o755)).with_context(shown)?;
     for System { target, tools } in &SYSTEMS {
         let mut rustup = std::process::Command::new("rustup");

@@ -75,7 +75,7 @@ impl Options {
         phases.iter().any(|&phase| self.selects(phase))
     }
 
-    /// The number of objects that operation counts derive from.
+    /// `objects`, capped at the standard workload. Operation counts derive from it.
     pub fn measured_objects(&self) -> u32 {
         self.objects.min(STANDARD_OBJECTS)
     }

@@ -15,8 +15,7 @@ use crate::bench::optimised::run_optimised;
 use crate::bench::servers::{Server, Servers, Subject, in_order};
 use testbed::{Cluster, Plan, Process, Usage, free_ports};
 
-/// A quota that is large enough for the leases and revisions of a long run. It is passed to both
-/// servers.
+/// Gives both servers room for the leases and revisions of a long run.
 const QUOTA_FLAG: &str = "--quota-backend-bytes=8589934592";
 
 #[derive(clap::Args)]
@@ -46,7 +45,6 @@ pub struct Options {
     built: bool,
 }
 
-/// Measures with an optimised build: an unoptimised client would be the bottleneck.
 pub fn run(options: &Options) -> Result<()> {
     if options.built {
         return measure(options);
@@ -110,7 +108,7 @@ impl Bench<'_> {
         for &case in self.cases {
             let cpu = || Ok(cluster.usage()?.cpu);
             let sample = self.sample(&urls, case, &cpu).await?;
-            self.note(report, case, &sample);
+            self.record(report, case, &sample);
         }
         let peak_rss_bytes = cluster.usage()?.peak_rss_bytes;
         let (subject, round) = (self.subject, self.round);
@@ -134,7 +132,7 @@ impl Bench<'_> {
         for &case in self.cases.iter().filter(|case| case.has_floor()) {
             let cpu = || Ok(Usage::of(echo.pid()?)?.cpu);
             let sample = self.sample(std::slice::from_ref(&url), case, &cpu).await?;
-            self.note(report, case, &sample);
+            self.record(report, case, &sample);
         }
         echo.kill()
     }
@@ -153,7 +151,7 @@ impl Bench<'_> {
         sample.with_context(|| format!("{case} on {:?}", self.subject))
     }
 
-    fn note(&self, report: &mut Report, case: Case, sample: &Sample) {
+    fn record(&self, report: &mut Report, case: Case, sample: &Sample) {
         let record = Record::new(self.members, case, self.subject, self.round, sample);
         eprintln!(
             "bench: {} member(s), round {}, {:<8} {case:<24} {:>9.0}/s  p50 {:>8.2} ms  p99 {:>8.1} ms  CPU {:>7.1} µs",

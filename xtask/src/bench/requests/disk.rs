@@ -14,7 +14,7 @@ const RECORD: [u8; 400] = [b'r'; 400];
 /// Preallocated, like a WAL segment.
 const FILE_BYTES: usize = 4 << 20;
 const PAGE: usize = 4096;
-const TIME: Duration = Duration::from_millis(300);
+const MEASURE_FOR: Duration = Duration::from_millis(300);
 
 /// A minimal WAL.
 pub struct BareLog {
@@ -44,12 +44,12 @@ impl BareLog {
 /// The median latency of a synced write, in microseconds.
 pub fn synced_write_us(dir: &Path) -> Result<f64> {
     let log = BareLog::create(dir)?;
-    let (start, mut took) = (Instant::now(), Vec::new());
-    while start.elapsed() < TIME {
+    let (start, mut latencies) = (Instant::now(), Vec::new());
+    while start.elapsed() < MEASURE_FOR {
         let begin = Instant::now();
         log.append()?;
-        took.push(begin.elapsed());
+        latencies.push(begin.elapsed());
     }
-    took.sort_unstable();
-    Ok(took[took.len() / 2].as_secs_f64() * 1e6)
+    latencies.sort_unstable();
+    Ok(latencies[latencies.len() / 2].as_secs_f64() * 1e6)
 }

@@ -113,7 +113,7 @@ impl Report {
             let of = |subject| self.measurements(members, case, subject);
             let (ours, theirs, floor) =
                 (of(Subject::Quorate), of(Subject::Etcd), of(Subject::Floor));
-            let floor = floor.map_or_else(|| "-".to_owned(), |f| format!("{:.1}", f.cpu));
+            let floor = floor.map_or_else(|| "-".to_owned(), |m| format!("{:.1}", m.cpu));
             let line = format!(
                 "{case:<24}| {} | {} | {} | {floor:>9}",
                 columns(ours.as_ref()),
@@ -191,10 +191,10 @@ impl Report {
 fn columns(measurements: Option<&Measurements>) -> String {
     measurements.map_or_else(
         || format!("{:>39}", "-"),
-        |f| {
-            let errors = if f.errors == 0 { String::new() } else { format!("!{}", f.errors) };
-            let (p50, p99) = (f.p50 / 1e3, f.p99 / 1e3);
-            format!("{:>9.0}{p50:>9.2}{p99:>9.1}{:>9.1}{errors:>3}", f.rate, f.cpu)
+        |m| {
+            let errors = if m.errors == 0 { String::new() } else { format!("!{}", m.errors) };
+            let (p50, p99) = (m.p50 / 1e3, m.p99 / 1e3);
+            format!("{:>9.0}{p50:>9.2}{p99:>9.1}{:>9.1}{errors:>3}", m.rate, m.cpu)
         },
     )
 }
