@@ -36,14 +36,14 @@ impl Source {
 
 /// Whether `line` contains `word`, other than as part of a longer identifier.
 pub fn has_word(line: &str, word: &str) -> bool {
-    let is_part = |c: char| c.is_alphanumeric() || c == '_';
-    let (opens, closes) = (word.starts_with(is_part), word.ends_with(is_part));
+    let is_ident = |c: char| c.is_alphanumeric() || c == '_';
+    let (check_left, check_right) = (word.starts_with(is_ident), word.ends_with(is_ident));
     line.match_indices(word).any(|(at, _)| {
         let before = line[..at].chars().next_back();
         let after = line[at + word.len()..].chars().next();
-        let continues = opens && before.is_some_and(is_part);
-        let goes_on = closes && after.is_some_and(is_part);
-        !continues && !goes_on
+        let extends_left = check_left && before.is_some_and(is_ident);
+        let extends_right = check_right && after.is_some_and(is_ident);
+        !extends_left && !extends_right
     })
 }
 
@@ -91,8 +91,8 @@ pub fn listed(pattern: &str) -> Result<Vec<String>> {
     git.current_dir(repo::root()).args(["ls-files", "--cached", "--others", "--exclude-standard"]);
     let listing = repo::output(git.arg("--").arg(pattern))?;
     // A file removed but not yet committed is still listed.
-    let there = |path: &&str| repo::root().join(path).is_file();
-    Ok(listing.lines().filter(there).map(str::to_owned).collect())
+    let exists = |path: &&str| repo::root().join(path).is_file();
+    Ok(listing.lines().filter(exists).map(str::to_owned).collect())
 }
 
 /// Reads a file, given its path from the repository root.
@@ -117,8 +117,8 @@ fn mark_test_modules(sources: &mut [Source]) {
     }
     for source in sources {
         let stem = source.path.trim_end_matches(".rs");
-        let reached = |path: &String| stem == path || stem.starts_with(&format!("{path}/"));
-        if test_paths.iter().any(reached) {
+        let is_under = |path: &String| stem == path || stem.starts_with(&format!("{path}/"));
+        if test_paths.iter().any(is_under) {
             source.product.clear();
         }
     }

@@ -90,7 +90,7 @@ fn quoted_end(chars: &[char], at: usize, quote: char) -> usize {
     chars.len()
 }
 
-/// A character literal, but not a lifetime.
+/// Returns `at` if the quote starts a lifetime instead of a character literal.
 fn char_end(chars: &[char], at: usize) -> usize {
     let is_escape = chars.get(at + 1) == Some(&'\\');
     let is_plain = chars.get(at + 2) == Some(&'\'');

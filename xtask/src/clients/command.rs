@@ -25,7 +25,7 @@ pub fn run(options: &Options) -> Result<()> {
     ensure_prometheus(options.force)
 }
 
-/// Uses Debian's version, because the rule and query syntax has long been stable.
+/// Unpacks Prometheus, unless it is cached. Debian's version suffices, because the rule and query syntax has long been stable.
 pub fn ensure_prometheus(force: bool) -> Result<()> {
     let cached = repo::cache_dir().join("clients/prometheus");
     if force || !cached.exists() {

@@ -40,7 +40,7 @@ pub fn toolchain(client: Client) -> &'static str {
     }
 }
 
-/// Builds the executable `client` and its dependencies into an empty directory.
+/// Fills the empty `dir` with an executable named `client` and its dependencies.
 pub fn into(client: Client, dir: &Path) -> Result<()> {
     match client {
         Client::Go37

@@ -33,7 +33,7 @@ pub struct Programs {
 }
 
 impl Programs {
-    /// The binaries in `dir`. `server` overrides the server's.
+    /// The binaries in `dir`. `server`, if given, replaces `quorate-server`.
     pub fn in_dir(dir: &Path, server: Option<PathBuf>) -> Self {
         Self {
             server: server.unwrap_or_else(|| dir.join("quorate-server")),

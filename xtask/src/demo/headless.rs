@@ -13,21 +13,21 @@ use testbed::Member;
 const ELECTION_MAX: Duration = Duration::from_secs(15);
 const READY_MAX: Duration = Duration::from_secs(60);
 
-/// Runs all steps, and keeps the load running for at least `length`.
-pub async fn run_demo(env: &mut Environment, length: Duration) -> Result<()> {
+/// Runs all steps, and keeps the load running for at least `min_duration`.
+pub async fn run_demo(env: &mut Environment, min_duration: Duration) -> Result<()> {
     let start = Instant::now();
-    writes(env).await?;
-    leader_killed(env).await?;
-    let saved = backup(env).await?;
-    restore(env, &saved).await?;
-    mistake(env).await?;
-    while start.elapsed() < length {
+    await_writes(env).await?;
+    kill_leader(env).await?;
+    let saved = take_backup(env).await?;
+    restore_backup(env, &saved).await?;
+    delete_and_undo(env).await?;
+    while start.elapsed() < min_duration {
         tokio::time::sleep(Duration::from_millis(100)).await;
     }
-    nothing_was_lost(env).await
+    verify_nothing_lost(env).await
 }
 
-async fn writes(env: &Environment) -> Result<()> {
+async fn await_writes(env: &Environment) -> Result<()> {
     let start = Instant::now();
     while env.ledger.count().acknowledged < 50 {
         if start.elapsed() > ELECTION_MAX {
@@ -39,7 +39,7 @@ async fn writes(env: &Environment) -> Result<()> {
     Ok(())
 }
 
-async fn leader_killed(env: &mut Environment) -> Result<()> {
+async fn kill_leader(env: &mut Environment) -> Result<()> {
     let urls = env.cluster.client_urls();
     let old = reads::leader(&urls, ELECTION_MAX).await?;
     let start = Instant::now();
@@ -72,7 +72,7 @@ struct Backup {
 }
 
 /// Takes a backup in addition to the scheduled ones.
-async fn backup(env: &Environment) -> Result<Backup> {
+async fn take_backup(env: &Environment) -> Result<Backup> {
     let start = Instant::now();
     let manifest = env.agent_json(&["backup", "now"]).await?;
     let revision =
@@ -82,23 +82,23 @@ async fn backup(env: &Environment) -> Result<Backup> {
     Ok(Backup { id, revision })
 }
 
-/// Restores that backup into a new directory, boots a member on it and compares every key.
-async fn restore(env: &Environment, saved: &Backup) -> Result<()> {
+/// Restores `saved` into a new directory, boots a member on it and compares every key.
+async fn restore_backup(env: &Environment, saved: &Backup) -> Result<()> {
     let start = Instant::now();
-    let Member { process: mut member, client_url: client, peer_url: peer, data_dir, .. } =
+    let Member { process: mut member, client_url, peer_url: peer, data_dir, .. } =
         Member::new(&env.programs.server, env.work_dir(), "restored").single_node();
-    let layout = [
+    let flags = [
         "--name=restored".to_owned(),
         format!("--data-dir={}", data_dir.display()),
         format!("--initial-cluster=restored={peer}"),
         format!("--initial-advertise-peer-urls={peer}"),
     ];
     let mut args = vec!["restore", saved.id.as_str()];
-    args.extend(layout.iter().map(String::as_str));
+    args.extend(flags.iter().map(String::as_str));
     env.run_agent(&args).await?;
     let revision = saved.revision;
     member.start_and_wait(READY_MAX)?;
-    let restored = reads::keys(&client, PREFIX, 0).await?;
+    let restored = reads::keys(&client_url, PREFIX, 0).await?;
     let original = reads::keys(&env.cluster.client_urls()[0], PREFIX, revision).await?;
     if restored != original || restored.is_empty() {
         bail!(
@@ -116,7 +116,7 @@ async fn restore(env: &Environment, saved: &Backup) -> Result<()> {
 }
 
 /// Deletes a prefix and restores it under load. The next step checks that the restore kept the load's writes.
-async fn mistake(env: &Environment) -> Result<()> {
+async fn delete_and_undo(env: &Environment) -> Result<()> {
     let (start, before) = (Instant::now(), env.ledger.count().acknowledged);
     let mistake = Mistake::make(env).await?;
     if mistake.is_repaired(env).await? {
@@ -138,7 +138,7 @@ async fn mistake(env: &Environment) -> Result<()> {
     Ok(())
 }
 
-async fn nothing_was_lost(env: &mut Environment) -> Result<()> {
+async fn verify_nothing_lost(env: &mut Environment) -> Result<()> {
     env.stop_load().await;
     let urls = env.cluster.client_urls();
     let expected = env.ledger.keys();

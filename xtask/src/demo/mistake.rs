@@ -14,7 +14,7 @@ use crate::durability::reads;
 pub const ORDERS: &str = "/shop/orders/";
 /// Few enough to create all orders in one transaction.
 const N_ORDERS: usize = 120;
-/// How long the deletion may take to appear in the store.
+/// How long the deletion may take to appear in the backup store. Also limits the wait for a leader.
 const RECORDED_MAX: Duration = Duration::from_secs(90);
 
 pub async fn create_orders(client: &Client) -> Result<()> {
@@ -65,7 +65,7 @@ impl Mistake {
             }
             tokio::time::sleep(Duration::from_millis(500)).await;
         };
-        // Only the printed command knows whether the earlier state is in the deltas or in a full backup.
+        // Run the command that `history` suggests: only it knows whether the earlier state is in the deltas or a full backup.
         let undo = deletion["undo"].as_str().and_then(shlex::split);
         let undo = undo.context("the deletion has no undo command")?;
         let undo_file = format!("--undo-file={}", env.work_dir().join("orders.undo").display());

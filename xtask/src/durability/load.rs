@@ -28,14 +28,14 @@ pub struct Pace {
 }
 
 pub struct Load {
-    is_over: Arc<AtomicBool>,
+    stopping: Arc<AtomicBool>,
     tasks: JoinSet<()>,
 }
 
 impl Load {
     /// Starts the writers, which record acknowledged puts in the ledger.
     pub fn start(urls: &[String], ledger: &Arc<Ledger>, pace: Pace) -> Result<Self> {
-        let is_over = Arc::new(AtomicBool::new(false));
+        let stopping = Arc::new(AtomicBool::new(false));
         let mut tasks = JoinSet::new();
         for n in 0..pace.writers {
             let mut clients = Vec::new();
@@ -44,14 +44,14 @@ impl Load {
                 clients.push(KvClient::new(endpoint.connect_lazy()));
             }
             clients.rotate_left(n % urls.len().max(1));
-            tasks.spawn(write(n, clients, ledger.clone(), pace, is_over.clone()));
+            tasks.spawn(write(n, clients, ledger.clone(), pace, stopping.clone()));
         }
-        Ok(Self { is_over, tasks })
+        Ok(Self { stopping, tasks })
     }
 
     /// Lets every writer finish its put.
     pub async fn stop(mut self) {
-        self.is_over.store(true, Ordering::Relaxed);
+        self.stopping.store(true, Ordering::Relaxed);
         while self.tasks.join_next().await.is_some() {}
     }
 }
@@ -61,10 +61,10 @@ async fn write(
     mut clients: Vec<KvClient<Channel>>,
     ledger: Arc<Ledger>,
     pace: Pace,
-    is_over: Arc<AtomicBool>,
+    stopping: Arc<AtomicBool>,
 ) {
     let mut counter = pace.first;
-    while !is_over.load(Ordering::Relaxed) {
+    while !stopping.load(Ordering::Relaxed) {
         counter += 1;
         let key = format!("{PREFIX}{n}/{:03}", counter % KEYS_PER_WRITER);
         let put = PutRequest {

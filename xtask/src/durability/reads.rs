@@ -29,8 +29,8 @@ pub async fn leader(urls: &[String], limit: Duration) -> Result<String> {
     loop {
         for url in urls {
             if let Ok(status) = status(url).await {
-                let itself = status.header.map_or(0, |header| header.member_id);
-                if status.leader != 0 && status.leader == itself {
+                let own_id = status.header.map_or(0, |header| header.member_id);
+                if status.leader != 0 && status.leader == own_id {
                     return Ok(url.clone());
                 }
             }

@@ -65,15 +65,15 @@ pub fn run(options: &Options) -> Result<()> {
     let n_jobs = if network::is_isolated() { options.jobs.max(1) } else { 1 };
     let dirs = (0..n_jobs).map(|job| module.copy_files(&home, job));
     let dirs = dirs.collect::<Result<Vec<_>>>()?;
-    let first = run_all(&tests, &dirs, &programs)?;
+    let outcomes = run_all(&tests, &dirs, &programs)?;
     let mut summary = Summary::default();
-    for ((suite, test), mut outcome) in tests.iter().zip(first) {
-        let reason = known.get(test).map(String::as_str);
-        if outcome == Outcome::Failed && reason.is_none() && dirs.len() > 1 {
+    for ((suite, test), mut outcome) in tests.iter().zip(outcomes) {
+        let known_reason = known.get(test).map(String::as_str);
+        if outcome == Outcome::Failed && known_reason.is_none() && dirs.len() > 1 {
             outcome = suite.run(test, &programs, &dirs[0])?;
             println!("retried in isolation: {outcome} {test}");
         }
-        summary.add(test, outcome, reason);
+        summary.add(test, outcome, known_reason);
     }
     println!("{summary}");
     if !summary.unexpected.is_empty() {

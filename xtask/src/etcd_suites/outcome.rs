@@ -13,10 +13,10 @@ pub enum Outcome {
 impl Outcome {
     /// Parses `-test.v` output. The exit code is unreliable, because it is also non-zero if a passing test leaked something.
     pub fn of(test: &str, printed: &str) -> Outcome {
-        let output = |word: &str| printed.contains(&format!("--- {word}: {test} "));
-        if output("PASS") {
+        let reports = |word: &str| printed.contains(&format!("--- {word}: {test} "));
+        if reports("PASS") {
             Outcome::Passed
-        } else if output("SKIP") {
+        } else if reports("SKIP") {
             Outcome::Skipped
         } else {
             Outcome::Failed

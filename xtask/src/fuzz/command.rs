@@ -48,9 +48,9 @@ pub fn run(options: &Options) -> Result<()> {
     }
     let dir = repo::root().join("testing/fuzz");
     let programs = build(&dir)?;
-    let at_once = std::thread::available_parallelism().map_or(1, usize::from);
+    let n_cpus = std::thread::available_parallelism().map_or(1, usize::from);
     let mut found = Vec::new();
-    for batch in targets.chunks(at_once) {
+    for batch in targets.chunks(n_cpus) {
         std::thread::scope(|scope| {
             let running: Vec<_> = batch
                 .iter()

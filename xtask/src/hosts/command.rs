@@ -38,12 +38,12 @@ pub struct Options {
 }
 
 pub fn run(options: &Options) -> Result<()> {
-    ensure(&kubernetes_dir(), &PROGRAMS, options.force, download_kubernetes)?;
-    ensure(&system_dir()?, &["usr"], options.force, create_system)
+    provide(&kubernetes_dir(), &PROGRAMS, options.force, download_kubernetes)?;
+    provide(&system_dir()?, &["usr"], options.force, create_system)
 }
 
-/// Fills the cached directory again if it lacks one of `entries`.
-fn ensure(
+/// Links `target` to its directory in the cache, which `fill` rebuilds if it lacks one of `entries`.
+fn provide(
     target: &Path,
     entries: &[&str],
     force: bool,

@@ -34,13 +34,13 @@ pub struct Options {
 pub fn run(options: &Options) -> Result<()> {
     let programs = match &options.programs {
         Some(dir) => dir.clone(),
-        None => built_programs(options.dev)?,
+        None => build_programs(options.dev)?,
     };
     let dir = options.to.clone().unwrap_or_else(|| repo::root().join("target/package"));
-    let made = tempfile::Builder::new().prefix("quorate-package-").tempdir()?;
-    let pages = made.path().join("pages");
+    let scratch = tempfile::Builder::new().prefix("quorate-package-").tempdir()?;
+    let pages = scratch.path().join("pages");
     generated::write(&programs, &pages)?;
-    let Split { programs, symbols } = symbols::split(&programs, made.path())?;
+    let Split { programs, symbols } = symbols::split(&programs, scratch.path())?;
     let is_quick = options.dev || options.programs.is_some();
     let release = &Release::of_this_tree(&options.maintainer)?;
     let licences = &Licences::of_this_tree()?;
@@ -52,7 +52,7 @@ pub fn run(options: &Options) -> Result<()> {
         symbols: &symbols,
         is_quick,
     };
-    let files = build_all(&built, &dir)?;
+    let files = build_packages(&built, &dir)?;
     for file in &files {
         println!("{} ({} KiB)", file.display(), fs::metadata(file)?.len() / 1024);
     }
@@ -60,7 +60,7 @@ pub fn run(options: &Options) -> Result<()> {
 }
 
 /// Builds the binaries with the `dist` or the `dev` profile, and returns their directory.
-fn built_programs(dev: bool) -> Result<PathBuf> {
+fn build_programs(dev: bool) -> Result<PathBuf> {
     if dev {
         repo::build_all()?;
         return Ok(repo::target_dir().join("debug"));
@@ -69,7 +69,7 @@ fn built_programs(dev: bool) -> Result<PathBuf> {
     Ok(repo::target_dir().join("dist"))
 }
 
-fn build_all(built: &Built<'_>, dir: &Path) -> Result<Vec<PathBuf>> {
+fn build_packages(built: &Built<'_>, dir: &Path) -> Result<Vec<PathBuf>> {
     fs::create_dir_all(dir).with_context(|| dir.display().to_string())?;
     let mut files = Vec::new();
     for package in &PACKAGES {
@@ -112,7 +112,7 @@ mod tests {
             symbols: &symbols,
             is_quick: true,
         };
-        let files = build_all(&built, &dir.path().join("out")).unwrap();
+        let files = build_packages(&built, &dir.path().join("out")).unwrap();
         (dir, files)
     }
 

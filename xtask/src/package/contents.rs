@@ -15,13 +15,13 @@ pub enum Format {
     Rpm,
 }
 
-/// A package file with its source resolved.
+/// A file to package: `from` is its path on the build host, and `to` its install path.
 pub struct PackageFile {
     pub from: PathBuf,
     pub to: String,
     pub mode: u16,
     pub is_config: bool,
-    /// If set, `from` is the target of a symlink.
+    /// If set, `to` is a symlink that points to `from`.
     pub is_link: bool,
 }
 
@@ -132,7 +132,7 @@ const AGENT: &[Item] = &[
     ),
 ];
 
-const NAMES: &[Item] = &[
+const AS_ETCD: &[Item] = &[
     link("quorate-server", "/usr/bin/etcd"),
     link("quoratectl", "/usr/bin/etcdctl"),
     link("quoratectl", "/usr/bin/etcdutl"),
@@ -181,7 +181,7 @@ pub const PACKAGES: [Package; 5] = [
         summary: "Quorate under the names etcd, etcdctl and etcdutl",
         description: "Symbolic links that let existing scripts and units run Quorate as etcd,\n\
                       etcdctl and etcdutl, with the same flags, variables and files.",
-        items: NAMES,
+        items: AS_ETCD,
         needs: &["quorate-server", "quorate-tools"],
         replaces: &["etcd", "etcd-server", "etcd-client"],
         is_symbols: false,
@@ -235,21 +235,21 @@ impl Package {
             is_config: item.is_config,
             is_link: matches!(item.from, Source::Link(_)),
         };
-        let mut made = legal::of(self, built, format)?;
+        let mut extras = legal::of(self, built, format)?;
         for program in self.programs() {
-            made.extend(generated::of(program, built.pages, format)?);
+            extras.extend(generated::of(program, built.pages, format)?);
         }
         if self.is_symbols {
-            made.extend(symbols::files(built.symbols)?);
+            extras.extend(symbols::files(built.symbols)?);
         }
-        let made = made.into_iter().map(|generated::Page { from, to }| PackageFile {
+        let extras = extras.into_iter().map(|generated::Page { from, to }| PackageFile {
             from,
             to,
             mode: 0o644,
             is_config: false,
             is_link: false,
         });
-        Ok(self.items.iter().map(item).chain(made).collect())
+        Ok(self.items.iter().map(item).chain(extras).collect())
     }
 
     /// The maintainer script `packaging/scripts/STAGE` with its placeholders filled in, if the package has a service.

@@ -29,23 +29,23 @@ pub struct Page {
 
 /// Generates each binary's files into `into/NAME`.
 pub fn write(programs: &Path, into: &Path) -> Result<()> {
-    server(&into.join("quorate-server"))?;
+    write_server_files(&into.join("quorate-server"))?;
     let generate = [
         ("quoratectl", "generate"),
         ("quorate-backup-agent", "generate"),
         ("quorate-tui", "--generate"),
     ];
-    for (name, word) in generate {
-        repo::output(Command::new(programs.join(name)).arg(word).arg(into.join(name)))?;
+    for (name, argument) in generate {
+        repo::output(Command::new(programs.join(name)).arg(argument).arg(into.join(name)))?;
     }
-    plugin(&repo::output(Command::new(programs.join(PLUGIN)).arg("--help"))?, into)?;
+    write_plugin_man(&repo::output(Command::new(programs.join(PLUGIN)).arg("--help"))?, into)?;
     let mut agent = Command::new(programs.join("quorate-backup-agent"));
     let toml = repo::output(agent.args(["run", "--print-config"]))?;
-    settings("agent", "quorate-backup-agent", &agent_keys(&toml), into)
+    write_settings("agent", "quorate-backup-agent", &agent_keys(&toml), into)
 }
 
 /// The plugin passes most arguments on and has no clap definition, so its help is its man page.
-fn plugin(help: &str, into: &Path) -> Result<()> {
+fn write_plugin_man(help: &str, into: &Path) -> Result<()> {
     let help = help.replace('-', "\\-");
     let (about, usage) = help.split_once("\n\nUsage: ").context("the help has no usage")?;
     let page = format!(
@@ -59,17 +59,17 @@ fn plugin(help: &str, into: &Path) -> Result<()> {
 /// A config entry: help text, variable name and default.
 type Key = (String, String, String);
 
-/// Writes a config file: the template in `packaging/<dir>`, followed by all other variables, commented out.
-fn settings(dir: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
-    let head = repo::root().join(format!("packaging/{dir}/{program}.default"));
-    let head = std::fs::read_to_string(&head).with_context(|| head.display().to_string())?;
-    let is_in_head = |variable: &str| {
+/// Writes a config file: the template in `packaging/<dir>` (`head`), followed by all other variables, commented out.
+fn write_settings(dir: &str, program: &str, keys: &[Key], into: &Path) -> Result<()> {
+    let path = repo::root().join(format!("packaging/{dir}/{program}.default"));
+    let head = std::fs::read_to_string(&path).with_context(|| path.display().to_string())?;
+    let is_listed = |variable: &str| {
         let mut names =
             head.lines().filter_map(|line| line.trim_start_matches('#').split_once('='));
         names.any(|(name, _)| name == variable)
     };
     let mut text = format!("{head}\n# All other settings, with their defaults.\n");
-    for (help, variable, default) in keys.iter().filter(|(_, variable, _)| !is_in_head(variable)) {
+    for (help, variable, default) in keys.iter().filter(|(_, variable, _)| !is_listed(variable)) {
         let _ = write!(text, "\n# {help}\n#{variable}={default}\n");
     }
     Ok(std::fs::write(into.join(program).join(SETTINGS), text)?)
@@ -95,7 +95,7 @@ fn agent_keys(toml: &str) -> Vec<Key> {
     keys
 }
 
-fn server(into: &Path) -> Result<()> {
+fn write_server_files(into: &Path) -> Result<()> {
     let (man, completions) = (into.join("man"), into.join("completions"));
     for dir in [&man, &completions] {
         std::fs::create_dir_all(dir)?;
@@ -110,7 +110,7 @@ fn server(into: &Path) -> Result<()> {
     let keys = server_flags()?.into_iter();
     let keys = keys.map(|flag| (flag.help, variable("ETCD", &flag.name), flag.default));
     let root = into.parent().context("output path has no parent")?;
-    settings("server", "quorate-server", &keys.collect::<Vec<Key>>(), root)
+    write_settings("server", "quorate-server", &keys.collect::<Vec<Key>>(), root)
 }
 
 /// The server's flags as a clap command, used only to generate its man page and completions.
@@ -136,9 +136,9 @@ fn server_command() -> Result<clap::Command> {
     Ok(command)
 }
 
-/// A binary's gzipped man pages and its completions, with their install paths for `format`.
-pub fn of(program: &str, made: &Path, format: Format) -> Result<Vec<Page>> {
-    let dir = made.join(program);
+/// A binary's gzipped man pages and its completions, with their install paths for `format`. `output` is what `write` filled.
+pub fn of(program: &str, output: &Path, format: Format) -> Result<Vec<Page>> {
+    let dir = output.join(program);
     let mut pages = Vec::new();
     for from in files(&dir.join("man"))? {
         let name = from.file_name().context("a page has a name")?.to_string_lossy().into_owned();
@@ -201,7 +201,7 @@ mod tests {
     #[test]
     fn the_server_gets_a_man_page_and_completions() {
         let dir = tempfile::tempdir().unwrap();
-        server(&dir.path().join("quorate-server")).unwrap();
+        write_server_files(&dir.path().join("quorate-server")).unwrap();
         let pages = of("quorate-server", dir.path(), Format::Deb).unwrap();
         let targets: Vec<&str> = pages.iter().map(|page| page.to.as_str()).collect();
         assert_eq!(
@@ -223,7 +223,7 @@ mod tests {
     fn the_plugin_gets_only_a_man_page() {
         let dir = tempfile::tempdir().unwrap();
         let help = std::fs::read_to_string(repo::root().join("kubectl-plugin/src/help.txt"));
-        plugin(&help.unwrap(), dir.path()).unwrap();
+        write_plugin_man(&help.unwrap(), dir.path()).unwrap();
         let [page] = &of(PLUGIN, dir.path(), Format::Deb).unwrap()[..] else { panic!() };
         let page = repo::output(Command::new("gunzip").arg("-c").arg(&page.from)).unwrap();
         assert!(page.contains(".SH SYNOPSIS\n.nf\nkubectl quorate "), "{page}");
@@ -232,7 +232,7 @@ mod tests {
     #[test]
     fn settings_have_every_key_once() {
         let dir = tempfile::tempdir().unwrap();
-        server(&dir.path().join("quorate-server")).unwrap();
+        write_server_files(&dir.path().join("quorate-server")).unwrap();
         let text = dir.path().join("quorate-server").join(SETTINGS);
         let text = std::fs::read_to_string(text).unwrap();
         assert!(text.lines().all(|line| line.is_empty() || line.starts_with('#')), "{text}");
