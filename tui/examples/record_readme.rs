@@ -91,8 +91,8 @@ async fn transfer_leadership(clients: &[Client]) -> Result<()> {
         ids.push(client.maintenance().status().await?.header.unwrap_or_default().member_id);
     }
     let leader = clients[0].maintenance().status().await?.leader;
-    let at = ids.iter().position(|id| *id == leader).context("there is no leader")?;
-    clients[at].maintenance().move_leader(ids[usize::from(at == 0)]).await?;
+    let leader_index = ids.iter().position(|id| *id == leader).context("there is no leader")?;
+    clients[leader_index].maintenance().move_leader(ids[usize::from(leader_index == 0)]).await?;
     Ok(())
 }
 

@@ -7,10 +7,10 @@ use anyhow::{Context, Result};
 
 use super::{Member, Pki, Usage, free_ports, initial_cluster};
 
-/// The startup timeout is generous, because the host may be busy. On an idle host, ten seconds are typical.
-const READY_MAX: Duration = Duration::from_secs(60);
+/// How long a member may take to become ready. Generous, because the host may be busy. On an idle host, ten seconds are typical.
+const READY_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long a member may take to exit after SIGTERM before it is killed.
-const STOP_MAX: Duration = Duration::from_secs(10);
+const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The cluster to start.
 pub struct Plan<'a> {
@@ -91,7 +91,7 @@ impl Cluster {
 
     pub fn wait_ready(&mut self) -> Result<()> {
         for member in &mut self.members {
-            member.process.wait_ready(READY_MAX)?;
+            member.process.wait_ready(READY_TIMEOUT)?;
         }
         Ok(())
     }
@@ -105,7 +105,7 @@ impl Cluster {
     pub fn start_again(&mut self, members: &[usize]) {
         members.iter().for_each(|&n| self.members[n].start());
         for &n in members {
-            self.members[n].process.wait_ready(READY_MAX).expect("the member becomes ready");
+            self.members[n].process.wait_ready(READY_TIMEOUT).expect("the member becomes ready");
         }
     }
 
@@ -132,7 +132,7 @@ impl Cluster {
         let mut outcome = Ok(());
         for member in &mut self.members {
             if member.process.is_running() {
-                outcome = outcome.and(member.process.stop(STOP_MAX).map(drop));
+                outcome = outcome.and(member.process.stop(STOP_TIMEOUT).map(drop));
             }
         }
         outcome

@@ -29,8 +29,8 @@ pub struct Service {
 pub struct Dns {
     /// It listens on port 53.
     pub address: Ipv4Addr,
-    resolver: PathBuf,
-    hosts: PathBuf,
+    resolv_conf: PathBuf,
+    hosts_file: PathBuf,
     behavior: Arc<Behavior>,
 }
 
@@ -45,24 +45,24 @@ impl Dns {
     /// `host.first.<domain>`, `host.second.<domain>` and `host.third.<domain>`. The resolver's config is written to `dir`.
     pub fn start(dir: &Path, domain: &str, services: Vec<Service>) -> anyhow::Result<Dns> {
         let (address, socket) = bind()?;
-        let resolver = dir.join("resolv.conf");
-        std::fs::write(&resolver, format!("nameserver {address}\n"))?;
+        let resolv_conf = dir.join("resolv.conf");
+        std::fs::write(&resolv_conf, format!("nameserver {address}\n"))?;
         // An entry for 127.0.0.1 would take precedence over the PTR records.
-        let hosts = dir.join("hosts");
-        std::fs::write(&hosts, "::1 localhost\n")?;
-        let dns = Dns { address, resolver, hosts, behavior: Arc::default() };
+        let hosts_file = dir.join("hosts");
+        std::fs::write(&hosts_file, "::1 localhost\n")?;
+        let dns = Dns { address, resolv_conf, hosts_file, behavior: Arc::default() };
         let (suffix, behavior) = (format!(".{domain}."), dns.behavior.clone());
         let socket = Arc::new(socket);
         std::thread::spawn(move || {
             let mut buffer = [0; 4096];
             while let Ok((n, from)) = socket.recv_from(&mut buffer) {
-                let Ok(question) = Message::from_vec(&buffer[..n]) else { continue };
-                let mut answer = answer(&question, &suffix, &services);
+                let Ok(request) = Message::from_vec(&buffer[..n]) else { continue };
+                let mut response = response_to(&request, &suffix, &services);
                 if behavior.is_empty.load(Ordering::Relaxed) {
-                    answer.answers.clear();
-                    answer.metadata.response_code = ResponseCode::NXDomain;
+                    response.answers.clear();
+                    response.metadata.response_code = ResponseCode::NXDomain;
                 }
-                let Ok(bytes) = answer.to_vec() else { continue };
+                let Ok(bytes) = response.to_vec() else { continue };
                 let delay = Duration::from_millis(behavior.delay_ms.load(Ordering::Relaxed));
                 let socket = socket.clone();
                 // One thread per response, so that delays do not add up.
@@ -89,8 +89,8 @@ impl Dns {
     pub fn arguments(&self, program: &Path) -> Vec<String> {
         let mount = format!(
             "mount --bind {} /etc/resolv.conf && mount --bind {} /etc/hosts && exec \"$0\" \"$@\"",
-            self.resolver.display(),
-            self.hosts.display()
+            self.resolv_conf.display(),
+            self.hosts_file.display()
         );
         let program = program.display().to_string();
         ["-m", "sh", "-c", &mount, &program].map(str::to_owned).into()
@@ -100,27 +100,27 @@ impl Dns {
 /// Binds port 53 on a loopback address that no other test uses.
 fn bind() -> anyhow::Result<(Ipv4Addr, UdpSocket)> {
     let first = u16::try_from(std::process::id() % u32::from(u16::MAX))?;
-    let mut last = io::Error::from(io::ErrorKind::AddrInUse);
+    let mut last_error = io::Error::from(io::ErrorKind::AddrInUse);
     for n in 0..ADDRESSES {
         let [high, low] = first.wrapping_add(n).to_be_bytes();
         let address = Ipv4Addr::new(127, 54, high, low);
         match UdpSocket::bind((address, 53)) {
             Ok(socket) => return Ok((address, socket)),
-            Err(error) => last = error,
+            Err(error) => last_error = error,
         }
     }
-    Err(anyhow::Error::from(last).context("port 53 is not free on any loopback address"))
+    Err(anyhow::Error::from(last_error).context("port 53 is not free on any loopback address"))
 }
 
-/// Builds the response to one query. `hosts` is the suffix of the test's host names: `.<domain>.`.
-fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
-    let mut answer = Message::new(question.metadata.id, MessageType::Response, OpCode::Query);
-    let Some(query) = question.queries.first() else {
-        answer.metadata.response_code = ResponseCode::FormErr;
-        return answer;
+/// Builds the response to one query. `suffix` is `.<domain>.`.
+fn response_to(request: &Message, suffix: &str, services: &[Service]) -> Message {
+    let mut response = Message::new(request.metadata.id, MessageType::Response, OpCode::Query);
+    let Some(query) = request.queries.first() else {
+        response.metadata.response_code = ResponseCode::FormErr;
+        return response;
     };
-    answer.add_query(query.clone());
-    answer.metadata.recursion_available = true;
+    response.add_query(query.clone());
+    response.metadata.recursion_available = true;
     let (name, kind) = (query.name().to_utf8().to_lowercase(), query.query_type());
     let record = |data| Record::from_rdata(query.name().clone(), 60, data);
     let service = services.iter().find(|service| format!("{}.", service.name) == name);
@@ -128,22 +128,22 @@ fn answer(question: &Message, hosts: &str, services: &[Service]) -> Message {
         (Some(service), RecordType::SRV) => {
             for (host, port) in &service.targets {
                 let Ok(target) = Name::from_utf8(format!("{host}.")) else { continue };
-                answer.add_answer(record(RData::SRV(SRV::new(0, 0, *port, target))));
+                response.add_answer(record(RData::SRV(SRV::new(0, 0, *port, target))));
             }
         }
-        (None, RecordType::A) if name.ends_with(hosts) => {
-            answer.add_answer(record(RData::A(A(Ipv4Addr::LOCALHOST))));
+        (None, RecordType::A) if name.ends_with(suffix) => {
+            response.add_answer(record(RData::A(A(Ipv4Addr::LOCALHOST))));
         }
         (None, RecordType::PTR) if name == "1.0.0.127.in-addr.arpa." => {
             for zone in ["first", "second", "third"] {
-                let Ok(host) = Name::from_utf8(format!("host.{zone}{hosts}")) else { continue };
-                answer.add_answer(record(RData::PTR(PTR(host))));
+                let Ok(host) = Name::from_utf8(format!("host.{zone}{suffix}")) else { continue };
+                response.add_answer(record(RData::PTR(PTR(host))));
             }
         }
         // The name exists, but has no record of this type.
         (Some(_), _) => {}
-        (None, _) if name.ends_with(hosts) && !name.starts_with('_') => {}
-        _ => answer.metadata.response_code = ResponseCode::NXDomain,
+        (None, _) if name.ends_with(suffix) && !name.starts_with('_') => {}
+        _ => response.metadata.response_code = ResponseCode::NXDomain,
     }
-    answer
+    response
 }

@@ -98,6 +98,7 @@ impl ApiServer {
         let program = kubernetes("kube-apiserver");
         let mut process = Process::new("kube-apiserver", dir, &program, &arguments);
         process.start()?;
+        // `Ok(false)` ends the wait early if the process has exited.
         let is_ready = wait_for("the API server to be ready", || {
             if process.is_running() { kubeconfig.check_ready().map(|()| true) } else { Ok(false) }
         });

@@ -32,8 +32,8 @@ pub fn free_url() -> String {
 fn next_free_port() -> Result<u16> {
     let first = std::process::id().wrapping_mul(STRIDE);
     let mut candidates = PORTS.map(|_| {
-        let turn = first.wrapping_add(N_TRIED.fetch_add(1, Ordering::Relaxed));
-        PORTS.start + (turn % u32::from(PORTS.end - PORTS.start)) as u16
+        let offset = first.wrapping_add(N_TRIED.fetch_add(1, Ordering::Relaxed));
+        PORTS.start + (offset % u32::from(PORTS.end - PORTS.start)) as u16
     });
     let is_free = |port: &u16| TcpListener::bind((Ipv4Addr::LOCALHOST, *port)).is_ok();
     candidates.find(is_free).context("no free port on 127.0.0.1")

@@ -15,10 +15,9 @@ use super::Usage;
 const READY: &str = "ready to serve client requests";
 /// etcd 3.4 logs this instead. The source file must match too, because Quorate logs the same text before it is ready.
 const READY_3_4: [&str; 2] = ["embed/serve.go", "serving client traffic"];
-/// The poll interval while waiting.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 /// How long to wait for SIGSTOP to take effect.
-const STOP_TIMEOUT: Duration = Duration::from_secs(5);
+const SIGSTOP_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A process that can be started repeatedly. Its output goes to a log file.
 pub struct Process {
@@ -79,7 +78,7 @@ impl Process {
         log.with_context(|| self.log.display().to_string())
     }
 
-    /// Waits until the process logs that it is ready. On failure, the error includes the end of the log.
+    /// Waits until the process logs that it is ready, and returns how long that took. On failure, the error includes the end of the log.
     pub fn wait_ready(&mut self, limit: Duration) -> Result<Duration> {
         let start = Instant::now();
         loop {
@@ -155,7 +154,7 @@ impl Process {
         Ok(())
     }
 
-    /// Sends SIGTERM. If the process is still running after `limit`, kills it and fails.
+    /// Sends SIGTERM, and returns how long the exit took. If the process is still running after `limit`, kills it and fails.
     pub fn stop(&mut self, limit: Duration) -> Result<Duration> {
         self.signal(Signal::TERM)?;
         let start = Instant::now();
@@ -170,12 +169,12 @@ impl Process {
         Ok(start.elapsed())
     }
 
-    /// Sends a signal; an error when the process is not running. For SIGSTOP, also waits until every thread has stopped,
-    /// because on a busy host the others go on serving until one of them has handled the signal.
+    /// Sends a signal, and fails if the process is not running. For SIGSTOP, also waits until every thread has stopped:
+    /// the kernel delivers the signal to one thread, and on a busy host the others keep serving until that thread is scheduled.
     pub fn signal(&self, signal: Signal) -> Result<()> {
         let pid = Pid::from_raw(i32::try_from(self.pid()?)?).context("PID is zero")?;
         kill_process(pid, signal)?;
-        let deadline = Instant::now() + STOP_TIMEOUT;
+        let deadline = Instant::now() + SIGSTOP_TIMEOUT;
         while signal == Signal::STOP && has_active_thread(pid) && Instant::now() < deadline {
             std::thread::sleep(Duration::from_millis(1));
         }
@@ -183,7 +182,7 @@ impl Process {
     }
 }
 
-/// Whether a thread is running or can be woken. One that waits for the disk stops before it returns to the program.
+/// Whether any thread is running (`R`) or sleeping (`S`). A thread in disk wait does not count: it stops before it returns to user space.
 fn has_active_thread(pid: Pid) -> bool {
     let threads = fs::read_dir(format!("/proc/{}/task", pid.as_raw_nonzero()));
     threads.into_iter().flatten().flatten().any(|thread| {
@@ -198,7 +197,6 @@ fn is_ready(line: &str) -> bool {
 
 impl Drop for Process {
     fn drop(&mut self) {
-        // A failure cannot be handled here.
         self.kill().ok();
     }
 }

@@ -6,14 +6,14 @@ use std::time::Duration;
 use super::wait::block_until;
 use super::{Member, Version, free_url, initial_cluster, reference};
 
-/// Generous, because the host may be busy with other tests.
-const START_LIMIT: Duration = Duration::from_secs(40);
+/// How long a member may take to start or stop. Generous, because the host may be busy with other tests.
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 pub struct Setup {
     /// The server binary: etcd, or one that accepts its flags.
     pub server: PathBuf,
     pub n_members: usize,
-    /// Added to every member's command line, also of those that join later.
+    /// Added to every member's command line, including members that join later.
     pub flags: Vec<String>,
 }
 
@@ -35,8 +35,8 @@ impl Cluster {
     /// Starts a cluster and waits until all members serve.
     pub fn start_as(setup: Setup) -> Self {
         let mut cluster = Self::lay_out(&setup, |_, client| client.to_owned());
-        (0..setup.n_members).for_each(|at| cluster.start_member(at));
-        (0..setup.n_members).for_each(|at| cluster.wait_until_serving(at));
+        (0..setup.n_members).for_each(|index| cluster.start_member(index));
+        (0..setup.n_members).for_each(|index| cluster.wait_until_serving(index));
         cluster
     }
 
@@ -48,20 +48,20 @@ impl Cluster {
         let members: Vec<Member> = members.collect();
         let initial = initial_cluster(&members);
         let mut cluster = Self { members: Vec::new(), flags: setup.flags.clone(), dir };
-        for (at, member) in members.into_iter().enumerate() {
-            let advertised = advertise(at, &member.client_url);
+        for (index, member) in members.into_iter().enumerate() {
+            let advertised = advertise(index, &member.client_url);
             let member = member.with_flag("advertise-client-urls", advertised);
             cluster.add(member.with_flag("initial-cluster", &initial));
         }
         cluster
     }
 
-    /// Starts a member that was already added to a running cluster, with an empty data directory.
+    /// Starts a member that was already added to a running cluster, with an empty data directory, and returns its index.
     pub fn join(&mut self, server: &Path, name: &str, peer_url: &str, initial: &str) -> usize {
         self.add(Member::at(server, self.dir(), name, &free_url(), peer_url).joining(initial));
-        let at = self.members.len() - 1;
-        self.restart(at);
-        at
+        let index = self.members.len() - 1;
+        self.restart(index);
+        index
     }
 
     fn add(&mut self, member: Member) {
@@ -74,47 +74,47 @@ impl Cluster {
     }
 
     /// The member's client address, without a scheme.
-    pub fn endpoint(&self, at: usize) -> String {
-        self.members[at].client_url.replace("http://", "")
+    pub fn endpoint(&self, index: usize) -> String {
+        self.members[index].client_url.replace("http://", "")
     }
 
     pub fn endpoints(&self) -> Vec<String> {
-        (0..self.members.len()).map(|at| self.endpoint(at)).collect()
+        (0..self.members.len()).map(|index| self.endpoint(index)).collect()
     }
 
     /// Kills a member as a crash would.
-    pub fn kill(&mut self, at: usize) {
-        self.members[at].kill();
+    pub fn kill(&mut self, index: usize) {
+        self.members[index].kill();
     }
 
     /// Stops a member gracefully.
-    pub fn stop(&mut self, at: usize) {
-        self.members[at].process.stop(START_LIMIT).expect("the member stops");
+    pub fn stop(&mut self, index: usize) {
+        self.members[index].process.stop(TIMEOUT).expect("the member stops");
     }
 
-    /// Starts a member, for the first time or again.
-    pub fn restart(&mut self, at: usize) {
-        self.start_member(at);
-        self.wait_until_serving(at);
+    /// Starts a member that is not running, and waits until it serves.
+    pub fn restart(&mut self, index: usize) {
+        self.start_member(index);
+        self.wait_until_serving(index);
     }
 
     /// Starts a member without waiting, since it only serves once a quorum is running.
-    pub fn start_member(&mut self, at: usize) {
-        self.members[at].start();
+    pub fn start_member(&mut self, index: usize) {
+        self.members[index].start();
     }
 
     /// Suspends a member with SIGSTOP: it stops responding, but its connections stay open.
-    pub fn pause(&self, at: usize) {
-        self.members[at].pause();
+    pub fn pause(&self, index: usize) {
+        self.members[index].pause();
     }
 
-    pub fn resume(&self, at: usize) {
-        self.members[at].resume();
+    pub fn resume(&self, index: usize) {
+        self.members[index].resume();
     }
 
-    pub fn wait_until_serving(&self, at: usize) {
+    pub fn wait_until_serving(&self, index: usize) {
         // etcd 3.4 to 3.7 all log this.
-        let is_serving = || self.members[at].process.has_logged("serving client traffic");
-        block_until(&format!("n{} to serve", at + 1), START_LIMIT, is_serving);
+        let is_serving = || self.members[index].process.has_logged("serving client traffic");
+        block_until(&format!("n{} to serve", index + 1), TIMEOUT, is_serving);
     }
 }

@@ -61,8 +61,8 @@ impl Sub for Usage {
 
 /// User plus system time. Fields are counted from the end of the process name, which may contain spaces.
 fn cpu(stat: &str, ticks_per_second: u64) -> Option<Duration> {
-    let behind_name = &stat[stat.rfind(')')? + 1..];
-    let mut fields = behind_name.split_whitespace().skip(11);
+    let after_name = &stat[stat.rfind(')')? + 1..];
+    let mut fields = after_name.split_whitespace().skip(11);
     let user: u64 = fields.next()?.parse().ok()?;
     let system: u64 = fields.next()?.parse().ok()?;
     Some(Duration::from_secs(user + system) / u32::try_from(ticks_per_second).ok()?)

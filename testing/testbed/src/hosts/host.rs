@@ -21,6 +21,7 @@ pub struct Host {
     pub(super) has_api_server: bool,
     scheme: &'static str,
     dir: PathBuf,
+    /// The `lowerdir` option of the host's overlay.
     lower_dirs: String,
     port: Port,
     running: Option<Running>,
@@ -68,22 +69,22 @@ impl Host {
         let log_file = File::create(&log)?;
         boot.stdin(Stdio::piped()).stdout(log_file.try_clone()?).stderr(log_file);
         let mut unshare = boot.spawn()?;
+        // `None` if the boot script has exited, which ends the wait early.
         let systemd = wait_for("a host to boot", || match unshare.try_wait()? {
             Some(_) => Ok(None),
             None => Ok(Pid::from_raw(fs::read_to_string(&pid_file)?.trim().parse()?)),
         })?;
         let boot_log = || fs::read_to_string(&log).unwrap_or_default();
         let systemd = systemd.with_context(|| format!("cannot boot a host: {}", boot_log()))?;
-        // `boot.sh` waits for its stdin to close, so the network is connected before systemd
-        // starts.
+        // `boot.sh` waits for its stdin to close, so the network is connected before systemd starts.
         let boot_gate = unshare.stdin.take();
         self.running = Some(Running { unshare, systemd });
         self.port.connect(systemd.as_raw_pid())?;
         drop(boot_gate);
         // Until the host has switched its root, a command would see the real host's files.
-        let name = format!("/proc/{}/comm", systemd.as_raw_pid());
+        let comm = format!("/proc/{}/comm", systemd.as_raw_pid());
         wait_for("sshd", || {
-            ensure!(fs::read_to_string(&name)? == "systemd\n", "systemd has not started");
+            ensure!(fs::read_to_string(&comm)? == "systemd\n", "systemd has not started");
             self.run("systemctl is-active ssh")
         })
         .with_context(boot_log)
@@ -177,7 +178,6 @@ impl Drop for Host {
         if std::thread::panicking() && self.is_on() {
             eprintln!("== logs of {}\n{}", self.name, self.logs());
         }
-        // A failure cannot be handled here.
         self.power_off().ok();
     }
 }

@@ -62,14 +62,14 @@ impl Plan {
 /// Hosts with a running cluster. Methods take a host's index in [`Lab::hosts`].
 pub struct Lab {
     // The order of the fields is the order of the teardown.
-    /// The API server, except with kubeadm. It runs outside the hosts, and knows the address of every possible
+    /// `None` with kubeadm, whose API servers are pods. This one runs outside the hosts, and knows the address of every possible
     /// replacement. Nothing restarts it unless the test does.
     pub api_server: Option<ApiServer>,
     pub hosts: Vec<Host>,
     pub(super) plan: Plan,
     /// The etcd version that the server reports.
     pub(super) version: String,
-    /// The CA, except with kubeadm.
+    /// The cluster's CA. Unused with kubeadm, which generates its own.
     pub(super) pki: Pki,
     pub(super) balancer: Balancer,
     pub(super) network: Network,
@@ -125,15 +125,14 @@ impl Lab {
 
     /// Boots a host with the next name and address, prepares it as an operator would, and returns its index.
     ///
-    /// The host has certificates from the cluster's CA, no data, and a configuration whose initial cluster is only
-    /// itself. Its member is enabled but not running, because it would bootstrap a new cluster: the unit `etcd`, the
-    /// container `etcd` or the unit `kubelet` is stopped. With kubeadm it gets an API server if fewer than
-    /// [`Plan::api_servers`] running hosts have one.
+    /// The host has certificates from the cluster's CA, a configuration with its own name and address, and no data. With kubeadm
+    /// it gets an API server if fewer than [`Plan::api_servers`] running hosts have one. Its `--initial-cluster` lists:
+    /// - only itself with `Systemd`, `Podman` and `Kubeadm`, so starting the member would bootstrap a new cluster;
+    /// - nothing with `PlainUnit`;
+    /// - the original members with the other layouts.
     ///
-    /// In the hand-written layouts, the configuration is a copy with the host's own name and address.
-    /// It lists the original cluster, or none with [`Layout::PlainUnit`]. Docker's container is
-    /// started, and keeps restarting because its name is not in that list. After [`Lab::wipe`] the
-    /// name is listed, so the member runs without a leader.
+    /// The unit `etcd`, the container `etcd` or the unit `kubelet` is enabled but stopped. Only `DockerScript` starts its container,
+    /// which keeps restarting because the host is not listed. After [`Lab::wipe`] it is listed, so the member runs without a leader.
     pub fn add_replacement(&mut self) -> Result<usize> {
         let index = self.boot_new_host()?;
         self.prepare_replacement(index)?;

@@ -45,11 +45,11 @@ impl Lab {
         }
     }
 
-    /// Whether the members serve the v2 API, which etcd 3.6 removed.
+    /// Whether the members serve the v2 API. Only `PlainUnit` passes `--enable-v2`, which etcd 3.6 removed.
     pub fn has_v2_api(&self) -> bool {
-        let has_flag =
+        let accepts_flag =
             self.version.starts_with("3.5.") || self.plan.server.ends_with("quorate-server");
-        self.plan.layout == Layout::PlainUnit && has_flag
+        self.plan.layout == Layout::PlainUnit && accepts_flag
     }
 
     /// Starts a host's member with its current configuration, without waiting for it.
@@ -100,7 +100,7 @@ impl Lab {
         })
     }
 
-    /// Installs the member on a host. Only Docker starts it. `initial` lists the hosts of its initial cluster.
+    /// Installs the member on a host. Only `DockerScript` also starts it. `initial` lists the hosts of its `--initial-cluster`.
     pub(super) fn prepare(&self, index: usize, initial: &[usize]) -> Result<()> {
         let host = &self.hosts[index];
         let (address, version) = (host.address, &self.version);
@@ -140,7 +140,7 @@ impl Lab {
         self.prepare(index, &initial)
     }
 
-    /// Restarts the members too, so that the flags are also gone from their command lines.
+    /// Removes `--initial-*` from the units, and restarts the members so that their command lines lose the flags too.
     pub(super) fn remove_initial_flags(&self, members: &[usize]) -> Result<()> {
         for &member in members {
             self.prepare(member, &[])?;
@@ -150,7 +150,7 @@ impl Lab {
     }
 
     fn install_certificates(&self, host: &Host) -> Result<()> {
-        let (dir, files, [cert_ending, key_ending]): (_, &[&str], _) = match self.plan.layout {
+        let (dir, files, [cert_suffix, key_suffix]): (_, &[&str], _) = match self.plan.layout {
             Layout::Systemd | Layout::Podman => ("/etc/etcd/pki", &["server"], [".crt", ".key"]),
             Layout::CfsslUnit => {
                 ("/etc/kubernetes/pki/etcd", &["server", "peer", "client"], [".pem", "-key.pem"])
@@ -161,12 +161,12 @@ impl Lab {
         let (name, dir) = (&host.name, host.path(dir));
         let names = [name, &host.address.to_string(), "localhost", "127.0.0.1"];
         let leaf = Leaf { file: name, common_name: name, names: &names, ..Leaf::default() };
-        copy(&self.pki.ca(), &dir.join(format!("ca{cert_ending}")))?;
+        copy(&self.pki.ca(), &dir.join(format!("ca{cert_suffix}")))?;
         for &file in files {
             let pair =
                 if file == "client" { self.pki.client(file) } else { self.pki.issue(&leaf) }?;
-            let key = dir.join(format!("{file}{key_ending}"));
-            copy(&pair.cert, &dir.join(format!("{file}{cert_ending}")))?;
+            let key = dir.join(format!("{file}{key_suffix}"));
+            copy(&pair.cert, &dir.join(format!("{file}{cert_suffix}")))?;
             copy(&pair.key, &key)?;
             fs::set_permissions(key, Permissions::from_mode(0o600))?;
         }
