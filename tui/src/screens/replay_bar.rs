@@ -15,10 +15,10 @@ pub fn draw(playing: Playing, world: &World, buffer: &mut Buffer, rect: Rect) {
     let mut area = Area::new(buffer, rect, symbols);
     let (first, last) = playing.span;
     let width = area.width().saturating_sub(22);
-    let whole = (last.as_millisecond() - first.as_millisecond()).max(1);
+    let total_ms = (last.as_millisecond() - first.as_millisecond()).max(1);
     let column = |at: jiff::Timestamp| {
-        let passed = (at.as_millisecond() - first.as_millisecond()).clamp(0, whole);
-        (passed as usize * width.saturating_sub(1)) / whole as usize
+        let offset_ms = (at.as_millisecond() - first.as_millisecond()).clamp(0, total_ms);
+        (offset_ms as usize * width.saturating_sub(1)) / total_ms as usize
     };
     area.cell(1, 8, Align::Left, &world.clock(first), theme.quiet);
     area.cell(11 + width, 8, Align::Left, &world.clock(last), theme.quiet);

@@ -2,12 +2,12 @@
 
 /// Sixteen bytes per line, like `xxd`.
 pub fn lines(value: &[u8]) -> Vec<String> {
-    let text = |byte: &u8| {
+    let to_ascii = |byte: &u8| {
         if byte.is_ascii_graphic() || *byte == b' ' { char::from(*byte) } else { '.' }
     };
     let line = |(at, chunk): (usize, &[u8])| {
         let hex: Vec<_> = chunk.iter().map(|byte| format!("{byte:02x}")).collect();
-        let text: String = chunk.iter().map(text).collect();
+        let text: String = chunk.iter().map(to_ascii).collect();
         format!("{:06x}  {:<47}  {text}", at * 16, hex.join(" "))
     };
     value.chunks(16).enumerate().map(line).collect()

@@ -5,14 +5,14 @@ use ratatui::layout::Rect;
 /// The cells of a grid that fills `rect`, row by row.
 pub fn grid(rect: Rect, n_columns: u16, n_rows: u16) -> impl Iterator<Item = Rect> {
     let edge =
-        |length: u16, at: u16, n: u16| (u32::from(length) * u32::from(at) / u32::from(n)) as u16;
-    let part = move |start: u16, length: u16, at: u16, n: u16| {
-        (start + edge(length, at, n), edge(length, at + 1, n) - edge(length, at, n))
+        |length: u16, i: u16, n: u16| (u32::from(length) * u32::from(i) / u32::from(n)) as u16;
+    let start_and_size = move |start: u16, length: u16, i: u16, n: u16| {
+        (start + edge(length, i, n), edge(length, i + 1, n) - edge(length, i, n))
     };
     (0..n_rows).flat_map(move |row| {
-        let (y, height) = part(rect.y, rect.height, row, n_rows);
+        let (y, height) = start_and_size(rect.y, rect.height, row, n_rows);
         (0..n_columns).map(move |column| {
-            let (x, width) = part(rect.x, rect.width, column, n_columns);
+            let (x, width) = start_and_size(rect.x, rect.width, column, n_columns);
             Rect { x, y, width, height }
         })
     })

@@ -4,26 +4,26 @@ use std::path::Path;
 
 use quorate_cluster::model::Access;
 
-/// Adds the displayed cluster's endpoints to the profile's backup command, since the agent would otherwise use its
-/// default endpoint. The command is unchanged if it runs another program, runs the agent on another host, or already
-/// names a cluster.
+/// Adds the displayed cluster's endpoints and credentials to the profile's `backup` command, since the agent would
+/// otherwise use its default endpoint. The command is unchanged if it runs another program, runs the agent on another
+/// host, or already has `--endpoints`.
 pub fn backup_of(backup: &[String], shown: &Access) -> Vec<String> {
     let mut command = backup.to_vec();
     let program = backup.first().and_then(|program| Path::new(program).file_name());
     let is_agent = program.is_some_and(|name| name == "quorate-backup-agent");
-    let has = |flag: &str| {
+    let has_flag = |flag: &str| {
         let mut words = backup.iter().filter_map(|word| word.split('=').next());
         words.any(|word| word == flag)
     };
-    if !is_agent || has("--endpoints") {
+    if !is_agent || has_flag("--endpoints") {
         return command;
     }
     command.push(format!("--endpoints={}", shown.endpoints.join(",")));
-    let is_known = |flag: &&String| {
+    let is_missing_credential = |flag: &&String| {
         let name = flag.split('=').next().unwrap_or_default();
-        ["--cacert", "--cert", "--key", "--user"].contains(&name) && !has(name)
+        ["--cacert", "--cert", "--key", "--user"].contains(&name) && !has_flag(name)
     };
-    command.extend(shown.flags.iter().filter(is_known).cloned());
+    command.extend(shown.flags.iter().filter(is_missing_credential).cloned());
     command
 }
 

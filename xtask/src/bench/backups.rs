@@ -25,7 +25,7 @@ use crate::{reference, repo};
 const GIB: u64 = 1 << 30;
 /// Typical for a large Kubernetes object.
 const VALUE_BYTES: usize = 32 << 10;
-const OBJECTS_BYTES: usize = 64 << 20;
+const CORPUS_BYTES: usize = 64 << 20;
 const PUT_INTERVAL: Duration = Duration::from_millis(5);
 /// How long the baseline put latency is measured.
 const BASELINE_TIME: Duration = Duration::from_secs(10);
@@ -104,17 +104,17 @@ async fn measure(options: &Options, server: &Server) -> Result<()> {
         tokio::time::sleep(SETTLE).await;
     }
     let mut backup_size = None;
-    // Throughput refers to the snapshot's size, so the backup needs this step too.
+    // The backup's throughput is computed from the snapshot's size, so the backup step needs the snapshot too.
     if options.selects(Step::Snapshot) || options.selects(Step::Backup) {
-        let (snapshot, size) = save_snapshot(&urls, dir).await?;
+        let (etcdctl_cost, size) = save_snapshot(&urls, dir).await?;
         if options.selects(Step::Backup) {
-            back_up(&urls, dir, &agent, &snapshot, size).await?;
+            back_up(&urls, dir, &agent, &etcdctl_cost, size).await?;
             backup_size = Some(size);
         }
     }
     cluster.members[0].process.kill()?;
     if let Some(size) = backup_size {
-        restore(dir, &agent, size)?;
+        restore_and_clean_up(dir, &agent, size)?;
     }
     if options.selects(Step::Recover) {
         recover(dir, &urls[0], server, &agent).await?;
@@ -126,11 +126,11 @@ async fn measure(options: &Options, server: &Server) -> Result<()> {
 async fn save_snapshot(urls: &[String], dir: &Path) -> Result<(Cost, u64)> {
     let etcdctl = reference::ensure(reference::Version::V3_7_4, false)?.join("etcdctl");
     let saved = dir.join("saved.db");
-    let args = ["--endpoints", &urls[0], "snapshot", "save", text(&saved)?].map(str::to_owned);
+    let args = ["--endpoints", &urls[0], "snapshot", "save", utf8(&saved)?].map(str::to_owned);
     let cost = with_puts(urls, dir, &etcdctl, &args).await?;
     let size = fs::metadata(&saved)?.len();
     fs::remove_file(&saved)?;
-    println!("  etcdctl snapshot save: {}", cost.shown(size));
+    println!("  etcdctl snapshot save: {}", cost.report(size));
     Ok((cost, size))
 }
 
@@ -138,23 +138,23 @@ async fn back_up(
     urls: &[String],
     dir: &Path,
     agent: &Path,
-    snapshot: &Cost,
+    etcdctl_cost: &Cost,
     size: u64,
 ) -> Result<()> {
     let store = store_url(dir);
     let args = ["backup", "now", "--store", &store, "--endpoints", &urls[0]].map(str::to_owned);
     let backup = with_puts(urls, dir, agent, &args).await?;
-    let ratio = snapshot.took.as_secs_f64() / backup.took.as_secs_f64();
-    println!("  backup now: {}, {ratio:.2} × etcdctl's throughput", backup.shown(size));
+    let ratio = etcdctl_cost.took.as_secs_f64() / backup.took.as_secs_f64();
+    println!("  backup now: {}, {ratio:.2} × etcdctl's throughput", backup.report(size));
     Ok(())
 }
 
-fn restore(dir: &Path, agent: &Path, size: u64) -> Result<()> {
+fn restore_and_clean_up(dir: &Path, agent: &Path, size: u64) -> Result<()> {
     let store = store_url(dir);
     let data_dir = dir.join("restored");
-    let args = ["restore", "latest", "--store", &store, "--data-dir", text(&data_dir)?];
+    let args = ["restore", "latest", "--store", &store, "--data-dir", utf8(&data_dir)?];
     let restored = timed(dir, agent, &args.map(str::to_owned))?;
-    println!("  restore: {}", restored.shown(size));
+    println!("  restore: {}", restored.report(size));
     fs::remove_dir_all(&data_dir)?;
     Ok(fs::remove_dir_all(dir.join("store"))?)
 }
@@ -165,11 +165,11 @@ fn store_url(dir: &Path) -> String {
 
 async fn fill(urls: &[String], bytes: u64) -> Result<()> {
     let n_values = bytes / VALUE_BYTES as u64;
-    let (next, objects) = (Arc::new(AtomicU64::new(0)), Bytes::from(objects()));
+    let (next, corpus) = (Arc::new(AtomicU64::new(0)), Bytes::from(corpus()));
     let mut tasks = JoinSet::new();
     // Enough concurrent writers to share WAL syncs.
     for channel in connect(urls, 4).await?.iter().cycle().take(64) {
-        let (next, objects) = (next.clone(), objects.clone());
+        let (next, corpus) = (next.clone(), corpus.clone());
         let mut kv = KvClient::new(channel.clone());
         tasks.spawn(async move {
             loop {
@@ -177,8 +177,8 @@ async fn fill(urls: &[String], bytes: u64) -> Result<()> {
                 if n >= n_values {
                     return anyhow::Ok(());
                 }
-                let start = (n as usize * VALUE_BYTES) % (OBJECTS_BYTES - VALUE_BYTES);
-                let value = objects.slice(start..start + VALUE_BYTES);
+                let start = (n as usize * VALUE_BYTES) % (CORPUS_BYTES - VALUE_BYTES);
+                let value = corpus.slice(start..start + VALUE_BYTES);
                 let request = PutRequest { key: key("large", n), value, ..Default::default() };
                 kv.put(request).await?;
             }
@@ -193,10 +193,10 @@ async fn fill(urls: &[String], bytes: u64) -> Result<()> {
 /// Text that resembles Kubernetes objects: repeated fields with varying names and hashes. Each value is a slice of this
 /// text. The text is larger than a compressor's window, so that overlapping slices do not inflate the compression
 /// ratio.
-fn objects() -> Vec<u8> {
+fn corpus() -> Vec<u8> {
     let mut random = StdRng::seed_from_u64(0);
-    let mut text = String::with_capacity(OBJECTS_BYTES + 100);
-    while text.len() < OBJECTS_BYTES {
+    let mut text = String::with_capacity(CORPUS_BYTES + 100);
+    while text.len() < CORPUS_BYTES {
         let (port, hash) = (random.random_range(1024..65_536), random.random::<u64>());
         let name = random.random_range(0..1000);
         text += &format!(
@@ -251,7 +251,7 @@ struct Cost {
 }
 
 impl Cost {
-    fn shown(&self, size: u64) -> String {
+    fn report(&self, size: u64) -> String {
         let (seconds, mib) = (self.took.as_secs_f64(), size as f64 / (1 << 20) as f64);
         let puts = self.puts.as_ref().map(|puts| format!(", {puts}"));
         let memory = self.peak_rss_bytes >> 20;
@@ -301,21 +301,21 @@ echo $! >{}
     fs::write(&hook, script)?;
     let (new, work) = (dir.join("new"), dir.join("work"));
     let start = Instant::now();
-    let mut running = Command::new(agent)
-        .args(["recover", "--yes", "--from-data-dir", text(&dir.join("m1"))?])
-        .args(["--data-dir", text(&new)?, "--work-dir", text(&work)?])
+    let mut recovery = Command::new(agent)
+        .args(["recover", "--yes", "--from-data-dir", utf8(&dir.join("m1"))?])
+        .args(["--data-dir", utf8(&new)?, "--work-dir", utf8(&work)?])
         .args([
             "--server-binary",
-            text(&server.program)?,
+            utf8(&server.program)?,
             "--start-hook",
-            &format!("sh {}", text(&hook)?),
+            &format!("sh {}", utf8(&hook)?),
         ])
         .stdout(fs::File::create(dir.join("report"))?)
         .stderr(fs::File::create(dir.join("recover.log"))?)
         .spawn()?;
-    let written = first_write(client_url, &mut running).await;
+    let written = first_write(client_url, &mut recovery).await;
     let took = start.elapsed();
-    let ended = running.wait()?;
+    let ended = recovery.wait()?;
     let pid = fs::read_to_string(&pid_file).unwrap_or_default();
     Command::new("kill").arg(pid.trim()).status()?;
     let output = fs::read_to_string(dir.join("recover.log"))?;
@@ -345,7 +345,7 @@ async fn first_write(url: &str, recovery: &mut Child) -> Result<bool> {
     }
 }
 
-fn text(path: &Path) -> Result<&str> {
+fn utf8(path: &Path) -> Result<&str> {
     path.to_str().context("temporary path is not UTF-8")
 }
 

@@ -92,12 +92,12 @@ impl Case {
     /// The cases of a run. `clients` overrides each workload's default client counts.
     pub fn all(only: &[Work], clients: &[usize]) -> Vec<Self> {
         let works = if only.is_empty() { &Work::DEFAULTS[..] } else { only };
-        let of = |work: &Work| {
+        let cases_of = |work: &Work| {
             let work = *work;
             let counts = if clients.is_empty() { work.clients() } else { clients };
             counts.iter().map(move |&clients| Self { work, clients }).collect::<Vec<_>>()
         };
-        works.iter().flat_map(of).collect()
+        works.iter().flat_map(cases_of).collect()
     }
 
     /// One connection per ten clients, up to 100.

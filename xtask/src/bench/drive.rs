@@ -67,7 +67,7 @@ impl Phase {
     }
 }
 
-/// Runs one case of unary work.
+/// Runs one case in which each client waits for a response before its next request.
 pub async fn drive(
     urls: &[String],
     case: Case,
@@ -83,8 +83,8 @@ pub async fn drive(
     let (elapsed, server_cpu) = phase.pass(window, cpu).await?;
     let (mut latencies, mut last_error) = (Histogram::default(), None);
     while let Some(ended) = tasks.join_next().await {
-        let (own, error) = ended?;
-        latencies.merge(&own);
+        let (client_latencies, error) = ended?;
+        latencies.merge(&client_latencies);
         last_error = error.or(last_error);
     }
     let errors = phase.errors.load(Ordering::Relaxed);

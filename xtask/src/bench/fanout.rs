@@ -106,7 +106,7 @@ async fn read(
         let now = micros_since(epoch);
         for event in &response.events {
             let value = event.kv.as_ref().map(|kv| kv.value.clone()).unwrap_or_default();
-            latencies.record(now.saturating_sub(stamp_of(&value)));
+            latencies.record(now.saturating_sub(send_time_of(&value)));
         }
     }
     Ok(latencies)
@@ -132,6 +132,6 @@ fn micros_since(epoch: Instant) -> u64 {
     epoch.elapsed().as_micros().try_into().unwrap_or(u64::MAX)
 }
 
-fn stamp_of(value: &[u8]) -> u64 {
+fn send_time_of(value: &[u8]) -> u64 {
     value.first_chunk().map_or(0, |stamp| u64::from_le_bytes(*stamp))
 }

@@ -1,6 +1,6 @@
 //! A mergeable latency histogram whose buckets are at most 1/32 of their value wide.
 
-/// Buckets per doubling.
+/// Buckets per power of two: 2^5. Values below 64 each have their own bucket.
 const PER_DOUBLING: u64 = 32;
 const BUCKETS: usize = 32 * 60;
 
@@ -36,13 +36,13 @@ impl Histogram {
 
     /// The quantile `share` (0 to 1), or 0 if the histogram is empty.
     pub fn percentile(&self, share: f64) -> u64 {
-        // Counts of a benchmark stay far below 2^52.
+        // The cast to `f64` is exact, because a benchmark's counts stay far below 2^52.
         let target = ((self.n as f64 * share).ceil() as u64).max(1);
         let mut seen = 0;
-        for (n, count) in self.counts.iter().enumerate() {
+        for (index, count) in self.counts.iter().enumerate() {
             seen += u64::from(*count);
             if seen >= target {
-                return floor(n as u64);
+                return lower_bound(index as u64);
             }
         }
         0
@@ -50,18 +50,17 @@ impl Histogram {
 }
 
 fn bucket(value: u64) -> usize {
-    let doublings = u64::from(63 - (value | 1).leading_zeros()).saturating_sub(5);
-    let index = doublings * PER_DOUBLING + (value >> doublings);
+    let shift = u64::from(63 - (value | 1).leading_zeros()).saturating_sub(5);
+    let index = shift * PER_DOUBLING + (value >> shift);
     usize::try_from(index).map_or(BUCKETS - 1, |index| index.min(BUCKETS - 1))
 }
 
-/// The smallest value of a bucket.
-fn floor(bucket: u64) -> u64 {
+fn lower_bound(bucket: u64) -> u64 {
     if bucket < 2 * PER_DOUBLING {
         return bucket;
     }
-    let doublings = bucket / PER_DOUBLING - 1;
-    (bucket - doublings * PER_DOUBLING) << doublings
+    let shift = bucket / PER_DOUBLING - 1;
+    (bucket - shift * PER_DOUBLING) << shift
 }
 
 #[cfg(test)]
@@ -71,7 +70,7 @@ mod tests {
     #[test]
     fn buckets_are_narrow() {
         for value in (0..5_000).chain([65_535, 65_536, 1_000_000, 123_456_789]) {
-            let low = floor(bucket(value) as u64);
+            let low = lower_bound(bucket(value) as u64);
             assert!(low <= value && value - low <= value / 32, "{value} in bucket of {low}");
         }
     }

@@ -1,4 +1,4 @@
-//! A member's database size against its quota, as a bar and a percentage.
+//! A member's database size against its quota, as a percentage and a bar: in use, allocated but free, unallocated.
 
 use quorate_cluster::findings::Severity;
 use quorate_cluster::model::MemberSnapshot;
@@ -31,15 +31,15 @@ pub fn draw(member: &MemberSnapshot, x: usize, width: usize, world: &World, area
         share if share >= thresholds.quota_warning => rated(Severity::Warning),
         _ => ("", theme.good, plain),
     };
-    let length = width.saturating_sub(TEXT_WIDTH);
-    let cells = |share: f64| ((share * length as f64).round() as usize).min(length);
-    let allocated = cells(share);
-    let in_use = member.db_in_use.last().map(|in_use| cells(*in_use as f64 / quota as f64));
+    let bar_width = width.saturating_sub(TEXT_WIDTH);
+    let columns = |share: f64| ((share * bar_width as f64).round() as usize).min(bar_width);
+    let allocated = columns(share);
+    let in_use = member.db_in_use.last().map(|in_use| columns(*in_use as f64 / quota as f64));
     let in_use = in_use.unwrap_or(allocated).min(allocated);
     let bar = symbols.bar_used.repeat(in_use) + &symbols.bar_free.repeat(allocated - in_use);
     area.cell(x, allocated, Align::Left, &bar, bar_style);
-    let rest = length - allocated;
+    let rest = bar_width - allocated;
     area.cell(x + allocated, rest, Align::Left, &symbols.bar_rest.repeat(rest), theme.quiet);
     let text = format!("{sign}{}", percent(share));
-    area.cell(x + length, TEXT_WIDTH, Align::Right, &text, text_style);
+    area.cell(x + bar_width, TEXT_WIDTH, Align::Right, &text, text_style);
 }

@@ -45,13 +45,13 @@ pub fn run(options: &Options) -> Result<()> {
         subjects.push(("etcd 3.7.4", dir.join("etcd")));
     }
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
-    let measure =
-        |what: &str, sizes: &[u64], one: &dyn Fn(&PathBuf, u64) -> Result<Measurements>| {
+    let print_table =
+        |what: &str, sizes: &[u64], measure: &dyn Fn(&PathBuf, u64) -> Result<Measurements>| {
             let mut columns = Vec::new();
             for &size in sizes {
                 for (server, program) in &subjects {
                     eprintln!("bench: {server} with {size} {what}");
-                    columns.push(Column { server, size, measurements: one(program, size)? });
+                    columns.push(Column { server, size, measurements: measure(program, size)? });
                 }
             }
             if !columns.is_empty() {
@@ -59,11 +59,11 @@ pub fn run(options: &Options) -> Result<()> {
             }
             anyhow::Ok(())
         };
-    measure("keys", &options.keys, &|program, size| {
+    print_table("keys", &options.keys, &|program, size| {
         runtime.block_on(keys::measure(program, size))
     })?;
     for resource in [Resource::Watchers, Resource::Leases] {
-        measure(resource.name(), &options.crowds, &|program, size| {
+        print_table(resource.name(), &options.crowds, &|program, size| {
             runtime.block_on(watchers_and_leases::measure(program, resource, size))
         })?;
     }

@@ -29,11 +29,11 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
         .with_arguments(plan.extra)
         .process;
     let mut maintenance = MaintenanceClient::new(channel);
-    let target = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
+    let leader_index = maintenance.status(StatusRequest::default()).await?.into_inner().raft_index;
     let start = Instant::now();
     process.start()?;
     loop {
-        if applied(&client).await.is_ok_and(|applied| applied >= target) {
+        if applied_index(&client).await.is_ok_and(|index| index >= leader_index) {
             return Ok(start.elapsed());
         }
         ensure!(process.is_running(), "the new member exited\n{}", process.log_end());
@@ -46,7 +46,7 @@ pub async fn join(plan: &Plan<'_>, leader: &str) -> Result<Duration> {
     }
 }
 
-async fn applied(url: &str) -> Result<u64> {
+async fn applied_index(url: &str) -> Result<u64> {
     let channel = connect(&[url.to_owned()], 1).await?.remove(0);
     let status = MaintenanceClient::new(channel).status(StatusRequest::default()).await?;
     Ok(status.into_inner().raft_applied_index)

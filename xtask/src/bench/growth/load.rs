@@ -106,11 +106,11 @@ pub async fn with_reads<T>(
 ) -> Result<(Duration, Histogram)> {
     let channel = connect(urls, 1).await?.remove(0);
     let phase = Phase::new();
-    let (reader, mut kv) = (phase.clone(), KvClient::new(channel));
+    let (reader_phase, mut kv) = (phase.clone(), KvClient::new(channel));
     let reads = tokio::spawn(async move {
         let mut latencies = Histogram::default();
         for turn in 0.. {
-            if reader.is_over() {
+            if reader_phase.is_over() {
                 break;
             }
             let key = name(scattered(turn) % n);
@@ -123,10 +123,10 @@ pub async fn with_reads<T>(
         anyhow::Ok(latencies)
     });
     let start = Instant::now();
-    let done = work.await;
+    let outcome = work.await;
     let took = start.elapsed();
     phase.end();
     let latencies = reads.await??;
-    done?;
+    outcome?;
     Ok((took, latencies))
 }

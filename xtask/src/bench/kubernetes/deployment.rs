@@ -37,7 +37,7 @@ impl Deployment {
     pub fn start(round: &Round<'_>, layout: Layout) -> Result<Self> {
         let dir = tempfile::Builder::new().prefix("quorate-bench-").tempdir()?;
         let members = if layout == Layout::Single { 1 } else { 3 };
-        // `Cluster` uses these paths.
+        // These must match the data directories that `Cluster` chooses.
         let data_dirs: Vec<_> =
             (1..=members).map(|n| format!("{}/m{n}", dir.path().display())).collect();
         let mut disks = Vec::new();

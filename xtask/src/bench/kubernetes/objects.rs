@@ -25,7 +25,7 @@ const AFTER_UPDATES: &[Phase] = &[
     Phase::Restart,
 ];
 const CHURN_ROUNDS: u32 = 4;
-/// Repetitions at the standard size.
+/// Repetitions of each list. With more objects than `Options::measured_objects`, they shrink in proportion.
 const LISTS: u32 = 3;
 const KEY_LISTS: u32 = 15;
 
@@ -49,7 +49,7 @@ pub fn run(round: &mut Round<'_>) -> Result<()> {
     if options.selects_any(AFTER_UPDATES) {
         round.require(Phase::Update, load, &Action::Update { count: updates })?;
     }
-    let repetitions = |standard: u32| (standard * measured).div_ceil(objects);
+    let repetitions = |base: u32| (base * measured).div_ceil(objects);
     for (phase, action) in [
         (Phase::Steady, Action::Steady { rate: options.rate, seconds }),
         (Phase::List, Action::List { count: repetitions(LISTS) }),
