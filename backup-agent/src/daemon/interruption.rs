@@ -14,7 +14,7 @@ pub enum Interruption {
     Stopped,
     /// The store has changed, for example because a new timeline has started, and has to be read again.
     Outdated,
-    /// The next connection can resume.
+    /// The watch or a request failed. The next session tries to resume.
     Broken(String),
     NeedsBackup(NeedsBackup),
 }

@@ -1,5 +1,5 @@
-//! Reports the current timeline and any unacknowledged key loss. Both are read from the store, so they survive a
-//! restart and a takeover.
+//! Reports the current timeline and any unacknowledged key loss (most keys have disappeared), and remembers the pins
+//! that mark the loss. All of this is read from the store, so it survives a restart and a takeover by another agent.
 
 use super::state::Daemon;
 use crate::catalogue::Catalogue;
@@ -12,8 +12,8 @@ impl Daemon {
     pub(super) fn report_timeline(&mut self, catalogue: &Catalogue) {
         let cluster_id = self.cluster_id.as_deref().map(cluster_of);
         // The cluster ID is unknown while the cluster is down. If the store has only one live cluster, use that one.
-        let only = || Some(live_clusters(catalogue)).filter(|clusters| clusters.len() == 1)?.pop();
-        let timeline = cluster_id.map_or_else(only, |id| catalogue.current_timeline(id));
+        let only_live = || Some(live_clusters(catalogue)).filter(|live| live.len() == 1)?.pop();
+        let timeline = cluster_id.map_or_else(only_live, |id| catalogue.current_timeline(id));
         let Some(timeline) = timeline else { return };
         let loss = catalogue.key_loss(timeline);
         let is_pinned = |id| loss.as_ref().is_some_and(|loss| loss.pinned.contains(id));

@@ -11,9 +11,8 @@ use quorate_client::{ClientError, Watcher};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 use tokio::task::JoinSet;
 
-/// Queue limit, in messages.
 const QUEUE_MAX_MESSAGES: usize = 4096;
-/// Queue limit, in KiB. It equals the maximum size of a delta.
+/// Equals the maximum size of a delta.
 const QUEUE_MAX_KIB: u32 = 16 << 10;
 
 pub struct ReceivedMessage {

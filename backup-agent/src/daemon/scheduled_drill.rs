@@ -28,7 +28,7 @@ pub async fn drill_if_due(
 ) -> Result<Option<PassedDrill>> {
     let (store, backup_options) = (connections.store.as_ref(), &connections.take);
     let catalogue = Catalogue::read(store).await?;
-    let last = catalogue.last_drill(&manifest.cluster_id).map(|proved| proved.at);
+    let last = catalogue.last_drill(&manifest.cluster_id).map(|passed| passed.at);
     let due = next_due(&options.schedule, Jitter::default(), last, Timestamp::now())?;
     if matches!(due, Due::At(_)) {
         return Ok(None);
@@ -38,9 +38,9 @@ pub async fn drill_if_due(
     let keys = &backup_options.packing.keys;
     let report = drill(store, manifest, binary, spool.path(), credentials, keys).await?;
     tracing::info!(id = %report.id, seconds = report.seconds, "restore drill passed");
-    let proved = PassedDrill { id: report.id, at: Timestamp::now() };
+    let passed = PassedDrill { id: report.id, at: Timestamp::now() };
     let mut notes = catalogue.fresh_notes(store, &manifest.cluster_id).await;
-    notes.proved = Some(proved.clone());
+    notes.proved = Some(passed.clone());
     notes.write(store, &manifest.cluster_id).await?;
-    Ok(Some(proved))
+    Ok(Some(passed))
 }

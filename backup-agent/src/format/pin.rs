@@ -9,6 +9,7 @@ use crate::format::manifest::Manifest;
 #[serde(rename_all = "snake_case")]
 pub enum Pin {
     Manual,
+    /// Set by the agent on the last backups from before most keys disappeared.
     KeyLoss,
 }
 

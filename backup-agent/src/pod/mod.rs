@@ -1,12 +1,12 @@
-//! Looks after a member in a pod of the Helm chart
+//! Manages a member in a pod of the Helm chart
 //! ([ADR 16](../../../docs/adr/0016-members-in-pods.md)).
 //!
-//! - `decision` is a pure function from a `situation` to what a member does at start.
-//! - `prepare` is the init container, which acts on it. `founding` writes the first member's data.
+//! - `decision` is a pure function from the observed `situation` to how a member starts.
+//! - `prepare` is the init container, which acts on the decision. `founding` writes a new cluster's data.
 //! - `watch` is the sidecar. It completes a join, and replaces its pod when the decision changes.
 //! - `shrink` is the hook that removes members before Helm removes their pods.
 //! - `settle` delays the backup agent until a new cluster has formed.
-//! - The pods share the `record` through the `kubernetes` API, and report through `events`.
+//! - `record` is the pods' shared state, in a ConfigMap. `kubernetes` is the API client, and `events` posts Events.
 
 mod decision;
 mod events;

@@ -1,10 +1,9 @@
-//! Parses durations such as `90m` or `7d 12h`.
+//! Parses durations such as `90m` or `7d 12h`. A day has 24 hours.
 
 use jiff::SignedDuration;
 
 const EXPECTED: &str = "expected a number and a unit, such as 90s, 15m, 26h or 7d";
 
-/// Parses `90s`, `36h` or `7d 12h`. A day has 24 hours.
 pub fn parse_duration(text: &str) -> Result<SignedDuration, String> {
     let span: jiff::Span = text.parse().map_err(|_: jiff::Error| EXPECTED.to_owned())?;
     match span.to_duration(jiff::SpanRelativeTo::days_are_24_hours()) {

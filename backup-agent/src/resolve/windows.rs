@@ -4,7 +4,7 @@ pub use quorate_cluster::agent_json::Window;
 
 use crate::catalogue::Catalogue;
 
-/// A timeline's windows, oldest first.
+/// A timeline's windows, oldest first. `from` and `to` are revisions, and `since` and `until` are times.
 pub fn windows(catalogue: &Catalogue, timeline: &str) -> Vec<Window> {
     let mut backups: Vec<_> = catalogue.valid_backups(Some(timeline)).collect();
     backups.sort_by_key(|backup| (backup.snapshot.revision, backup.started_at));

@@ -8,7 +8,7 @@ use crate::error::{AgentError, Result};
 use crate::format::backup_id::BackupId;
 use crate::format::pin::Pin;
 
-/// Remembers each store's pins, so that an outage of one store does not stop the others from being pruned.
+/// Caches each store's pins by its index, so that an outage of one store does not block pruning the others.
 #[derive(Debug, Default)]
 pub struct PinsAcrossStores(BTreeMap<usize, Vec<(BackupId, Pin)>>);
 
@@ -16,7 +16,7 @@ impl PinsAcrossStores {
     /// Lists the pins in every store but the one at index `own`.
     ///
     /// # Errors
-    /// A store cannot be listed, and has not been listed before.
+    /// A store cannot be listed, and its pins are not cached.
     pub async fn of_others(
         &mut self,
         replicas: &[Replica],

@@ -26,6 +26,6 @@ fn edit_variable(text: &str, change: &Change) -> Option<String> {
 fn add_flag(text: &str, change: &Change) -> Option<String> {
     let anchor = "--data-dir";
     let line = text.lines().rfind(|line| line.contains(anchor) && !line.trim().starts_with('#'))?;
-    let flags = format!("{} {anchor}", flags::word(change)?);
-    Some(text.replace(line, &line.replacen(anchor, &flags, 1)))
+    let with_flag = format!("{} {anchor}", flags::word(change)?);
+    Some(text.replace(line, &line.replacen(anchor, &with_flag, 1)))
 }

@@ -23,11 +23,11 @@ pub fn edit_config(text: &str, changes: &[Change]) -> Result<String, String> {
     let (mut intended, mut edited) = (parse(text)?, text.to_owned());
     let settings = intended.as_mapping_mut().ok_or("it is not a mapping")?;
     for Change { name, value } in changes {
-        let value = value.as_deref().map(|text| match text.parse::<u64>() {
+        let setting = value.as_deref().map(|text| match text.parse::<u64>() {
             Ok(number) => (Value::from(number), format!("{name}: {number}")),
             Err(_) => (Value::from(text), format!("{name}: '{text}'")),
         });
-        let (value, line) = value.unzip();
+        let (value, new_line) = setting.unzip();
         if settings.get(name) == value.as_ref() {
             continue;
         }
@@ -38,10 +38,10 @@ pub fn edit_config(text: &str, changes: &[Change]) -> Result<String, String> {
         let mut lines: Vec<_> = edited.split_inclusive('\n').map(str::to_owned).collect();
         match lines.iter().position(|line| line.starts_with(&format!("{name}:"))) {
             Some(at) => {
-                lines.splice(at..=at, line.map(|line| line + newline(text)));
+                lines.splice(at..=at, new_line.map(|line| line + newline(text)));
                 edited = lines.concat();
             }
-            None => line.iter().for_each(|line| append_line(&mut edited, line)),
+            None => new_line.iter().for_each(|line| append_line(&mut edited, line)),
         }
     }
     verified(edited, &intended)

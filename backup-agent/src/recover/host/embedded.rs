@@ -1,5 +1,5 @@
-//! Stops and starts the service of k3s or RKE2. Nothing keeps it stopped, because the operator
-//! restarts it after the cluster reset.
+//! Stops and starts the service of k3s or RKE2. Unlike other units, it is not blocked from starting
+//! again, because the operator restarts it after the cluster reset.
 
 use std::path::Path;
 

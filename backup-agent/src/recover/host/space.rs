@@ -11,12 +11,12 @@ use crate::error::{AgentError, Result};
 use crate::system::durable::free_bytes;
 
 /// Two preallocated WAL segments.
-const LOG_BYTES: u64 = 128_000_000;
+const WAL_BYTES: u64 = 128_000_000;
 
 /// `extra_bytes` are needed by other files on the same file system.
 pub fn check_data_space(member: &MemberSurvey, size_bytes: u64, extra_bytes: u64) -> Result<()> {
     let place = format!("{} of {}", member.setup.real_data_dir.display(), member.setup.name());
-    check(place, member.free_bytes, size_bytes + LOG_BYTES + extra_bytes)
+    check(place, member.free_bytes, size_bytes + WAL_BYTES + extra_bytes)
 }
 
 /// An export or a download needs room for two copies.

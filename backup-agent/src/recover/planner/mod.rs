@@ -1,4 +1,4 @@
-//! Turns the options into a request: `mode` decides between `manual` and `in_place`, and each of those
+//! Turns the options into a recovery request: `mode` decides between `manual` and `in_place`, and each of those
 //! starts a new recovery or resumes the one in the work directory.
 
 mod checks;

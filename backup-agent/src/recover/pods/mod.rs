@@ -1,8 +1,8 @@
-//! What `kubectl quorate recover` needs around an in-place recovery in a pod of the Helm chart.
+//! The pod side of `kubectl quorate recover`, for a release of the Helm chart.
 //!
-//! The plugin collects a `survey` from every pod, and hands them to one pod for the `choice`. It
-//! then runs `recover` in the chosen pod, after the `upload` of any snapshot file. `unfinished`
-//! decides whether that pod's journal still applies.
+//! The plugin has every pod describe its volume (`survey`), and asks one pod to pick where to recover
+//! (`choice`). It sends any snapshot file to the chosen pod (`upload`), and runs `recover` there.
+//! `unfinished` decides whether that pod's journal of an earlier recovery still applies.
 
 mod choice;
 mod survey;

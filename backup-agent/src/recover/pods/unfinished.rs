@@ -1,8 +1,7 @@
 //! Decides whether a pod's journal still applies. Pods heal automatically, so the release may have
 //! moved on since the journal was written.
 //!
-//! The record is the state that the pods of a Helm release share, in the ConfigMap
-//! `RELEASE-cluster`.
+//! The record is the shared state of a Helm release's pods, in the ConfigMap `RELEASE-cluster`.
 
 use quorate_cluster::model::ClusterId;
 use serde::{Deserialize, Serialize};
@@ -14,15 +13,15 @@ use crate::recover::preflight::pods_have_quorum;
 use crate::recover::survivor::read_live;
 use crate::recover::{Journal, Phase};
 
-/// The state of an unfinished recovery. Among several pods, the greatest is continued.
+/// How far an unfinished recovery got, in order. Among several pods, the furthest is resumed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum Unfinished {
-    /// It has moved a survivor's data aside, but the record no longer names its pod.
+    /// The recovery has moved a survivor's data aside, but is no longer the one in the record.
     Displaced,
-    /// It keeps all members stopped, and can be rolled back.
+    /// The recovery keeps all members stopped, and can be rolled back.
     Holding,
-    /// The record names its cluster, so other pods may have joined that.
+    /// The record names the recovered cluster, so other pods may have joined it.
     Released,
 }
 

@@ -15,8 +15,8 @@ const SAMPLE_SIZE: usize = 40;
 /// Fewer leases are harmless, and are not sampled.
 const SAMPLE_THRESHOLD: usize = 1000;
 
-pub(super) async fn count(client: &Client, limit: Duration) -> Result<LeaseCount, Gap> {
-    let cause = match tokio::time::timeout(limit, list_and_sample(client)).await {
+pub(super) async fn count(client: &Client, timeout: Duration) -> Result<LeaseCount, Gap> {
+    let cause = match tokio::time::timeout(timeout, list_and_sample(client)).await {
         Ok(Ok(count)) => return Ok(count),
         Ok(Err(error)) => error.message(),
         Err(_) => "no response in time".to_owned(),
@@ -35,9 +35,9 @@ async fn list_and_sample(client: &Client) -> Result<LeaseCount, ClientError> {
     let sample = all.iter().step_by(all.len() / SAMPLE_SIZE);
     let look_up = |id| own_request(None, "LeaseTimeToLive", lease.time_to_live(id, true));
     let sample = try_join_all(sample.map(|listed| look_up(listed.id))).await?;
-    let empty = sample.iter().filter(|lease| lease.ttl > 0 && lease.keys.is_empty());
-    let n_overdue = empty.clone().filter(|lease| is_overdue(lease)).count();
-    let ttls: Vec<u64> = empty.map(|lease| lease.granted_ttl.unsigned_abs()).collect();
+    let keyless = sample.iter().filter(|lease| lease.ttl > 0 && lease.keys.is_empty());
+    let n_overdue = keyless.clone().filter(|lease| is_overdue(lease)).count();
+    let ttls: Vec<u64> = keyless.map(|lease| lease.granted_ttl.unsigned_abs()).collect();
     Ok(LeaseCount {
         total,
         estimated_without_keys: total * ttls.len() as u64 / sample.len() as u64,

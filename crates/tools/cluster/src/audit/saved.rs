@@ -24,7 +24,7 @@ pub(super) async fn load<T: DeserializeOwned>(file: &Path) -> Option<Dated<T>> {
 }
 
 pub(super) async fn save<T: Serialize + Sync>(file: &Path, result: &Dated<T>) -> io::Result<()> {
-    // The dashboard keeps its audit log in the same directory.
+    // Owner-only, because the dashboard keeps its audit log in the same directory.
     if let Some(dir) = file.parent() {
         std::fs::DirBuilder::new().recursive(true).owner_only().create(dir)?;
     }

@@ -15,16 +15,16 @@ pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     if versions.len() < 2 {
         return Verdict::fine();
     }
-    let minors: Vec<(u32, u32)> = versions.iter().filter_map(|version| minor(version)).collect();
+    let minors: Vec<_> = versions.iter().filter_map(|version| major_minor(version)).collect();
     let (low, high) = (minors.iter().min(), minors.iter().max());
-    let is_wide = match (low, high) {
+    let is_too_far_apart = match (low, high) {
         (Some(low), Some(high)) => low.0 != high.0 || high.1 - low.1 > 1,
         _ => false,
     };
     let describe =
         |member: &MemberSnapshot| Some(format!("{} {}", member.label(), member.version.last()?));
     let evidence = snapshot.members.iter().filter_map(describe).collect::<Vec<_>>().join(", ");
-    let (severity, title, advice) = if is_wide {
+    let (severity, title, advice) = if is_too_far_apart {
         (
             Severity::Warning,
             "member versions are more than one minor release apart",
@@ -41,7 +41,7 @@ pub(super) fn versions(snapshot: &ClusterSnapshot, _: &Thresholds) -> Verdict {
     Verdict::Checked(vec![finding])
 }
 
-fn minor(version: &str) -> Option<(u32, u32)> {
+fn major_minor(version: &str) -> Option<(u32, u32)> {
     let mut parts = version.split('.');
     Some((parts.next()?.parse().ok()?, parts.next()?.parse().ok()?))
 }

@@ -1,4 +1,4 @@
-//! Adds, promotes, removes and judges members. The guarded plans and recovery send the same requests.
+//! Adds, promotes and removes members, and checks their state. The guarded plans and recovery send the same requests.
 //!
 //! The plans' runner calls `requests` and `promotion` after its own checks, and stops when a response is lost.
 //! [`Membership`] is for unattended callers: each call first looks at the cluster, so it is safe to repeat.

@@ -13,7 +13,7 @@ pub(super) const REPEATS: usize = 3;
 pub struct Recurring {
     pub fsync: Duration,
     pub commit: Duration,
-    /// Of the latest linearizable reads.
+    /// The latency of linearizable reads.
     pub read: Duration,
 }
 
@@ -28,7 +28,7 @@ impl Recurring {
 }
 
 impl Default for Recurring {
-    /// Without the samples, every latency is taken as reported.
+    /// For a snapshot that lacks the samples. Rules cap the reported latencies at these values, so `MAX` caps nothing.
     fn default() -> Self {
         Self { fsync: Duration::MAX, commit: Duration::MAX, read: Duration::MAX }
     }

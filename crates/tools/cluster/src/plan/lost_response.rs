@@ -11,13 +11,13 @@ use crate::model::ClusterSnapshot;
 pub(super) async fn has_taken_effect(runner: &Runner, action: &Action) -> bool {
     match action {
         Action::Put { key, value, read_at, .. } => {
-            let answer = runner.client().kv().get(execute::first(key)).await;
-            let pair = answer.ok().and_then(|answer| answer.kvs.into_iter().next());
+            let response = runner.client().kv().get(execute::first(key)).await;
+            let pair = response.ok().and_then(|response| response.kvs.into_iter().next());
             pair.is_some_and(|pair| pair.value[..] == value[..] && pair.mod_revision != *read_at)
         }
         Action::RevokeLease { lease, .. } => {
-            let answer = runner.client().lease().time_to_live(*lease, false).await;
-            answer.is_ok_and(|answer| answer.ttl < 0)
+            let response = runner.client().lease().time_to_live(*lease, false).await;
+            response.is_ok_and(|response| response.ttl < 0)
         }
         _ => {
             let cluster = runner.poll().await;
@@ -42,7 +42,7 @@ fn is_visible(cluster: &ClusterSnapshot, action: &Action) -> bool {
             compacted.any(|compacted| compacted >= revision)
         }
         Action::Disarm { member, alarm } => cluster.alarms.known().is_some_and(|alarms| {
-            !alarms.iter().any(|set| set.member == *member && set.kind == *alarm)
+            !alarms.iter().any(|raised| raised.member == *member && raised.kind == *alarm)
         }),
         _ => false,
     }

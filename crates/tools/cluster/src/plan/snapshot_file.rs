@@ -21,18 +21,18 @@ pub(super) fn save_snapshot(
     let responds = source.is_some_and(|member| member.state.is_reached());
     let label = target.label();
     let lag = source.and_then(|member| member.lag.known().copied());
-    let is_close = lag.is_some_and(|lag| lag < 1_000);
-    let how_close = match lag {
+    let is_current = lag.is_some_and(|lag| lag < 1_000);
+    let lag_text = match lag {
         Some(lag) => format!("source is {lag} entries behind the leader"),
         None => "the source's replication lag is unknown".into(),
     };
     let is_new = !file.exists();
     let path = file.display().to_string();
     let exists = "the file already exists and will not be overwritten";
-    let silent = format!("source {label} is not responding");
+    let no_response = format!("source {label} is not responding");
     let checks = vec![
-        Check::required("source is responding", responds, silent),
-        Check::new("source is up to date", how_close, is_close, Verdict::Warns),
+        Check::required("source is responding", responds, no_response),
+        Check::new("source is up to date", lag_text, is_current, Verdict::Warns),
         Check::required("file does not exist yet", is_new, exists),
     ];
     let size = source.and_then(|member| member.db_size.last());
@@ -49,8 +49,8 @@ pub(super) fn save_snapshot(
 
 /// Prefers a healthy follower, and falls back to any responding voter.
 fn best_source(cluster: &ClusterSnapshot) -> Option<&MemberSnapshot> {
-    let answering = cluster.members.iter().filter(|m| m.state.is_reached() && !m.is_learner);
-    answering.min_by_key(|member| {
+    let responding = cluster.members.iter().filter(|m| m.state.is_reached() && !m.is_learner);
+    responding.min_by_key(|member| {
         let leads = member.role.known() == Some(&Role::Leader);
         (member.state != MemberState::Healthy, leads, member.lag.known().copied())
     })
