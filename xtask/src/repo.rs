@@ -44,7 +44,7 @@ pub fn build_binaries(names: &[&str], is_release: bool) -> Result<PathBuf> {
 
 /// Runs a command with inherited output, and fails if it exits non-zero.
 pub fn run(command: &mut Command) -> Result<()> {
-    let shown = shown(command);
+    let shown = command_line(command);
     let status = command
         .stdin(Stdio::null())
         .status()
@@ -57,7 +57,7 @@ pub fn run(command: &mut Command) -> Result<()> {
 
 /// Runs a command and returns its stdout. On failure, the error includes stdout and stderr.
 pub fn output(command: &mut Command) -> Result<String> {
-    let shown = shown(command);
+    let shown = command_line(command);
     let output = command
         .stdin(Stdio::null())
         .output()
@@ -76,7 +76,7 @@ pub fn has_program(name: &str) -> bool {
     std::env::split_paths(&path).any(|dir| dir.join(name).is_file())
 }
 
-fn shown(command: &Command) -> String {
+fn command_line(command: &Command) -> String {
     let mut args = vec![command.get_program().to_string_lossy().into_owned()];
     args.extend(command.get_args().map(|word| word.to_string_lossy().into_owned()));
     args.join(" ")

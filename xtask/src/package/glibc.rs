@@ -11,18 +11,18 @@ use crate::repo;
 pub fn minor_needed<'a>(programs: impl Iterator<Item = &'a Path>) -> Result<u32> {
     let mut newest = 0;
     for program in programs {
-        let needs = repo::output(Command::new("readelf").arg("--version-info").arg(program))?;
-        newest = newest.max(minor_in(&needs));
+        let info = repo::output(Command::new("readelf").arg("--version-info").arg(program))?;
+        newest = newest.max(max_minor(&info));
     }
     Ok(newest)
 }
 
-fn minor_in(needs: &str) -> u32 {
+fn max_minor(version_info: &str) -> u32 {
     let minor = |after: &str| {
         let digits = after.split(|letter: char| !letter.is_ascii_digit()).next()?;
         digits.parse().ok()
     };
-    needs.split("GLIBC_2.").skip(1).filter_map(minor).max().unwrap_or(0)
+    version_info.split("GLIBC_2.").skip(1).filter_map(minor).max().unwrap_or(0)
 }
 
 #[cfg(test)]
@@ -31,7 +31,7 @@ mod tests {
 
     #[test]
     fn the_newest_symbol_sets_the_version() {
-        assert_eq!(minor_in("Name: GLIBC_2.2.5  Flags\nName: GLIBC_2.34\nName: GLIBC_2.17"), 34);
-        assert_eq!(minor_in("No version information found in this file."), 0);
+        assert_eq!(max_minor("Name: GLIBC_2.2.5  Flags\nName: GLIBC_2.34\nName: GLIBC_2.17"), 34);
+        assert_eq!(max_minor("No version information found in this file."), 0);
     }
 }

@@ -40,7 +40,7 @@ const PREREQUISITES: [Prerequisite; 12] = [
     Prerequisite { program: "ip", package: "iproute2", why: "a network namespace for podman" },
     Prerequisite { program: "rpm", package: "rpm", why: "inspecting the .rpm" },
 ];
-const RELEASE: &str = "bookworm";
+const DEBIAN_RELEASE: &str = "bookworm";
 
 /// Tests the packages of both formats, and a container image with the same binaries.
 pub fn run(files: &[PathBuf], programs: &Path) -> Result<()> {
@@ -48,45 +48,45 @@ pub fn run(files: &[PathBuf], programs: &Path) -> Result<()> {
         bail!("--try needs root to install the packages in a test system. Run it with sudo.");
     }
     test::install("package", &PREREQUISITES)?;
-    let of = |format: &'static str| {
+    let with_ext = |format: &'static str| {
         files
             .iter()
             .filter(move |file| file.extension().is_some_and(|extension| extension == format))
     };
     // `lintian.tags` and `rpmlint.toml` list the suppressed findings, with reasons.
-    let mut debian = Command::new("lintian");
-    debian.args(["--allow-root", "--fail-on", "error,warning", "--suppress-tags-from-file"]);
-    repo::run(debian.arg(repo::root().join("packaging/lint/lintian.tags")).args(of("deb")))?;
-    let mut fedora = Command::new("rpmlint");
-    fedora.args(["--strict", "--config"]).arg(repo::root().join("packaging/lint/rpmlint.toml"));
-    repo::run(fedora.args(of("rpm")))?;
+    let mut lintian = Command::new("lintian");
+    lintian.args(["--allow-root", "--fail-on", "error,warning", "--suppress-tags-from-file"]);
+    repo::run(lintian.arg(repo::root().join("packaging/lint/lintian.tags")).args(with_ext("deb")))?;
+    let mut rpmlint = Command::new("rpmlint");
+    rpmlint.args(["--strict", "--config"]).arg(repo::root().join("packaging/lint/rpmlint.toml"));
+    repo::run(rpmlint.args(with_ext("rpm")))?;
 
     let root = debian_root()?;
     for format in ["deb", "rpm"] {
-        let mut trial = Command::new("unshare");
-        trial.args(["--mount", "bash", "packaging/try.sh", format]).arg(&root);
-        repo::run(trial.args(of(format)).current_dir(repo::root()))?;
+        let mut unshare = Command::new("unshare");
+        unshare.args(["--mount", "bash", "packaging/try.sh", format]).arg(&root);
+        repo::run(unshare.args(with_ext(format)).current_dir(repo::root()))?;
     }
     let stage = tempfile::Builder::new().prefix("quorate-container-").tempdir_in("/var/tmp")?;
-    let mut trial = Command::new("unshare");
-    trial.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
-    trial.args(["python3", "packaging/container/try.py"]).arg(programs).arg(stage.path());
-    repo::run(trial.current_dir(repo::root()))
+    let mut unshare = Command::new("unshare");
+    unshare.args(["--net", "--mount", "--pid", "--fork", "--kill-child", "--mount-proc"]);
+    unshare.args(["python3", "packaging/container/try.py"]).arg(programs).arg(stage.path());
+    repo::run(unshare.current_dir(repo::root()))
 }
 
 /// Returns the root directory of a pristine Debian, creating it on first use.
 fn debian_root() -> Result<PathBuf> {
-    let root = repo::cache_dir().join("roots").join(RELEASE);
+    let root = repo::cache_dir().join("roots").join(DEBIAN_RELEASE);
     if root.join("etc/debian_version").is_file() {
         return Ok(root);
     }
     println!("package: bootstrapping a Debian test system (400 MB, a few minutes)");
-    let making = root.with_extension("part");
-    let _ = std::fs::remove_dir_all(&making);
-    std::fs::create_dir_all(&making)?;
-    let mut make = Command::new("debootstrap");
-    make.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", RELEASE]);
-    repo::output(make.arg(&making))?;
-    std::fs::rename(&making, &root)?;
+    let partial = root.with_extension("part");
+    let _ = std::fs::remove_dir_all(&partial);
+    std::fs::create_dir_all(&partial)?;
+    let mut bootstrap = Command::new("debootstrap");
+    bootstrap.args(["--variant=minbase", "--include=systemd,systemd-sysv,rpm", DEBIAN_RELEASE]);
+    repo::output(bootstrap.arg(&partial))?;
+    std::fs::rename(&partial, &root)?;
     Ok(root)
 }

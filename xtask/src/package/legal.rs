@@ -57,10 +57,10 @@ fn third_party_notices(
 ) -> Result<Page> {
     let dir = built.pages.join("papers").join(package);
     fs::create_dir_all(&dir)?;
-    let (from, page) = (dir.join("third-party.gz"), built.licences.page(programs)?);
-    generated::write_gzip(page.as_bytes(), &from)?;
-    let home = if format == Format::Rpm { "licenses" } else { "doc" };
-    Ok(Page { from, to: format!("/usr/share/{home}/{package}/third-party.gz") })
+    let (from, text) = (dir.join("third-party.gz"), built.licences.page(programs)?);
+    generated::write_gzip(text.as_bytes(), &from)?;
+    let subdir = if format == Format::Rpm { "licenses" } else { "doc" };
+    Ok(Page { from, to: format!("/usr/share/{subdir}/{package}/third-party.gz") })
 }
 
 /// Quorate's own licence and changelog. Debian also requires a changelog of the package.
@@ -78,12 +78,12 @@ fn project_notices(package: &str, built: &Built<'_>, format: Format) -> Result<V
     }
     let dir = built.pages.join("papers").join(package);
     fs::create_dir_all(&dir)?;
-    let (ours, debian) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
-    generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &ours)?;
+    let (upstream, debian) = (dir.join("changelog.gz"), dir.join("changelog.Debian.gz"));
+    generated::write_gzip(&fs::read(tree.join("CHANGELOG.md"))?, &upstream)?;
     generated::write_gzip(debian_changelog(package, built.release)?.as_bytes(), &debian)?;
     Ok(vec![
         Page { from: tree.join("packaging/copyright"), to: format!("{docs}/copyright") },
-        Page { from: ours, to: format!("{docs}/changelog.gz") },
+        Page { from: upstream, to: format!("{docs}/changelog.gz") },
         Page { from: debian, to: format!("{docs}/changelog.Debian.gz") },
     ])
 }

@@ -9,7 +9,7 @@ use super::contents::{Built, Format, Package};
 use super::legal::Release;
 use super::{deb, glibc};
 
-/// Returns the path of the `.rpm`.
+/// Writes the `.rpm` into `directory`, and returns its path.
 pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<PathBuf> {
     let architecture = if package.is_arch_specific() { std::env::consts::ARCH } else { "noarch" };
     let Release { version, maintainer, seconds } = built.release;
@@ -28,17 +28,17 @@ pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<P
             *seconds,
         )
         .build_host("localhost");
-    // rpm removes only the directories that a package owns.
+    // rpm removes only directories that a package owns, so list them, including those below the doc directory.
     let mut dirs =
         ["doc", "licenses"].map(|subdir| format!("/usr/share/{subdir}/{}", package.name)).to_vec();
     let files = package.files(built, Format::Rpm)?;
-    let below = files.iter().filter_map(|file| Some(file.to.rsplit_once('/')?.0.to_owned()));
-    let own: Vec<String> = below.filter(|directory| directory.starts_with(&dirs[0])).collect();
-    dirs.extend(own);
+    let parents = files.iter().filter_map(|file| Some(file.to.rsplit_once('/')?.0.to_owned()));
+    let doc_dirs: Vec<String> = parents.filter(|dir| dir.starts_with(&dirs[0])).collect();
+    dirs.extend(doc_dirs);
     dirs.sort();
     dirs.dedup();
-    for directory in dirs {
-        builder.with_dir_entry(FileOptions::dir(&directory).permissions(0o755))?;
+    for dir in dirs {
+        builder.with_dir_entry(FileOptions::dir(&dir).permissions(0o755))?;
     }
     for file in files {
         if file.is_link {
@@ -57,7 +57,7 @@ pub fn build(package: &Package, built: &Built<'_>, directory: &Path) -> Result<P
         }
         builder.with_file(&file.from, options)?;
     }
-    depend(&mut builder, package, built)?;
+    add_depends(&mut builder, package, built)?;
     if let Some(script) = package.script("post")? {
         builder.requires(Dependency::any("systemd")).post_install_script(script);
     }
@@ -79,7 +79,7 @@ fn summary(package: &Package) -> String {
 }
 
 /// Declares dependencies, replaced packages and the minimum glibc.
-fn depend(builder: &mut PackageBuilder, package: &Package, built: &Built<'_>) -> Result<()> {
+fn add_depends(builder: &mut PackageBuilder, package: &Package, built: &Built<'_>) -> Result<()> {
     let version = &built.release.version;
     for name in package.needs {
         builder.requires(Dependency::eq(*name, version));

@@ -9,7 +9,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::repo;
 
-/// Names the bug that is switched on.
+/// The environment variable that names the bug to switch on.
 const VARIABLE: &str = "PLANTED_BUG";
 
 /// Replaces the text `correct`, which occurs once in `file`, with `faulty`. Within `faulty`, `BUG` is true while the

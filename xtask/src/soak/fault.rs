@@ -16,7 +16,7 @@ const STOP_MAX: Duration = Duration::from_secs(10);
 pub enum Fault {
     /// SIGKILL, then a restart.
     Kill,
-    /// kill -9 of all members at once.
+    /// SIGKILL to all members at once.
     KillAll,
     /// SIGSTOP, and SIGCONT a little later.
     Pause,

@@ -104,7 +104,7 @@ fn list(program: &Path) -> Result<Vec<Listed>> {
         Ok(names.map(str::to_owned).collect())
     };
     let ignored = names(&["--ignored"])?;
-    // `--list` omits the reasons. A run of only the ignored tests prints them, and executes nothing.
+    // `--list` omits the reasons. Selecting the ignored tests by name prints their reasons, and runs nothing.
     let mut printed = String::new();
     if !ignored.is_empty() {
         printed = repo::output(Command::new(program).arg("--exact").args(&ignored))?;

@@ -47,13 +47,13 @@ impl Summary {
         println!("\ntest: == {name}");
         let (start, n_failed) = (Instant::now(), self.results.tally.failed);
         let outcome = work(&mut self.results);
-        let word = if outcome.is_ok() { "ok" } else { "FAILED" };
+        let verdict = if outcome.is_ok() { "ok" } else { "FAILED" };
         if let Err(error) = outcome {
             self.failures.push((name, error));
             // A failed step counts even without a failed test, so that a failed run never ends with "0 failed".
             self.results.tally.failed = self.results.tally.failed.max(n_failed + 1);
         }
-        self.lines.push(format!("{:>7.1} s  {name}: {word}", start.elapsed().as_secs_f64()));
+        self.lines.push(format!("{:>7.1} s  {name}: {verdict}", start.elapsed().as_secs_f64()));
     }
 }
 
@@ -83,7 +83,7 @@ pub fn run(options: &Options) -> Result<()> {
     summary.test_step("unit tests", |results| suites::run_unit(&binaries, &selection, results));
     if !options.unit {
         let tests = suites::select_integration(&binaries, &selection, &mut summary.results);
-        // These take half an hour on a new machine, so the checks and unit tests report first.
+        // Prerequisites take half an hour to install on a new host, so the checks and unit tests report first.
         summary.test_step("prerequisites", |results| results.unmet.provide(&suites::needs(&tests)));
         summary.test_step("integration tests", |results| suites::run_integration(tests, results));
         if options.filters.is_empty() {
@@ -109,7 +109,7 @@ fn head_commit() -> String {
 }
 
 fn print_summary(summary: &Summary) -> Result<()> {
-    let all = summary.start.elapsed();
+    let total = summary.start.elapsed();
     // Print failures last, so that they appear at the end of a long log.
     for (name, error) in &summary.failures {
         println!("\ntest: == {name} failed\n{error:#}");
@@ -118,8 +118,8 @@ fn print_summary(summary: &Summary) -> Result<()> {
     for line in &summary.lines {
         println!("{line}");
     }
-    println!("{:>7.1} s  total", all.as_secs_f64());
-    if all > TARGET_DURATION {
+    println!("{:>7.1} s  total", total.as_secs_f64());
+    if total > TARGET_DURATION {
         println!("test: exceeded the target of {} minutes", TARGET_DURATION.as_secs() / 60);
     }
     summary.results.notes.iter().for_each(|note| println!("test: {note}"));

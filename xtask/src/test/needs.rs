@@ -12,7 +12,7 @@ pub enum Need {
     Program(Prerequisite),
     Etcd,
     S3Server,
-    /// The test hosts' system, and the Kubernetes binaries.
+    /// The Debian system that the test hosts boot, and the Kubernetes binaries.
     Hosts,
     Prometheus,
     Client(Client),
@@ -51,7 +51,7 @@ pub const BASIC: &[Need] = &[
 ];
 
 /// A suite, the prefixes of its tests' names, and what those tests need in addition to the suite.
-const TESTS: &[(&str, &[&str], &[Need])] = &[
+const EXTRA_NEEDS: &[(&str, &[&str], &[Need])] = &[
     ("bench", &["the_api_server"], &[Need::Hosts]),
     ("bench", &["the_slow_disk"], &[Need::Root]),
     ("clients", &["go_3_5"], &[Need::Client(Client::Go35)]),
@@ -100,7 +100,7 @@ pub fn of_suite(suite: &str) -> &'static [Need] {
 
 /// What a test needs in addition to its suite.
 pub fn of_test(suite: &str, test: &str) -> Vec<Need> {
-    let rows = TESTS.iter().filter(|(name, prefixes, _)| {
+    let rows = EXTRA_NEEDS.iter().filter(|(name, prefixes, _)| {
         *name == suite && prefixes.iter().any(|prefix| test.starts_with(prefix))
     });
     rows.flat_map(|(_, _, needs)| *needs).copied().collect()
@@ -153,7 +153,7 @@ mod tests {
     #[test]
     fn every_client_is_needed_by_a_test() {
         let mut needs = ["bench", "go_types", "hosts"].map(of_suite).concat();
-        needs.extend(TESTS.iter().flat_map(|(_, _, needs)| *needs));
+        needs.extend(EXTRA_NEEDS.iter().flat_map(|(_, _, needs)| *needs));
         for client in Client::ALL {
             assert!(needs.contains(&Need::Client(client)), "{client:?}");
         }

@@ -21,7 +21,7 @@ const NETWORK_AND_PROCESSES: &[&str] = &[
     "sh",
 ];
 
-static HAS_NETWORK: LazyLock<bool> = LazyLock::new(|| {
+static CAN_ISOLATE: LazyLock<bool> = LazyLock::new(|| {
     let allowed = can_unshare(NETWORK);
     if !allowed {
         println!("test: network namespaces need root; using the host's network");
@@ -31,10 +31,10 @@ static HAS_NETWORK: LazyLock<bool> = LazyLock::new(|| {
 
 /// The strongest isolation for a single test that this user and host allow.
 static ISOLATION_ARGS: LazyLock<Option<&[&str]>> = LazyLock::new(|| {
-    if *HAS_NETWORK && can_unshare(NETWORK_AND_PROCESSES) {
+    if *CAN_ISOLATE && can_unshare(NETWORK_AND_PROCESSES) {
         return Some(NETWORK_AND_PROCESSES);
     }
-    HAS_NETWORK.then_some(NETWORK)
+    CAN_ISOLATE.then_some(NETWORK)
 });
 
 fn can_unshare(unshare_args: &[&str]) -> bool {
@@ -45,13 +45,13 @@ fn can_unshare(unshare_args: &[&str]) -> bool {
 
 /// Whether this user can create network namespaces.
 pub fn is_isolated() -> bool {
-    *HAS_NETWORK
+    *CAN_ISOLATE
 }
 
 /// A command that runs `program` in a network namespace, if possible.
 pub fn without_network(program: &Path) -> Command {
-    let mut command = Command::new(if *HAS_NETWORK { Path::new("unshare") } else { program });
-    if *HAS_NETWORK {
+    let mut command = Command::new(if *CAN_ISOLATE { Path::new("unshare") } else { program });
+    if *CAN_ISOLATE {
         // Some tests run cargo. The build has already downloaded all crates.
         command.args(NETWORK).arg(program).env("CARGO_NET_OFFLINE", "true");
     }

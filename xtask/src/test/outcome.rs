@@ -60,7 +60,7 @@ impl Outcome {
     /// Runs a command that selects `n_tests` tests, and keeps its output in a log named after `id`.
     pub fn of(command: &mut Command, id: &str, n_tests: usize) -> Self {
         let log = logs().join(format!("{}.log", id.replace([' ', ':'], "-")));
-        let error = match finish(command, &log) {
+        let error = match run_with_timeout(command, &log) {
             Ok(status) => (!status.success()).then(|| status.to_string()),
             Err(error) => Some(format!("{error:#}")),
         };
@@ -75,15 +75,16 @@ impl Outcome {
         let skips: BTreeMap<_, _> =
             marked.map(|(test, reason)| (test.to_owned(), reason.to_owned())).collect();
         let counts = output.rsplit_once("test result: ").and_then(|(_, result)| counts(result));
-        // A test can end its process with status 0.
+        // Status 0 is not enough: a test may have exited the process before the summary.
         let error = error.or_else(|| counts.is_none().then(|| "exited without a result".into()));
-        let (returned, failed) = counts.unwrap_or_default();
-        let passed = returned.saturating_sub(skips.len());
+        let (reported_passed, failed) = counts.unwrap_or_default();
+        // The harness reports a test that called `testbed::skip` as passed.
+        let passed = reported_passed.saturating_sub(skips.len());
         let failed = failed.max(usize::from(error.is_some()));
         let failure = error.map(|error| {
             let lines: Vec<_> = output.lines().collect();
-            let end = &lines[lines.len().saturating_sub(LINES_SHOWN * failed)..];
-            Failure { output: output.to_owned(), excerpt: format!("{}\n{error}", end.join("\n")) }
+            let tail = &lines[lines.len().saturating_sub(LINES_SHOWN * failed)..];
+            Failure { output: output.to_owned(), excerpt: format!("{}\n{error}", tail.join("\n")) }
         });
         let passed = passed.min(n_tests.saturating_sub(failed));
         let skipped = n_tests.saturating_sub(passed + failed);
@@ -97,11 +98,10 @@ fn counts(result: &str) -> Option<(usize, usize)> {
     count(" passed;").zip(count(" failed;"))
 }
 
-/// Runs the command until it exits or `TIME_MAX` has passed.
-fn finish(command: &mut Command, log: &Path) -> Result<ExitStatus> {
+fn run_with_timeout(command: &mut Command, log: &Path) -> Result<ExitStatus> {
     fs::create_dir_all(logs())?;
-    let printed = fs::File::create(log).with_context(|| log.display().to_string())?;
-    command.stdin(Stdio::null()).stdout(printed.try_clone()?).stderr(printed);
+    let file = fs::File::create(log).with_context(|| log.display().to_string())?;
+    command.stdin(Stdio::null()).stdout(file.try_clone()?).stderr(file);
     let mut child = command.spawn().context("cannot start the test")?;
     let start = Instant::now();
     loop {

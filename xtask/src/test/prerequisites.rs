@@ -41,10 +41,10 @@ pub fn install(command: &str, prerequisites: &[Prerequisite]) -> Result<()> {
         println!("{command}: {program} is missing ({why}): installing {package}");
     }
     let packages: Vec<&str> = missing.iter().map(|prerequisite| prerequisite.package).collect();
-    let is_installed = apt(&["update"]).and_then(|()| {
+    let result = apt(&["update"]).and_then(|()| {
         apt(&[&["install", "-y", "--no-install-recommends"], &packages[..]].concat())
     });
-    if let Err(error) = is_installed {
+    if let Err(error) = result {
         bail!("{error:#}\nInstall these packages manually: {}", packages.join(" "));
     }
     Ok(())

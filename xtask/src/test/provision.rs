@@ -14,12 +14,12 @@ pub struct Unmet(Vec<(Need, String)>);
 enum Obstacle {
     /// The host lacks root, a program or a toolchain.
     Missing(String),
-    /// The installation failed, although the host has all that it takes.
+    /// The installation failed, although the host has the required tools.
     Failed(anyhow::Error),
 }
 
 impl Unmet {
-    /// Lists the needs, and then installs them in order.
+    /// Prints what will be downloaded, installs the needs in order, and records those that cannot be met.
     pub fn provide(&mut self, needs: &[Need]) -> Result<()> {
         let downloads: Vec<_> = needs.iter().copied().filter_map(describe).collect();
         if !downloads.is_empty() {
@@ -30,12 +30,12 @@ impl Unmet {
             Need::Program(program) => Some(*program),
             _ => None,
         });
-        let mut packages = Ok(());
+        let mut apt_result = Ok(());
         if prerequisites::can_install() {
-            packages = prerequisites::install("test", &Vec::from_iter(programs));
+            apt_result = prerequisites::install("test", &Vec::from_iter(programs));
         }
         let is_ci = std::env::var("CI").is_ok_and(|value| value == "true");
-        packages.and(self.meet_all(needs, is_ci, meet))
+        apt_result.and(self.meet_all(needs, is_ci, meet))
     }
 
     /// Continues after an obstacle, so that the tests with other needs can run.
@@ -103,7 +103,7 @@ fn meet(need: Need) -> Result<(), Obstacle> {
         Need::Prometheus => (clients::ensure_prometheus(false), &["apt-get"]),
         Need::Client(client) => (clients::ensure(client, false), &[clients::toolchain(client)]),
     };
-    // The toolchain matters only after a failure: the cache needs none, and Go can be downloaded.
+    // The toolchain matters only after a failure: a cached build needs none, and Go can be downloaded.
     installed.map_err(|error| match toolchain.iter().find(|tool| !repo::has_program(tool)) {
         Some(tool) => {
             println!("test: {error:#}");

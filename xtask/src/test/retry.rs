@@ -1,6 +1,6 @@
 //! Lists the test failures that are retried. Any other failure is final, because a rare failure is still a bug.
 
-/// How often a listed test is retried.
+/// How many times a listed failure is retried.
 pub const RETRIES_MAX: usize = 2;
 
 struct Retried {

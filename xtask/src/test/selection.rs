@@ -17,7 +17,7 @@ pub struct Selection<'a> {
     /// A test is selected if its name contains any of these, or if there are none.
     pub filters: &'a [String],
     pub is_full: bool,
-    /// Chooses the sample.
+    /// The hash of `HEAD`, which seeds the sample.
     pub commit: &'a str,
 }
 
@@ -61,7 +61,7 @@ impl Selection<'_> {
         Ok(())
     }
 
-    /// The indices of the tests that rank first for this commit.
+    /// The indices of `SAMPLE_SIZE` tests of the rotation, chosen by hashing their names with the commit.
     fn sample(&self, tests: &[&Listed]) -> Vec<usize> {
         if self.is_full || !self.filters.is_empty() {
             return Vec::new();

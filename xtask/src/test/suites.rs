@@ -26,7 +26,7 @@ const PARALLEL_MIN: usize = 4;
 const PARALLEL_MAX: usize = 8;
 const IDLE_THRESHOLD: f64 = 0.3;
 const CPU_SAMPLE_INTERVAL: Duration = Duration::from_secs(2);
-/// Its Kubernetes node has a high CPU weight, and would starve the tests beside it.
+/// This suite's tests run alone: their Kubernetes node has a high CPU weight, and would starve other tests.
 const EXCLUSIVE_SUITE: &str = "cluster_in_pods";
 
 /// The results of all tests so far.
@@ -122,7 +122,7 @@ impl Test<'_> {
         }
         let start = Instant::now();
         let outcome = Outcome::of(&mut command, &self.id(), 1);
-        let word = match outcome.tally {
+        let verdict = match outcome.tally {
             Tally { failed: 1.., .. } => "FAILED".to_owned(),
             Tally { passed: 1.., .. } => "ok".to_owned(),
             _ => format!(
@@ -130,7 +130,7 @@ impl Test<'_> {
                 outcome.skips.values().next().map_or("not found", |why| why)
             ),
         };
-        println!("{:>7.1} s  {}: {word}", start.elapsed().as_secs_f64(), self.id());
+        println!("{:>7.1} s  {}: {verdict}", start.elapsed().as_secs_f64(), self.id());
         outcome
     }
 
@@ -208,7 +208,7 @@ fn run_in_parallel<'a, 'b>(tests: &'a mut [Test<'b>]) -> Vec<(&'a Test<'b>, Outc
                     let outcome = test.run();
                     admission.leave();
                     let (outcomes, times) = &mut *finished.lock();
-                    times.note(&test.id(), start.elapsed());
+                    times.record(&test.id(), start.elapsed());
                     outcomes.push((test, outcome));
                 }
             });
@@ -223,29 +223,25 @@ fn run_in_parallel<'a, 'b>(tests: &'a mut [Test<'b>]) -> Vec<(&'a Test<'b>, Outc
 #[derive(Default)]
 struct Admission {
     running: AtomicUsize,
-    next: Mutex<()>,
+    queue: Mutex<()>,
 }
 
 impl Admission {
     /// Blocks until another test may start. Callers are admitted one at a time, so that each one's CPU sample includes
     /// the load of the test that started before it.
     fn enter(&self) {
-        let _next = self.next.lock();
-        let mut last_sample = (Instant::now(), cpu_times());
+        let _turn = self.queue.lock();
+        let (mut sampled_at, mut before) = (Instant::now(), cpu_times());
         while self.running.load(Ordering::Relaxed) >= PARALLEL_MIN {
             thread::sleep(Duration::from_millis(50));
-            if last_sample.0.elapsed() < CPU_SAMPLE_INTERVAL {
+            if sampled_at.elapsed() < CPU_SAMPLE_INTERVAL {
                 continue;
             }
             let now = cpu_times();
-            if last_sample
-                .1
-                .zip(now)
-                .is_some_and(|(from, to)| idle_share(from, to) > IDLE_THRESHOLD)
-            {
+            if before.zip(now).is_some_and(|(from, to)| idle_share(from, to) > IDLE_THRESHOLD) {
                 break;
             }
-            last_sample = (Instant::now(), now);
+            (sampled_at, before) = (Instant::now(), now);
         }
         self.running.fetch_add(1, Ordering::Relaxed);
     }
@@ -255,11 +251,11 @@ impl Admission {
     }
 }
 
-fn idle_share(from: (f64, f64), to: (f64, f64)) -> f64 {
-    (to.0 - from.0) / (to.1 - from.1).max(1.0)
+fn idle_share((idle_before, total_before): (f64, f64), (idle, total): (f64, f64)) -> f64 {
+    (idle - idle_before) / (total - total_before).max(1.0)
 }
 
-/// Idle and total CPU time since boot.
+/// Idle (including iowait) and total CPU time since boot.
 fn cpu_times() -> Option<(f64, f64)> {
     let text = fs::read_to_string("/proc/stat").ok()?;
     let times: Vec<f64> =
@@ -285,7 +281,7 @@ impl Times {
         self.0.get(id).copied().unwrap_or(u64::MAX)
     }
 
-    fn note(&mut self, id: &str, time: Duration) {
+    fn record(&mut self, id: &str, time: Duration) {
         self.0.insert(id.to_owned(), time.as_millis() as u64);
     }
 
