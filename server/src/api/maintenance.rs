@@ -121,18 +121,19 @@ impl Maintenance for MaintenanceApi {
         request: Request<DefragmentRequest>,
     ) -> Result<Response<DefragmentResponse>, Status> {
         self.context.require_root(&self.context.credentials(&request)).await?;
-        tracing::info!("starting defragment");
-        let backend = self.context.state.backend.clone();
-        self.context.metrics.disk.defrag_inflight.set(1);
-        let timer = self.context.metrics.disk.defrag.start_timer();
-        let report = off_thread(move || backend.defragment()).await;
-        timer.observe_duration();
-        self.context.metrics.disk.defrag_inflight.set(0);
-        let report = report?.map_err(|error| {
-            tracing::warn!(%error, "failed to defragment");
-            status::from_storage(&error)
-        })?;
-        tracing::info!(?report, "finished defragment");
+        let (backend, disk) =
+            (self.context.state.backend.clone(), self.context.metrics.disk.clone());
+        // The work outlives a request that times out, so it updates the metrics and the log itself.
+        let defragment = move || {
+            disk.defrag_inflight.set(1);
+            tracing::info!("starting defragment");
+            let outcome = disk.defrag.observe_closure_duration(|| backend.defragment());
+            disk.defrag_inflight.set(0);
+            outcome
+                .map(|report| tracing::info!(?report, "finished defragment"))
+                .inspect_err(|error| tracing::warn!(%error, "failed to defragment"))
+        };
+        off_thread(defragment).await?.map_err(|error| status::from_storage(&error))?;
         Ok(Response::new(DefragmentResponse { header: None }))
     }
 

@@ -1,6 +1,7 @@
 //! A member keeps serving during defragmentation, and during a flood of large responses.
 
-use super::fixture::{Caller, ours};
+use super::fixture::{Caller, TIMEOUT, ours, until_logged};
+use super::probes::page;
 use bytes::Bytes;
 use http::uri::PathAndQuery;
 use quorate_proto::etcdserverpb as pb;
@@ -69,6 +70,26 @@ async fn defragmentation_does_not_block_requests() {
     );
     assert!(n_reads > 10 && n_writes > 10, "{n_reads} reads, {n_writes} writes");
     assert!(after < before, "{before} to {after} bytes");
+}
+
+/// etcdctl gives up after 5 s by default. The gauge decides gRPC health with `StopGRPCServiceOnDefrag`.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn an_abandoned_defragmentation_is_reported_as_finished() {
+    let dir = tempfile::tempdir().unwrap();
+    let cluster = ours(dir.path(), 1, &[]);
+    let (url, process) = (&cluster.client_urls()[0], &cluster.members[0].process);
+    let caller = Caller::to(url).await;
+    for n in 0..2000 {
+        caller.put(&format!("key{n}"), vec![b'x'; 10 << 10]).await.unwrap();
+    }
+    let mut maintenance = caller.maintenance();
+    tokio::select! {
+        _ = maintenance.defragment(pb::DefragmentRequest {}) => {}
+        () = until_logged(process, "starting defragment", 1) => {}
+    }
+    until_logged(process, "finished defragment", 1).await;
+    let metrics = page(url.trim_start_matches("http://"), "/metrics", TIMEOUT).unwrap();
+    assert!(metrics.contains("\netcd_disk_defrag_inflight 0"), "{metrics}");
 }
 
 /// Many clients request a large range and do not read it. Memory stays within the budget, other requests are served, and large

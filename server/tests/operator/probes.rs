@@ -11,7 +11,7 @@ use testbed::wait::{Polling, block_until};
 use testbed::{Member, Version, free_ports, reference};
 
 /// Fetches a page and returns its headers and body. Fails after `timeout`.
-fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
+pub fn page(address: &str, path: &str, timeout: Duration) -> std::io::Result<String> {
     let mut socket = TcpStream::connect(address)?;
     socket.set_read_timeout(Some(timeout))?;
     write!(socket, "GET {path} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n")?;
