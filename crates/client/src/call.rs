@@ -274,8 +274,7 @@ impl Client {
                 continue;
             }
             // A member that also rejects the refreshed token cannot validate any, so try another.
-            let rejects_tokens =
-                has_refreshed && error.etcd() == Some(EtcdError::InvalidAuthToken);
+            let rejects_tokens = has_refreshed && error.etcd() == Some(EtcdError::InvalidAuthToken);
             let is_refused = error.is_learner_or_leaderless() || rejects_tokens;
             refusals += usize::from(is_refused);
             let may_retry = error.is_unsent()

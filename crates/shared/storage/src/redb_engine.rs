@@ -336,11 +336,7 @@ impl<'a> RowWriter<'a> {
 
     /// Writes rows that have no stored row between them, as is typical for new revisions and leases. A cursor builds
     /// each page once, whereas each insert would search for the page and shift its rows.
-    fn fill_gap(
-        &mut self,
-        rows: &mut RowsMut<'_>,
-        changes: &[Change],
-    ) -> Result<(), EngineError> {
+    fn fill_gap(&mut self, rows: &mut RowsMut<'_>, changes: &[Change]) -> Result<(), EngineError> {
         let start = Bound::Included(&changes[0].key[..]);
         let mut gap = rows.lower_bound_mut(start).map_err(storage_error)?;
         for Change { keyspace, key, value } in changes {

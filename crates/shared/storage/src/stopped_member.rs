@@ -240,8 +240,7 @@ impl StoppedMember {
             // sled bypasses the `Disk` interface and writes on open, so work on a copy.
             EngineKind::Sled => {
                 let options = BackendOptions::default();
-                let _lock =
-                    self.retry_while_locked(|| super::generation::claim(path, &options))?;
+                let _lock = self.retry_while_locked(|| super::generation::claim(path, &options))?;
                 copy_tree(path, copy).map_err(StoppedError::Room)?;
                 self.open_state(copy, engine, Arc::new(OsDisk))
             }

@@ -135,8 +135,7 @@ pub async fn stream(
     permit: OwnedSemaphorePermit,
     deadline: Option<Deadline>,
 ) -> Response<ResponseBody> {
-    let mut lines =
-        Lines { schema, output, grpc, is_over: false, deadline: None, _permit: permit };
+    let mut lines = Lines { schema, output, grpc, is_over: false, deadline: None, _permit: permit };
     let first = lines.next().await;
     // The caller enforces the deadline until the response headers are ready.
     lines.deadline = deadline;

@@ -137,8 +137,8 @@ impl Queue {
     pub(super) fn has_room_for(&self, watcher: WatcherKey) -> bool {
         let mut state = self.state.lock();
         let may_overflow = || state.is_polling && !self.budgets.overflow.is_exhausted();
-        let has_room = !state.is_full(&self.limits)
-            && (!self.budgets.memory.is_exhausted() || may_overflow());
+        let has_room =
+            !state.is_full(&self.limits) && (!self.budgets.memory.is_exhausted() || may_overflow());
         if !has_room {
             self.mark_starved(&mut state, Some(watcher));
         }

@@ -264,8 +264,8 @@ fn read_version(
     log: &SalvagedLog,
 ) -> Result<(Readable, u64)> {
     let path = database.path();
-    let mut version =
-        database.readable(unchecked_bucket, |name, key, value| check_row(path, name, key, value))?;
+    let mut version = database
+        .readable(unchecked_bucket, |name, key, value| check_row(path, name, key, value))?;
     let index = consistent_index(&version.database)?;
     if version.gaps.contains_key(bucket::META) || (index == 0 && !log.is_complete(0)) {
         let empty = || Error::unsupported(path, "it records no position in the log");
