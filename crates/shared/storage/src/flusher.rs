@@ -1,4 +1,6 @@
 //! The thread that makes written rows durable: after the flush interval, when enough is pending, or on request.
+//!
+//! Until then, the rows are in the layers of the write buffer. The mark is the applied position that they reach.
 
 use super::backend::{Layers, Shared};
 use super::engine::Durability;
@@ -90,6 +92,7 @@ fn wait(shared: &Shared) -> Wake {
 fn flush_once(shared: &Shared) -> Result<(), StorageError> {
     let failed = |error| StorageError::engine("flush", &shared.path, error);
     let mut current = shared.current.lock();
+    // A running defragmentation must replay each commit in its copy, and its backlog is bounded.
     while current.catch_up.as_ref().is_some_and(|catch_up| catch_up.is_full()) {
         shared.caught_up.wait(&mut current);
         shared.check()?;
