@@ -86,47 +86,53 @@ async fn scan_history(
     Ok(found.map(|(at, was)| Deleted { value: to_key_value(was, false), at, is_last: true }))
 }
 
-/// Samples the history before a revision for a version of the key.
+/// Samples the history before revision `newest` for a version of the key.
 async fn sample_history(
     source: &mut Source,
     key: &[u8],
-    before: i64,
+    newest: i64,
 ) -> Result<Option<Deleted>, ReadError> {
-    // Step back at doubling distances. `absent` is the oldest revision at which the key was seen to be absent. `floor`
-    // is the newest revision known to be compacted, or 0.
-    let (mut floor, mut absent, mut step) = (0, before, 1);
-    while absent - step > floor {
-        match key_state_at(source, key, absent - step).await? {
-            Found::Value(value) => {
-                return find_deletion(source, key, value, absent - step, absent).await;
-            }
-            Found::Nothing => (absent, step) = (absent - step, step * 2),
-            Found::Compacted => floor = absent - step,
-        }
-        if floor > 0 {
-            break;
+    // The readable history starts between these two: `compacted` is the newest revision known to be compacted, or 0,
+    // and `oldest` is the oldest revision read so far. No read has found the key yet.
+    let (mut compacted, mut oldest) = (0, newest);
+    // Step back at doubling distances, so that a recent deletion takes few reads.
+    let mut step = 1;
+    while compacted == 0 && oldest > step {
+        let at = oldest - step;
+        match key_state_at(source, key, at).await? {
+            Found::Value(value) => return find_deletion(source, key, value, at, oldest).await,
+            Found::Nothing => (oldest, step) = (at, step * 2),
+            Found::Compacted => compacted = at,
         }
     }
-    // Bisect for the oldest readable revision, in case the key exists there or on the way.
-    let mut lowest = absent;
-    while lowest - floor > 1 {
-        let middle = floor + (lowest - floor) / 2;
-        match key_state_at(source, key, middle).await? {
-            Found::Value(value) => return find_deletion(source, key, value, middle, lowest).await,
-            Found::Nothing => lowest = middle,
-            Found::Compacted => floor = middle,
+    // The last step overshot the start of the history. Bisect for that start, and look for the key on the way.
+    while oldest - compacted > 1 {
+        let at = compacted + (oldest - compacted) / 2;
+        match key_state_at(source, key, at).await? {
+            Found::Value(value) => return find_deletion(source, key, value, at, oldest).await,
+            Found::Nothing => oldest = at,
+            Found::Compacted => compacted = at,
         }
     }
-    // Finally, sample the readable history at even intervals.
-    let mut above = before;
+    sample_evenly(source, key, oldest, newest).await
+}
+
+/// Samples the history at even intervals, from `newest` back to `oldest`.
+async fn sample_evenly(
+    source: &mut Source,
+    key: &[u8],
+    oldest: i64,
+    newest: i64,
+) -> Result<Option<Deleted>, ReadError> {
+    let mut previous = newest;
     for n in 1..SAMPLES {
-        let at = before - (before - lowest) * n / SAMPLES;
-        if at < above
+        let at = newest - (newest - oldest) * n / SAMPLES;
+        if at < previous
             && let Found::Value(value) = key_state_at(source, key, at).await?
         {
-            return find_deletion(source, key, value, at, above).await;
+            return find_deletion(source, key, value, at, previous).await;
         }
-        above = at;
+        previous = at;
     }
     Ok(None)
 }
@@ -148,6 +154,7 @@ async fn find_deletion(
             Found::Compacted => break,
         }
     }
+    // Not certainly the last deletion: the key may have been recreated and deleted again between two samples.
     Ok(Some(Deleted { value, at: absent, is_last: false }))
 }
 
