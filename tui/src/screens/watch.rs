@@ -247,7 +247,7 @@ impl Screen for Watch {
         let word = quoted_key(&change.key);
         let entries = vec![
             MenuEntry::new("show value and history", "", format!("key {word}")),
-            MenuEntry::new("watch only this key", "", format!("watch {word}")),
+            MenuEntry::new("watch this key as a prefix", "", format!("watch {word}")),
         ];
         Some(Menu::new(printable(&change.key), entries))
     }
