@@ -43,6 +43,8 @@ pub struct Watch {
     /// Events received while the display was paused.
     while_paused: VecDeque<Event>,
     n_seen: u64,
+    /// Includes the changes that no longer fit in `while_paused`.
+    n_seen_while_paused: u64,
     /// The revision to resume from when the screen is reopened. 0 before the first update.
     next_revision: i64,
     error: Option<String>,
@@ -70,6 +72,7 @@ impl Watch {
             self.events.push_front(event);
         }
         self.events.truncate(CHANGES_MAX);
+        self.n_seen_while_paused = 0;
     }
 
     fn rows(&self, world: &World) -> Vec<Row> {
@@ -210,6 +213,7 @@ impl Screen for Watch {
                 self.is_running = true;
                 self.n_seen += changes.len() as u64;
                 for change in changes {
+                    self.n_seen_while_paused += u64::from(is_frozen);
                     self.next_revision = self.next_revision.max(change.revision + 1);
                     self.push(Event::Change(change.clone()), is_frozen);
                 }
@@ -267,13 +271,13 @@ impl Screen for Watch {
                 world.keymap.label(Action::Refresh, false)
             ),
             (None, false) => "   disconnected: resumes when a member responds".into(),
-            (None, true) if self.while_paused.is_empty() => {
+            (None, true) if self.n_seen_while_paused == 0 => {
                 format!("   {} seen", several(self.n_seen, "change"))
             }
             (None, true) => format!(
                 "   {} seen, {} while paused",
                 several(self.n_seen, "change"),
-                count(self.while_paused.len() as u64)
+                count(self.n_seen_while_paused)
             ),
         };
         let is_disconnected = self.error.is_some() || !self.is_running;

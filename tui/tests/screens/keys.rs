@@ -13,7 +13,7 @@ use testbed::thorough;
 
 use quorate_tui::app::{App, Effect, Location, Message, Mode, Settings, World, update};
 use quorate_tui::keymap::Action;
-use quorate_tui::query::{Found, KeyValue, Reply};
+use quorate_tui::query::{Change, Found, KeyValue, Reply, WatchUpdate};
 use quorate_tui::screens;
 use quorate_tui::style::{Appearance, Colours, ThemeName};
 
@@ -188,6 +188,19 @@ fn paused_display_keeps_its_snapshot() {
     letter(&mut app, 'p');
     assert_eq!(*app.world.cluster, samples::healthy());
     assert_eq!(app.world.report.findings, []);
+}
+
+#[test]
+fn paused_watch_counts_more_changes_than_it_keeps() {
+    let mut app = app();
+    let Some(Effect::Ask { query_id, .. }) = letter(&mut app, '5').pop() else {
+        panic!("no watch")
+    };
+    letter(&mut app, 'p');
+    let change = Change { revision: 2, key: "/a".into(), is_delete: false, size: 1, version: 1 };
+    let reply = Ok(Reply::Watch(WatchUpdate::Changes(vec![change; 2_001])));
+    update(&mut app, Message::Answer { query_id, reply });
+    assert!(draw(&app).contains("2,001 while paused"));
 }
 
 /// The interval keys step through the intervals and stop at both ends.
