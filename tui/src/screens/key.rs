@@ -93,7 +93,10 @@ impl KeyScreen {
         self.pane.scroll = Scroll::default();
         if self.row + 1 < self.versions.len() {
             self.row += 1;
-            return Vec::new();
+            // A diff also needs the version before the displayed one.
+            if !self.shows_diff || self.row + 1 < self.versions.len() {
+                return Vec::new();
+            }
         }
         match self.versions.last() {
             Some(oldest) if self.history_end.is_none() && self.query_id.is_none() => {

@@ -59,6 +59,11 @@ fn assert_shows(session: &Session, text: &str) {
 }
 
 #[test]
+fn stepping_back_in_a_diff_loads_the_previous_version() {
+    assert_shows(&opened(&[b"c", b"b", b"a"], (80, 24)).press("\t["), "DIFF 1 → 2");
+}
+
+#[test]
 fn a_large_value_is_formatted_once_and_in_the_background() {
     let numbers: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
     let values = [
