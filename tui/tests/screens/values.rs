@@ -64,6 +64,13 @@ fn stepping_back_in_a_diff_loads_the_previous_version() {
 }
 
 #[test]
+fn a_key_opened_at_a_compacted_revision_stops_loading() {
+    // The revisions that the watch screen lists are compacted.
+    let session = Session::new(samples::healthy(), 80, 24).press("5j\n");
+    assert_shows(&session, "older versions are compacted");
+}
+
+#[test]
 fn a_large_value_is_formatted_once_and_in_the_background() {
     let numbers: Vec<String> = (0..20_000).map(|number| number.to_string()).collect();
     let values = [
