@@ -108,7 +108,8 @@ const NEUTRAL: Shades = shades([31, 28, 166, 197, 68]);
 const NEUTRAL_SIXTEEN: Shades =
     [Color::Reset, Color::Green, Color::Magenta, Color::Red, Color::Reset];
 
-// The first colours of each list are the easiest to tell apart, and none is that of a warning.
+// The first colours of each list are the easiest to tell apart. Only `SIXTEEN_SERIES` includes a warning's colour
+// (magenta), because 16-colour terminals have too few legible hues to avoid it.
 const DARK_SERIES: [u8; 9] = [75, 213, 79, 216, 141, 150, 117, 218, 187];
 const LIGHT_SERIES: [u8; 9] = [26, 127, 29, 94, 91, 64, 24, 161, 60];
 const NEUTRAL_SERIES: [u8; 9] = [32, 164, 29, 130, 99, 64, 30, 132, 101];
