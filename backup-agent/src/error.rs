@@ -230,18 +230,7 @@ impl AgentError {
                 });
                 Some(on_host_or_in_pod(&HINT, advice::CHART_WAITING))
             }
-            Self::Store { cause: Some(StoreCause::NoChecksums), .. } => Some(
-                "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified.",
-            ),
-            Self::Store { cause: Some(StoreCause::NoObjectLock), .. } => Some(
-                "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days.",
-            ),
-            Self::Store { retryable: true, .. } => Some(
-                "Check that the store is running and reachable from this host, then run the command again.",
-            ),
-            Self::Store { retryable: false, .. } => {
-                Some("Check the store's address, credentials and permissions.")
-            }
+            Self::Store { cause, retryable, .. } => Some(store_hint(*cause, *retryable)),
             Self::TooFewStores { .. } => Some(
                 "Run `quorate-backup-agent copy` with all stores. If that fails, or the agent is not running, read the agent's log.",
             ),
@@ -332,6 +321,24 @@ impl From<quorate_keyspace::Error> for AgentError {
     }
 }
 
+fn store_hint(cause: Option<StoreCause>, retryable: bool) -> &'static str {
+    match cause {
+        Some(StoreCause::NoChecksums) => {
+            "This store does not support checksum headers: add --s3-checksum none. Uploads are still verified."
+        }
+        Some(StoreCause::NoObjectLock) => {
+            "Object Lock is not enabled on this bucket. Use a bucket created with `aws s3api create-bucket --object-lock-enabled-for-bucket`, or remove --object-lock-days."
+        }
+        Some(StoreCause::Full) => {
+            "The store is full. Add space or raise its quota. `prune` deletes the backups that no retention rule keeps."
+        }
+        None if retryable => {
+            "Check that the store is running and reachable from this host, then run the command again."
+        }
+        None => "Check the store's address, credentials and permissions.",
+    }
+}
+
 fn cluster_hint(refusal: Refusal) -> &'static str {
     let on_host = match refusal {
         Refusal::NotAllowed => {
@@ -351,4 +358,16 @@ fn cluster_hint(refusal: Refusal) -> &'static str {
         }
     };
     on_host_or_in_pod(on_host, advice::CHART_WAITING)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_hint_for_a_full_store_is_about_space() {
+        let (store, what, cause) = ("s3://b".into(), "HTTP 507".into(), Some(StoreCause::Full));
+        let error = AgentError::Store { store, what, retryable: true, cause };
+        assert!(error.hint().unwrap().starts_with("The store is full."));
+    }
 }
