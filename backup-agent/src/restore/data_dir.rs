@@ -12,7 +12,7 @@ use serde::Serialize;
 
 use crate::error::{AgentError, Result};
 use crate::snapshot::{SnapshotContent, blocking, file_error, inspect_database};
-use crate::system::durable::free_bytes;
+use crate::system::durable::{existing_ancestor, free_bytes};
 use crate::system::mount_point::Staging;
 use crate::system::progress::Progress;
 
@@ -153,7 +153,7 @@ fn check_free_space(snapshot: &Path, data_dir: &Path) -> Result<()> {
     /// The first WAL segment is preallocated (64 MB), and etcd creates a second one at startup.
     const LOG_BYTES: u64 = 128_000_000;
     let size = std::fs::metadata(snapshot).map_err(AgentError::io("read", snapshot))?.len();
-    let existing = data_dir.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
+    let existing = existing_ancestor(data_dir);
     let (free, needed) = (free_bytes(existing)?, size + LOG_BYTES);
     if free >= needed {
         return Ok(());

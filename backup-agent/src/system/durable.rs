@@ -65,6 +65,21 @@ pub fn sync_parent(path: &Path) -> Result<()> {
 
 /// Bytes free for this user on the file system that holds `path`, or would hold it.
 pub fn free_bytes(path: &Path) -> Result<u64> {
-    let path = path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("/"));
+    let path = existing_ancestor(path);
     OsDisk.free_bytes(path).map_err(AgentError::io("stat", path))
+}
+
+/// `path` if it exists, or else the nearest directory above it that does.
+pub fn existing_ancestor(path: &Path) -> &Path {
+    path.ancestors().find(|path| path.exists()).unwrap_or(Path::new("."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_new_relative_path_is_in_the_current_directory() {
+        assert_eq!(existing_ancestor(Path::new("absent/data")), Path::new("."));
+    }
 }
