@@ -82,7 +82,7 @@ struct LeaseObservation {
     bytes: Bytes,
     since: Instant,
     /// These bytes replaced others that this agent had seen, so the holder was alive at `since`.
-    is_renewal: bool,
+    was_rewritten: bool,
 }
 
 impl Candidate {
@@ -96,10 +96,12 @@ impl Candidate {
         let current = store.observe(&self.object).await?;
         let holder = current.as_ref().and_then(Lease::decode);
         let is_own = holder.as_ref().is_some_and(|holder| holder.process == own.process);
-        if let Some(current) = current.as_ref().filter(|_| !is_own)
-            && let Some(is_renewed) = self.must_wait(current, holder.as_ref(), own)
-        {
-            return Ok(Claim::Lost { holder: holder.map(Box::new), is_renewed });
+        if let Some(current) = current.as_ref().filter(|_| !is_own) {
+            let &LeaseObservation { since, was_rewritten, .. } = self.track(current);
+            if !self.may_take(holder.as_ref(), own, since.elapsed()) {
+                let is_renewed = was_rewritten && holder.is_some();
+                return Ok(Claim::Lost { holder: holder.map(Box::new), is_renewed });
+            }
         }
         let bytes = own.encode();
         let mut has_won = store.replace(&self.object, bytes.clone(), current.as_ref()).await?;
@@ -113,35 +115,30 @@ impl Candidate {
         Ok(if has_won { Claim::Won } else { Claim::Lost { holder: None, is_renewed: false } })
     }
 
-    /// `None` if the lease may be taken. Otherwise, whether the holder is known to be renewing it.
-    fn must_wait(
-        &mut self,
-        current: &Observed,
-        holder: Option<&Lease>,
-        own: &Lease,
-    ) -> Option<bool> {
+    /// Records when this agent first saw the lease's current bytes.
+    fn track(&mut self, current: &Observed) -> &LeaseObservation {
         let observation = match self.observation.take() {
             Some(last) if last.bytes == current.bytes => last,
             last => LeaseObservation {
                 bytes: current.bytes.clone(),
                 since: Instant::now(),
-                is_renewal: last.is_some(),
+                was_rewritten: last.is_some(),
             },
         };
-        let (age, is_renewal) = (observation.since.elapsed(), observation.is_renewal);
-        self.observation = Some(observation);
-        let Some(holder) = holder else {
-            return (age < Duration::from_secs(own.duration_seconds)).then_some(false);
-        };
+        self.observation.insert(observation)
+    }
+
+    /// Whether this agent may replace a lease that has been unchanged for `age`. `holder` is `None` if it is damaged.
+    fn may_take(&mut self, holder: Option<&Lease>, own: &Lease, age: Duration) -> bool {
+        let Some(holder) = holder else { return age >= Duration::from_secs(own.duration_seconds) };
         let duration = Duration::from_secs(holder.duration_seconds).min(DURATION_MAX);
-        // Take over only if this agent's connectivity stays better for a while. When the whole cluster restarts, agents
-        // reconnect at slightly different times, and that is no reason for a takeover.
+        // Preempt a live holder only if this agent's connectivity stays better for a while. When the whole cluster restarts,
+        // agents reconnect at slightly different times, and that is no reason for a takeover.
         let reaches_more = own.reach > holder.reach && !holder.report.is_defragmenting();
         self.better_since = reaches_more.then(|| self.better_since.unwrap_or_else(Instant::now));
-        let is_better = self.better_since.is_some_and(|since| since.elapsed() >= duration / 3);
+        let may_preempt = self.better_since.is_some_and(|since| since.elapsed() >= duration / 3);
         let is_inherited = holder.agent == own.agent && !self.has_held;
-        let is_free = holder.is_released || age >= duration || is_better || is_inherited;
-        (!is_free).then_some(is_renewal)
+        holder.is_released || age >= duration || may_preempt || is_inherited
     }
 
     /// Does nothing unless this process holds the lease.

@@ -9,13 +9,13 @@ use std::path::Path;
 use clap::Args;
 use jiff::{SignedDuration, Timestamp};
 use quorate_cluster::text::printable;
-use quorate_keyspace::history::{self, Event, Options};
+use quorate_keyspace::history::{self, Event, History, Options};
 use quorate_keyspace::{ChangeKind, Namespace, Selection};
 use serde_json::{Value, json};
 
 use super::argument::{KeyArgument, key_arguments};
 use super::display::{self, with_key};
-use super::namespace::deletions;
+use super::namespace::deletion_ranges;
 use super::source::{Reach, Source, SourceFlags};
 use crate::advice;
 use crate::cli::flags::Output;
@@ -44,7 +44,7 @@ pub struct HistoryCommand {
     #[arg(long)]
     by_revision: bool,
     #[command(flatten)]
-    source: SourceFlags,
+    source_flags: SourceFlags,
 }
 
 /// The changes in one or more restore windows. Each window is read on top of its own backup.
@@ -65,9 +65,33 @@ struct Listing {
     namespace_note: Option<String>,
 }
 
+impl Listing {
+    /// Extends the list's range back to a window that covers the revisions after `starts_after`, up to `last`.
+    fn extend_range(&mut self, starts_after: i64, last: i64) {
+        if last < self.starts_after {
+            self.gaps.push((last + 1, self.starts_after));
+        }
+        self.starts_after = starts_after;
+    }
+
+    /// Prepends the newest events of `older` that still fit within `limit`, and returns them.
+    fn prepend_events<'a>(
+        &mut self,
+        older: &'a History,
+        limit: usize,
+        undo: impl Fn(&Event) -> String,
+    ) -> &'a [Event] {
+        let n_excess = (older.events.len() + self.events.len()).saturating_sub(limit);
+        self.omitted += older.omitted + n_excess as u64;
+        let kept = older.events.get(n_excess..).unwrap_or_default();
+        self.events.splice(..0, kept.iter().map(|event| (event.clone(), undo(event))));
+        kept
+    }
+}
+
 impl HistoryCommand {
     pub async fn run(self, output: Output) -> Result<()> {
-        let (selection, point) = (self.keys.selection()?, &self.source.point);
+        let (selection, point) = (self.keys.selection()?, &self.source_flags.point);
         let default = || point.time.unwrap_or_else(Timestamp::now) - DEFAULT_REACH;
         let since = match point.from_backup {
             // Keep the backup that the operator named as the base, instead of extending back to an older one.
@@ -75,19 +99,19 @@ impl HistoryCommand {
             None => self.since.unwrap_or_else(default),
         };
         let reach = Reach { since: Some(since), until: None };
-        let source = self.source.open(point, &selection, reach).await?;
+        let source = self.source_flags.open(point, &selection, reach).await?;
         let mut listing = Listing::default();
-        self.read(&source, &selection, &mut listing).await?;
+        self.prepend_window(&source, &selection, &mut listing).await?;
         let mut earlier = source.earlier.clone();
         while let Some(point) = earlier {
-            let older = match self.source.open(&point, &selection, reach).await {
+            let older = match self.source_flags.open(&point, &selection, reach).await {
                 Ok(older) => older,
                 Err(error) => {
                     tracing::warn!(%error, "cannot read earlier changes");
                     break;
                 }
             };
-            self.read(&older, &selection, &mut listing).await?;
+            self.prepend_window(&older, &selection, &mut listing).await?;
             earlier = older.earlier;
         }
         let (namespace, notes) = (self.keys.namespace.namespace(), notes(&listing, &source));
@@ -118,7 +142,7 @@ impl HistoryCommand {
     }
 
     /// Adds the changes in `source`, which precede those that are already listed.
-    async fn read(
+    async fn prepend_window(
         &self,
         source: &Source,
         selection: &Selection,
@@ -137,36 +161,32 @@ impl HistoryCommand {
         let progress = display::progress("reading changes");
         let history = history::read(&source.view, selection, options, &progress).await?;
         drop(progress);
-        let mut deleted = Vec::new();
+        listing.extend_range(history.complete_after.max(overlap_end), source.view.revision());
+
+        let mut ranges = Vec::new();
         if let Some(namespace) = &self.keys.namespace.namespace() {
-            deleted = deletions(&source.view, namespace, source.encryption.clone()).await?;
+            ranges = deletion_ranges(&source.view, namespace, source.encryption.clone()).await?;
             let exists = !source.entries(&Selection::key(namespace.key())).await?.is_empty();
-            let newer = listing.namespace_note.take();
-            listing.namespace_note =
-                newer.or_else(|| self.namespace_note(deleted.last(), exists, source));
+            // The advice from a newer window takes precedence.
+            if listing.namespace_note.is_none() {
+                listing.namespace_note = self.namespace_note(ranges.last(), exists, source);
+            }
         }
-        if source.view.revision() < listing.starts_after {
-            listing.gaps.push((source.view.revision() + 1, listing.starts_after));
-        }
-        listing.starts_after = history.complete_after.max(overlap_end);
-        let n_excess = (history.events.len() + listing.events.len()).saturating_sub(self.limit);
-        listing.omitted += history.omitted + n_excess as u64;
-        let events = history.events.iter().skip(n_excess);
-        let revisions = events.clone().map(|event| event.first_revision);
+
+        let undo = |event: &Event| self.undo_command(event, &ranges, source);
+        let added = listing.prepend_events(&history, self.limit, undo);
+        let revisions = added.iter().map(|event| event.first_revision);
         let last_misdated = revisions.filter(|at| source.late_revisions.contains(at)).max();
         listing.last_misdated = listing.last_misdated.max(last_misdated);
-        let events =
-            events.map(|event| (event.clone(), self.undo_command(event, &deleted, source)));
-        listing.events.splice(..0, events);
         Ok(())
     }
 
-    /// The command that returns the event's keys, and no others, to their state before the event. `deletions` holds
+    /// The command that returns the event's keys, and no others, to their state before the event. `ranges` holds
     /// the revisions of each deletion of the namespace. An event in such a range is undone with the whole deletion.
     fn undo_command(
         &self,
         event: &Event,
-        deletions: &[RangeInclusive<i64>],
+        ranges: &[RangeInclusive<i64>],
         source: &Source,
     ) -> String {
         let undo_until = |last: i64| {
@@ -180,12 +200,14 @@ impl HistoryCommand {
             });
             self.command_before(event.first_revision, words, source)
         };
-        let Some(deletion) = deletions.iter().find(|range| range.contains(&event.last_revision))
+        let Some(deletion) = ranges.iter().find(|range| range.contains(&event.last_revision))
         else {
             return undo_until(event.last_revision);
         };
         let whole = self.command_before(*deletion.start(), vec!["restore-keys".into()], source);
         match event.first_revision < *deletion.start() {
+            // The event also groups keys that were deleted before the namespace's deletion was requested. `whole`
+            // restores the state just before that request, which lacks them.
             true => format!("{whole} && {}", undo_until(deletion.start() - 1)),
             false => whole,
         }
@@ -201,7 +223,7 @@ impl HistoryCommand {
     ) -> Option<String> {
         let is_terminating = last_deletion.is_some_and(|range| *range.end() == i64::MAX);
         let (revision, text) = if exists && !is_terminating {
-            if self.source.point.live {
+            if self.source_flags.point.live {
                 return Some("The namespace exists now.".to_owned());
             }
             let text = "The namespace exists at the end of this list. If it was deleted later, try --live first. To restore its last listed state";
@@ -220,7 +242,7 @@ impl HistoryCommand {
         let [restore, export] = ["restore-keys", "export --reveal"].map(|words| {
             self.command_before(revision, words.split(' ').map(str::to_owned).collect(), source)
         });
-        let encryption = match self.source.encryption_config {
+        let encryption = match self.source_flags.encryption_config {
             Some(_) => "",
             None => " If values are encrypted at rest, it also needs --encryption-config FILE.",
         };
@@ -231,7 +253,7 @@ impl HistoryCommand {
 
     /// Completes a command so that it reads the state just before `revision`.
     fn command_before(&self, revision: i64, mut words: Vec<String>, source: &Source) -> String {
-        let (before, point) = (revision - 1, &self.source.point);
+        let (before, point) = (revision - 1, &self.source_flags.point);
         words.extend(self.keys.namespace.arguments());
         let mut add = |more: &[&str]| words.extend(more.iter().map(|word| (*word).to_owned()));
         let absolute = |path: &Path| {
@@ -251,7 +273,7 @@ impl HistoryCommand {
             (_, _, Some(timeline)) => add(&["--cluster-id", timeline]),
             _ => add(&["--live"]),
         }
-        if let Some(path) = &self.source.encryption_config {
+        if let Some(path) = &self.source_flags.encryption_config {
             add(&["--encryption-config", &absolute(path)]);
         }
         advice::cluster_command(words)

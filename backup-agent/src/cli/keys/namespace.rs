@@ -76,7 +76,7 @@ fn decode(key: &[u8], value: &[u8], encryption: &EncryptionConfig) -> Option<Obj
 
 /// The revisions of each deletion of the namespace, from the request to the removal. A range ends at `i64::MAX` if the
 /// namespace is still terminating.
-pub async fn deletions(
+pub async fn deletion_ranges(
     view: &View,
     namespace: &Namespace,
     encryption: EncryptionConfig,

@@ -27,27 +27,32 @@ pub struct Findings {
 impl Findings {
     /// Returns the pod's name, and warnings for the operator.
     pub fn choose(&self) -> Result<(String, Vec<String>)> {
-        // The pod with the most advanced unfinished recovery. On a tie, or if there is no such
-        // recovery, it is the first pod.
-        let Some(furthest) = self.surveys.iter().rev().max_by_key(|pod| pod.recovery) else {
+        let Some(first) = self.surveys.first() else {
             return Err(AgentError::refused("no pod is running", "Start one of the pods."));
         };
-        let is_resumed = furthest.recovery >= Some(Unfinished::Holding);
-        if !is_resumed && self.surveys.iter().any(|survey| survey.has_quorum) {
+        let recovering = self.surveys.iter().filter(|survey| survey.recovery.is_some());
+        // `rev` makes the first pod win a tie.
+        let furthest = recovering.rev().max_by_key(|survey| survey.recovery);
+        // A recovery that still controls the pods resumes despite a quorum, which may be its own.
+        let stage = furthest.and_then(|survey| survey.recovery);
+        let controls_pods = matches!(stage, Some(Unfinished::Holding | Unfinished::Published));
+        if !controls_pods && self.surveys.iter().any(|survey| survey.has_quorum) {
             return Err(pods_not_lost());
         }
-        if furthest.recovery.is_some() {
+        if let Some(furthest) = furthest {
             return Ok((furthest.pod.clone(), Vec::new()));
         }
         self.reject_unsurveyed()?;
-        let scope = self.cluster_id.as_deref().or(furthest.recorded.as_deref());
+        let scope = self.cluster_id.as_deref().or(first.recorded.as_deref());
         let sources = self.surveys.iter().filter_map(|survey| survey.source.clone());
         let (own, foreign): (Vec<_>, Vec<_>) =
             sources.partition(|source| is_wanted(&source.cluster_id, scope));
         reject_mixed(&own)?;
         let ranked = Comparison::of(own, Vec::new()).sources;
+        // If no pod has the cluster's data, `None == None` prefers a pod without a source to one
+        // with another cluster's data. The recovery then needs a backup or a snapshot file.
         let is_best = |survey: &&PodSurvey| survey.source.as_ref() == ranked.first();
-        let chosen = self.surveys.iter().find(is_best).unwrap_or(furthest);
+        let chosen = self.surveys.iter().find(is_best).unwrap_or(first);
         self.reject_scaled_away(chosen)?;
         Ok((chosen.pod.clone(), self.warnings(chosen, &ranked, &foreign)))
     }
@@ -202,7 +207,7 @@ mod tests {
         assert_eq!(findings.choose().unwrap().0, "b");
         findings.surveys[0].has_quorum = true;
         assert!(findings.choose().unwrap_err().to_string().contains("not lost"));
-        findings.surveys.push(unfinished("c", Unfinished::Released));
+        findings.surveys.push(unfinished("c", Unfinished::Published));
         assert_eq!(findings.choose().unwrap().0, "c");
     }
 }

@@ -22,7 +22,8 @@ pub enum Unfinished {
     /// The recovery keeps all members stopped, and can be rolled back.
     Holding,
     /// The record names the recovered cluster, so other pods may have joined it.
-    Released,
+    #[serde(rename = "released")]
+    Published,
 }
 
 impl Unfinished {
@@ -38,7 +39,7 @@ impl Unfinished {
                 && read_live(&pod.data_dir()).is_ok_and(|(facts, _)| facts.members.len() == 1);
             let is_alive =
                 record.recovering.is_none() && (is_starting || pods_have_quorum(pod).await?);
-            return Ok(is_alive.then_some(Self::Released));
+            return Ok(is_alive.then_some(Self::Published));
         }
         if record.recovering == Some(pod.name()) {
             return Ok(Some(Self::Holding));

@@ -20,24 +20,29 @@ use crate::system::durable::seal_file;
 use crate::system::mount_point::{UNDONE_PREFIX, is_volume_root};
 use crate::system::spool::Spool;
 
+/// For a manual recovery: restores into `--data-dir`, which is absent or empty.
 pub fn new_directory(workspace: &Workspace) -> Step<'_> {
     let data_dir = DataDir::new(&workspace.request.data_dir, None);
     let target = data_dir.clone();
-    let step = step(workspace, data_dir, async move { restore_into(workspace, &target).await });
+    let step =
+        restore_step(workspace, data_dir, async move { restore_into(workspace, &target).await });
     step.undo("the new directory is renamed aside", rename_aside(&workspace.request))
 }
 
+/// Restores into a staging directory, then moves the result into the first member's data directory.
 pub fn in_place<'a>(workspace: &'a Workspace, in_place: &'a InPlace) -> Step<'a> {
-    let step = step(workspace, in_place.first().data_dir(), async {
+    let step = restore_step(workspace, in_place.first().data_dir(), async {
         let staging = StagedRestore::begin(&in_place.id, in_place.first())?;
         let restored = restore_into(workspace, &staging.staged).await?;
         staging.publish().map(|()| restored)
     });
+    // This step needs no undo: that of `hosts::set_aside` moves the new data away to put the old
+    // data back.
     step.leaves("undoing the previous step renames the new data")
 }
 
 /// The restore step of both modes. Skips `create` if an earlier run has already created `data_dir`.
-fn step<'a>(
+fn restore_step<'a>(
     workspace: &'a Workspace,
     data_dir: DataDir,
     create: impl Future<Output = Result<RestoredMember>> + 'a,
